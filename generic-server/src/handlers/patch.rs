@@ -11,17 +11,19 @@ use apimachinery::{
         status::{Details, Status},
     },
     patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
+    request::RequestInfo,
     schema::Schema,
     value::Size,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
 use registry::{
-    Change, Write,
+    Change, Registry, Write,
     decode::{check_name, check_namespace, refusal},
     options::{FieldValidation, WriteKind},
     resource::Resource,
 };
+use storage::cache::ReadAt;
 
 use super::{Target, body, permission::Permitted, transform::View};
 use crate::{memory::Covered, request::Request, response::Response};
@@ -98,7 +100,10 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         let change = Covered::new(&change, &target.request);
         target.registry.update(&mut write, &info.name, &Permitted::new(&change, &target.request)).await?
     } else {
-        let document = Document::read(kind, &bytes, options.field_validation)?;
+        let document = match Document::read(kind, &bytes, options.field_validation) {
+            Ok(document) => document,
+            Err(malformed) => return Err(unless_missing(&target.registry, info, malformed).await),
+        };
         let versions = target.registry.versions();
         let change = Patch { document, row, versions, namespace: &info.namespace, name: &info.name };
         target.registry.update(&mut write, &info.name, &Covered::new(&change, &target.request)).await?
@@ -106,6 +111,12 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     target.settle_written(options.dry_run, &written).await;
     traces::event("Object stored in database", |_| {});
     view.written(&target.registry, &written).await
+}
+
+/// Returns the error for a malformed patch, or 404: upstream reads a patch only once it has the object.
+pub(super) async fn unless_missing(registry: &Registry, info: &RequestInfo, malformed: Status) -> Status {
+    let found = registry.get(&info.namespace, &info.name, ReadAt::Latest).await;
+    found.err().filter(Status::is_not_found).unwrap_or(malformed)
 }
 
 /// A patch as it was sent.
@@ -135,8 +146,10 @@ impl Document {
                 }
             }
             PatchType::Json => oddities.clear(),
-            PatchType::Merge => merge::check_type(&patch).map_err(|e| refuse(&e))?,
-            PatchType::Strategic | PatchType::Apply(_) => {}
+            PatchType::Merge if validation != FieldValidation::Ignore => {
+                merge::check_type(&patch).map_err(|e| refuse(&e))?
+            }
+            PatchType::Merge | PatchType::Strategic | PatchType::Apply(_) => {}
         }
         let replaced = text::replaced_in_json(bytes).map(|warning| warning.to_string());
         Ok(Document { kind, patch, oddities, validation, replaced })
@@ -331,8 +344,8 @@ impl Change for Patch<'_> {
         let patched = self.of_its_kind(patched)?;
         let kind = row.gvk();
         let object = self.document.decode(row, kind, patched, warnings)?;
-        check_name(&object, self.name)?;
         check_namespace(&object, self.namespace, row.namespaced)?;
+        check_name(&object, self.name)?;
         Ok(Some(object))
     }
 }

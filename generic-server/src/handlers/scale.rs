@@ -2,10 +2,19 @@
 
 use apimachinery::{
     Str, Value,
-    meta::{field_error::FieldError, gvk::GroupKind, selector::LabelSelector, status::Status},
+    meta::{
+        Meta,
+        field_error::FieldError,
+        gvk::{GroupKind, GroupResource},
+        names,
+        selector::LabelSelector,
+        status::Status,
+        validation::validate_object_meta,
+    },
     object,
     request::Verb,
     schema::{Schema, Shape, builtin},
+    value::Path,
 };
 use async_trait::async_trait;
 use registry::{
@@ -19,12 +28,15 @@ use storage::cache::ReadAt;
 
 use super::{
     Target, body,
-    patch::{Document, PatchType},
+    patch::{Document, PatchType, unless_missing},
     scale_fields::{SCALE, ScaleFields},
     scale_view::ScaleView,
     warned,
 };
 use crate::response::Response;
+
+/// The replicas that a patch sees if a custom resource has none.
+const UNSET: i64 = i32::MIN as i64;
 
 /// The paths of a scale's fields in an object.
 struct Paths {
@@ -50,7 +62,7 @@ impl Paths {
 
     /// Builds an object's scale. A custom resource must have the replicas field.
     fn scale_of(&self, row: &Resource, object: &Value) -> Result<Value, Status> {
-        let path: Vec<&str> = self.replicas.iter().map(Str::as_str).collect();
+        let path = self.replicas_path();
         if !row.built_in && object.at(&path).is_none() {
             let why = format!("the spec replicas field {:?} does not exist", format!(".{}", path.join(".")));
             return Err(Status::internal_error(why));
@@ -58,11 +70,25 @@ impl Paths {
         Ok(self.scale(object))
     }
 
+    fn replicas_path(&self) -> Vec<&str> {
+        self.replicas.iter().map(Str::as_str).collect()
+    }
+
+    /// Copies a scale's replicas and preconditions to its object.
+    fn rescale(&self, scale: &Value, object: &mut Value) {
+        object.set(&self.replicas_path(), scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0));
+        let version = scale.at(&["metadata", "resourceVersion"]).cloned().unwrap_or(Value::from(""));
+        object.set(&["metadata", "resourceVersion"], version);
+        if let Some(uid) = scale.at(&["metadata", "uid"]) {
+            object.set(&["metadata", "uid"], uid.clone());
+        }
+    }
+
     fn scale(&self, object: &Value) -> Value {
         let at = |path: &[Str]| object.at(&path.iter().map(Str::as_str).collect::<Vec<_>>()).cloned();
         let mut metadata = Value::object();
         for key in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
-            if let Some(value) = object.at(&["metadata", key]) {
+            if let Some(value) = object.at(&["metadata", key]).filter(|value| value.as_str() != Some("")) {
                 metadata.make_object().insert(key, value.clone());
             }
         }
@@ -95,8 +121,7 @@ pub fn scale_of(row: &Resource, object: &Value) -> Value {
 
 /// Applies a Scale, as mutated by admission, to its object.
 pub fn rescale(row: &Resource, scale: &Value, object: &mut Value) {
-    let replicas = scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0);
-    object.set(&Paths::of(row).replicas.iter().map(Str::as_str).collect::<Vec<_>>(), replicas);
+    Paths::of(row).rescale(scale, object);
 }
 
 /// Returns whether a path leads to a map with arbitrary keys.
@@ -141,8 +166,8 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
     } else {
         let row = &target.entry.row;
         let scale = body::read_object(&mut target.request, row, SCALE, options.field_validation, warnings).await?;
-        check_name(&scale, &target.request.info.name)?;
         check_namespace(&scale, &target.request.info.namespace, row.namespaced)?;
+        check_name(&scale, &target.request.info.name)?;
         NewScale::Whole(without_zero(scale))
     };
     let info = &target.request.info;
@@ -157,7 +182,7 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
     };
     let row = &target.entry.row;
     let fields = ScaleFields { row, versions: target.registry.versions(), options: &options };
-    let change = SetReplicas { paths, row, name: &info.name, change, fields };
+    let change = SetReplicas { paths, row, namespace: &info.namespace, name: &info.name, change, fields };
     let written = target.registry.update(&mut write, &info.name, &change).await?;
     let object = target.registry.decode(&written.bytes)?;
     Ok(paths.scale(&target.registry.value_in_version(&target.entry.row, object).await?))
@@ -179,7 +204,10 @@ async fn read_patch(
     let bytes = body::read_body(&mut target.request).await?;
     body::record_patch(&target.request, &bytes, kind);
     let Some(media) = kind.applied() else {
-        return Document::read(kind, &bytes, validation).map(NewScale::Patched);
+        return match Document::read(kind, &bytes, validation) {
+            Ok(document) => Ok(NewScale::Patched(document)),
+            Err(malformed) => Err(unless_missing(&target.registry, &target.request.info, malformed).await),
+        };
     };
     let (config, found) = field_manager::read_applied_with_warnings(&bytes, media, validation)?;
     warnings.extend(found);
@@ -199,6 +227,7 @@ fn without_zero(mut scale: Value) -> Value {
 struct SetReplicas<'a> {
     paths: &'a Paths,
     row: &'a Resource,
+    namespace: &'a str,
     name: &'a str,
     change: NewScale,
     fields: ScaleFields<'a>,
@@ -209,25 +238,24 @@ impl Change for SetReplicas<'_> {
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         let Some(current) = current else { return Ok(None) };
         let mut before = self.paths.scale(current);
+        if !self.row.built_in && current.at(&self.paths.replicas_path()).is_none() {
+            before.set(&["spec", "replicas"], UNSET);
+        }
         self.fields.show(current, &mut before);
-        let scale = match &self.change {
+        let mut scale = match &self.change {
             NewScale::Applied(config) => self.decoded(self.fields.apply(&before, config)?, warnings)?,
             NewScale::Whole(scale) => self.tracked(&before, scale.clone()),
             NewScale::Patched(patch) => self.tracked(&before, self.patched(&before, patch, warnings)?),
         };
-        let replicas = scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0);
-        // Custom resources report this with their own error message.
-        if replicas < 0 && self.row.built_in {
-            let error = FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0");
-            return Err(Status::invalid(&GroupKind::new("autoscaling", "Scale"), self.name, vec![error]));
+        check_namespace(&scale, self.namespace, self.row.namespaced)?;
+        check_name(&scale, self.name)?;
+        if self.row.built_in {
+            scale.set(&["metadata", "namespace"], self.namespace);
+            let at = Path::ROOT.field("metadata");
+            self.refuse(validate_object_meta(Meta::of(&scale), true, names::name_is_dns_subdomain, &at))?;
         }
         let mut object = current.clone();
-        object.set(&self.paths.replicas.iter().map(Str::as_str).collect::<Vec<_>>(), replicas);
-        let version = scale.at(&["metadata", "resourceVersion"]).cloned().unwrap_or(Value::from(""));
-        object.set(&["metadata", "resourceVersion"], version);
-        if let Some(uid) = scale.at(&["metadata", "uid"]) {
-            object.set(&["metadata", "uid"], uid.clone());
-        }
+        self.paths.rescale(&scale, &mut object);
         self.fields.carry_back(&scale, &mut object);
         Ok(Some(object))
     }
@@ -235,9 +263,48 @@ impl Change for SetReplicas<'_> {
     fn tracks_fields(&self) -> bool {
         true
     }
+
+    fn admitted(&self, new: &mut Value, current: &Value) -> Result<(), Status> {
+        let path = self.paths.replicas_path();
+        let replicas = new.at(&path).and_then(Value::as_i64).unwrap_or(0);
+        let (meta, old) = (Meta::of(new), Meta::of(current));
+        if !self.row.built_in {
+            if replicas == UNSET {
+                let path = format!(".{}", path.join("."));
+                return Err(Status::bad_request(format!("the spec replicas field {path:?} cannot be empty")));
+            }
+            // A custom resource needs a resourceVersion, but its scale does not.
+            if meta.resource_version().is_empty() {
+                new.set(&["metadata", "resourceVersion"], old.resource_version());
+            }
+            new.set(&["metadata", "uid"], old.uid());
+            return Ok(());
+        }
+        if replicas < 0 {
+            self.refuse(vec![FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0")])?;
+        }
+        if !meta.uid().is_empty() && meta.uid() != old.uid() {
+            let resource = GroupResource::new(self.row.group.clone(), format!("{}/scale", self.row.plural));
+            let why =
+                format!("Precondition failed: UID in precondition: {}, UID in object meta: {}", meta.uid(), old.uid());
+            return Err(Status::conflict(&resource, self.name, why));
+        }
+        Ok(())
+    }
+
+    fn replaces(&self) -> bool {
+        matches!(self.change, NewScale::Whole(_))
+    }
 }
 
 impl SetReplicas<'_> {
+    fn refuse(&self, errors: Vec<FieldError>) -> Result<(), Status> {
+        match errors.is_empty() {
+            true => Ok(()),
+            false => Err(Status::invalid(&GroupKind::new("autoscaling", "Scale"), self.name, errors)),
+        }
+    }
+
     fn patched(&self, scale: &Value, patch: &Document, warnings: &mut Vec<String>) -> Result<Value, Status> {
         let schema = builtin::schema_of(SCALE).expect("the table has Scale");
         let patched = patch.applied_to(scale, schema)?;
@@ -245,7 +312,6 @@ impl SetReplicas<'_> {
             patch.check_kind(SCALE, &patched)?;
         }
         let scale = patch.decode(self.row, SCALE, patched, warnings)?;
-        check_name(&scale, self.name)?;
         Ok(without_zero(scale))
     }
 
@@ -265,7 +331,6 @@ impl SetReplicas<'_> {
             }
             _ => {}
         }
-        check_name(&scale, self.name)?;
         Ok(without_zero(scale))
     }
 }

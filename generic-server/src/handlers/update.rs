@@ -18,8 +18,8 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let kind = row.gvk();
     let object = body::read_object(&mut target.request, row, kind, options.field_validation, warnings).await?;
     let info = &target.request.info;
-    check_name(&object, &info.name)?;
     check_namespace(&object, &info.namespace, row.namespaced)?;
+    check_name(&object, &info.name)?;
     let mut write = Write {
         row,
         namespace: &info.namespace,

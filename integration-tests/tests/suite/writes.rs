@@ -1,5 +1,7 @@
 //! Writes at the limits: objects too large with their managed fields, and small but expensive patches.
 
+mod mutated_metadata;
+
 use std::time::{Duration, Instant};
 
 use integration_tests::{Reply, Server, send};

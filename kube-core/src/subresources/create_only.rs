@@ -67,19 +67,13 @@ impl CreateOnlyRequest {
         field_manager::track_posted(self.kind, &info.subresource, &self.options, &mut self.document);
     }
 
-    /// Runs admission on the body, as a create through `row` for the object `name` of `parent`.
-    pub(crate) async fn admit(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
-        self.mutate(parent, row, name).await?;
-        self.validate(parent, row, name).await
-    }
-
-    /// Runs the mutating phase of [`CreateOnlyRequest::admit`], for objects that are completed afterward.
+    /// Runs mutating admission on the body, as a create through `row` for the object `name` of `parent`.
     pub(crate) async fn mutate(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
         let (mut write, document) = self.write(row);
         parent.mutate_posted(&mut write, name, document).await
     }
 
-    /// Runs the validating phase.
+    /// Runs validating admission on the final body.
     pub(crate) async fn validate(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
         let (mut write, document) = self.write(row);
         parent.validate_posted(&mut write, name, document).await

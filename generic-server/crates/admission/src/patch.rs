@@ -4,13 +4,18 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    meta::{GroupVersionKind, status::Status},
+    codec::json,
+    meta::{
+        FieldError, GroupVersionKind, GvkRef, Meta,
+        gvk::{GroupKind, GroupVersion},
+        status::Status,
+    },
     patch::{PatchError, apply::apply_plain, json_patch},
     schema::builtin,
 };
 use cel::{NotJson, Value as CelValue, json_of};
 use generic_server::handlers::conform;
-use registry::resource::Resource;
+use registry::{decode, resource::Resource};
 
 use crate::{
     compile::ExpectedType,
@@ -60,11 +65,45 @@ pub(crate) fn conformed(
     if let Some(options) = connect_options::conform(kind, &patched, problems) {
         return options.map_err(Status::internal_error);
     }
+    keep_type(row, kind, &mut patched)?;
     // In client input an empty list is a request to the field manager, which has already run.
     if patched.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         patched.remove_at(&["metadata", "managedFields"]);
     }
     conform(row, kind.as_ref(), patched, problems).map_err(Status::internal_error)
+}
+
+/// Refuses a mutation that changes the object's kind or apiVersion. A built-in type gets back those that were removed.
+fn keep_type(row: &Resource, kind: &GroupVersionKind, patched: &mut Value) -> Result<(), Status> {
+    if let Some(why) = decode::no_text_in(patched) {
+        return Err(Status::internal_error(why));
+    }
+    let own_version = GroupVersion::new(kind.group.as_str(), kind.version.as_str()).to_string();
+    let text = |key: &str| patched.str_at(&[key]).unwrap_or_default();
+    let (api_version, found_kind) = (text("apiVersion"), text("kind"));
+    if api_version == own_version && found_kind == kind.kind.as_str() {
+        return Ok(());
+    }
+    if !row.built_in {
+        return Err(match (api_version, found_kind) {
+            (_, "") => Status::internal_error(format!("Object 'Kind' is missing in '{}'", json::encode_text(patched))),
+            _ if api_version == own_version && kind.kind == row.kind => {
+                let error = FieldError::invalid("kind", found_kind, format!("must be {}", kind.kind));
+                Status::invalid(&GroupKind::new(kind.group.clone(), found_kind), Meta::of(patched).name(), vec![error])
+            }
+            _ => Status::unknown_error(format!("request to convert CR from an invalid group/version: {api_version}")),
+        });
+    }
+    let api_version = if api_version.is_empty() { own_version.as_str() } else { api_version };
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    let found = GvkRef::new(group, version, if found_kind.is_empty() { kind.kind.as_str() } else { found_kind });
+    if found != kind.as_ref() {
+        let why = decode::other_kind(kind.as_ref(), found, || decode::check_readable(found, patched));
+        return Err(Status::internal_error(why.unwrap_or_else(|| decode::unconverted(kind.as_ref(), found))));
+    }
+    patched.set(&["apiVersion"], own_version);
+    patched.set(&["kind"], kind.kind.clone());
+    Ok(())
 }
 
 fn applied(row: &Resource, kind: &GroupVersionKind, object: &Value, value: &CelValue) -> Result<Value, Failure> {

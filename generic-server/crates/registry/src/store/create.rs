@@ -22,23 +22,33 @@ use super::{
 };
 use crate::{
     admission::{Attributes, Operation},
+    decode::{check_name, check_namespace},
     store::field_manager,
 };
 
 /// The maximum attempts to generate an unused name.
 const NAME_ATTEMPTS: usize = 8;
 
+/// A create, across the names that it tries.
+#[derive(Clone, Copy)]
+struct Creation<'a> {
+    /// The name before mutating admission; empty if the client left it to be generated.
+    asked_name: &'a str,
+    /// The update that found no object, if any.
+    change: Option<&'a dyn Change>,
+}
+
 impl Registry {
     /// Creates an object. `object` is decoded and defaulted, in the version of `write.row`.
     pub async fn create(&self, write: &mut Write<'_>, object: Value) -> Result<Written, Status> {
-        let name = metadata::text(&object, "name").to_owned();
         match self.create_with(write, object, None).await? {
             Attempt::Done(written) => Ok(written),
-            Attempt::Conflict(taken) => Err(self.exists(&name, taken)),
+            Attempt::Conflict(_) => unreachable!("only an update is told of a conflict"),
         }
     }
 
-    /// Creates an object, possibly for an update that found none. A conflict holds the existing object with that name.
+    /// Creates an object, possibly for an update that found none. Only that update gets a conflict, which holds
+    /// the existing object with that name.
     pub(super) async fn create_with(
         &self,
         write: &mut Write<'_>,
@@ -51,16 +61,7 @@ impl Registry {
         }
         self.check_size(&object)?;
         metadata::note_repeated_owners(&mut object, "", write.warnings);
-        // Like upstream, ignore an invalid resourceVersion. The check belongs to the store, which a dry run does not
-        // reach.
-        if !write.options.dry_run && matches!(metadata::asked_version(&object), Ok(1..)) {
-            return Err(Status::unknown_error("resourceVersion should not be set on objects to be created"));
-        }
-        if self.row.namespaced {
-            metadata::metadata_mut(&mut object).insert("namespace", write.namespace);
-        } else {
-            metadata::metadata_mut(&mut object).remove("namespace");
-        }
+        self.place(write, &mut object);
         metadata::wipe_system_fields(&mut object);
         if !change.is_some_and(Change::tracks_fields) {
             field_manager::track(write, self, None, &mut object).await;
@@ -72,23 +73,50 @@ impl Registry {
         }
         self.admit(&attributes, &mut object, write.warnings).await?;
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
+        if change.is_some() {
+            // The object is created whatever its resourceVersion, but the value must parse.
+            metadata::asked_version(&object).map_err(Status::unknown_error)?;
+            // Differs: upstream stores a renamed object under the name in the path.
+            check_name(&object, &name)?;
+            metadata::wipe_system_fields(&mut object);
+        }
+        self.keep_in_place(write, &mut object)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
-        let mut object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
-        let generated =
-            metadata::text(&object, "name").is_empty() && !metadata::text(&object, "generateName").is_empty();
-        let may_forget = !change.is_some_and(Change::tracks_fields);
-        let mut tries = 0;
+        let object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
+        self.create_admitted(write, object, Creation { asked_name: &name, change }).await
+    }
+
+    /// Creates an object, trying again if a generated name is taken or if it fits only without managedFields.
+    async fn create_admitted(
+        &self,
+        write: &mut Write<'_>,
+        mut object: Value,
+        creation: Creation<'_>,
+    ) -> Result<Attempt<Written>, Status> {
+        let may_forget = !creation.change.is_some_and(Change::tracks_fields);
+        let mut tries = if metadata::text(&object, "name").is_empty() { NAME_ATTEMPTS } else { 1 };
         loop {
-            match self.create_once(write, object.clone(), change).await {
-                Ok(Attempt::Conflict(_)) if generated => {
-                    tries += 1;
-                    if tries == NAME_ATTEMPTS {
-                        let base = metadata::text(&object, "generateName");
-                        return Err(Status::generate_name_conflict(&self.group_resource(), base, 1));
-                    }
+            let mut named = object.clone();
+            self.identify(&mut named);
+            let name = named.at(&["metadata", "name"]).cloned().unwrap_or_default();
+            match self.create_once(write, named, creation).await {
+                Ok(Attempt::Conflict(_)) if tries > 1 => tries -= 1,
+                Ok(Attempt::Conflict(taken)) if creation.change.is_none() => {
+                    return Err(self.exists(name.as_str().unwrap_or_default(), &object, taken));
                 }
                 Err(status) if is_too_large(&status) && may_forget && metadata::forget_managers(&mut object) => {}
                 done => return done,
+            }
+        }
+    }
+
+    /// Gives a new object its uid, its creation time and, if it asks for one, a name.
+    fn identify(&self, object: &mut Value) {
+        metadata::fill_system_fields(object);
+        if metadata::text(object, "name").is_empty() {
+            let base = metadata::text(object, "generateName").to_owned();
+            if !base.is_empty() {
+                metadata::metadata_mut(object).insert("name", self.row.strategy.traits().generate_name(&base));
             }
         }
     }
@@ -97,21 +125,10 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         mut object: Value,
-        change: Option<&dyn Change>,
+        creation: Creation<'_>,
     ) -> Result<Attempt<Written>, Status> {
-        let version = object.at(&["metadata", "resourceVersion"]).filter(|_| write.options.dry_run).cloned();
-        metadata::fill_system_fields(&mut object);
-        if let Some(version) = version {
-            metadata::metadata_mut(&mut object).insert("resourceVersion", version); // only the store clears it
-        }
-        if metadata::text(&object, "name").is_empty() {
-            let base = metadata::text(&object, "generateName").to_owned();
-            if !base.is_empty() {
-                metadata::metadata_mut(&mut object).insert("name", self.row.strategy.traits().generate_name(&base));
-            }
-        }
         let mut held = self.reserve(write, &mut object, None).await?;
-        let written = self.create_reserved(write, object, change, &mut held).await;
+        let written = self.create_reserved(write, object, creation, &mut held).await;
         held.settle(matches!(written, Ok(Attempt::Done(_)))).await;
         written
     }
@@ -121,7 +138,7 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         mut object: Value,
-        change: Option<&dyn Change>,
+        Creation { asked_name, change }: Creation<'_>,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
@@ -145,8 +162,16 @@ impl Registry {
         if let Some(change) = change {
             change.may_create().await?;
         }
-        let attributes = write.attributes(Operation::Create, &name, None);
+        let shown_name = if asked_name.is_empty() { name.as_str() } else { asked_name };
+        let attributes = write.attributes(Operation::Create, shown_name, None);
         self.admission.validate(&attributes, &object, write.warnings).await?;
+        // Upstream leaves this to the store, which a dry run does not reach, and which ignores an invalid value.
+        if !write.options.dry_run {
+            if change.is_none() && matches!(metadata::asked_version(&object), Ok(1..)) {
+                return Err(Status::unknown_error("resourceVersion should not be set on objects to be created"));
+            }
+            metadata::metadata_mut(&mut object).remove("resourceVersion");
+        }
         let key = self.key(write.namespace, &name);
         if self.row.built_in {
             schema::settle(&self.row.schema, &mut object);
@@ -160,7 +185,7 @@ impl Registry {
             let (taken, is_latest) = self.cache().peek(&key);
             let taken = if is_latest { taken } else { self.entry(&key, ReadAt::Latest).await? };
             return match taken {
-                Some(taken) => Err(self.taken(&name, &taken)),
+                Some(taken) => Err(self.taken(&name, &object, Some(&taken))),
                 None => Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true })),
             };
         }
@@ -195,20 +220,38 @@ impl Registry {
     }
 
     /// Returns the error for a name already in use.
-    fn exists(&self, name: &str, taken: Option<KeyValue>) -> Status {
-        match taken {
-            Some(kv) => self.taken(name, &self.cache().entry_of(kv)),
-            None => Status::already_exists(&self.group_resource(), name),
-        }
+    fn exists(&self, name: &str, new: &Value, taken: Option<KeyValue>) -> Status {
+        self.taken(name, new, taken.map(|kv| self.cache().entry_of(kv)).as_ref())
     }
 
     /// Returns the error for a name held by an object, noting whether that object is being deleted.
-    fn taken(&self, name: &str, by: &CacheEntry) -> Status {
-        let mut status = Status::already_exists(&self.group_resource(), name);
-        if by.object().is_some_and(|object| scan::field(object.bytes(), &["metadata", "deletionTimestamp"]).is_some()) {
+    fn taken(&self, name: &str, new: &Value, by: Option<&CacheEntry>) -> Status {
+        let mut status = match metadata::text(new, "generateName") {
+            "" => Status::already_exists(&self.group_resource(), name),
+            _ => Status::generate_name_conflict(&self.group_resource(), name, 1),
+        };
+        let by = by.and_then(CacheEntry::object);
+        if by.is_some_and(|object| scan::field(object.bytes(), &["metadata", "deletionTimestamp"]).is_some()) {
             status.message = format!("object is being deleted: {}", status.message);
         }
         status
+    }
+
+    /// Sets the object's namespace from the request.
+    pub(super) fn place(&self, write: &Write<'_>, object: &mut Value) {
+        match (self.row.namespaced, object.str_at(&["metadata", "namespace"])) {
+            (true, Some(found)) if found == write.namespace => {}
+            (true, _) => drop(metadata::metadata_mut(object).insert("namespace", write.namespace)),
+            (false, Some(_)) => drop(metadata::metadata_mut(object).remove("namespace")),
+            (false, None) => {}
+        }
+    }
+
+    /// Refuses an object that admission moved to another namespace, and restores a namespace that it removed.
+    pub(super) fn keep_in_place(&self, write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
+        check_namespace(object, write.namespace, self.row.namespaced)?;
+        self.place(write, object);
+        Ok(())
     }
 
     /// Runs mutating admission, and undoes any damage to managedFields.

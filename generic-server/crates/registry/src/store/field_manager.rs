@@ -288,14 +288,14 @@ impl Change for Apply<'_> {
         warnings.extend_from_slice(&self.warnings);
         let object = self.merged(current).await?;
         let uid = self.config.str_at(&["metadata", "uid"]).unwrap_or("");
-        decode::check_name(&object, self.name)?;
-        decode::check_namespace(&object, self.namespace, self.row.namespaced)?;
         if current.is_none() && !uid.is_empty() {
             let resource = GroupResource::new(self.row.group.clone(), self.row.plural.clone());
             let why =
                 format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
             return Err(Status::conflict(&resource, self.name, why));
         }
+        decode::check_namespace(&object, self.namespace, self.row.namespaced)?;
+        decode::check_name(&object, self.name)?;
         let (row, kind) = (self.row, self.row.gvk());
         let mut problems = Vec::new();
         let object = decode::conform_applied(row, kind, object, &mut problems)

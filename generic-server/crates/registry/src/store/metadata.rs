@@ -34,11 +34,10 @@ pub fn wipe_system_fields(object: &mut Value) {
     }
 }
 
-/// Sets the server-owned fields of a new object.
+/// Sets the fields of a new object that not even admission may choose.
 pub(super) fn fill_system_fields(object: &mut Value) {
-    wipe_system_fields(object);
     let metadata = metadata_mut(object);
-    metadata.remove("resourceVersion");
+    metadata.remove("selfLink");
     metadata.insert("creationTimestamp", now());
     metadata.insert("uid", new_uid());
 }
@@ -123,13 +122,12 @@ pub(super) const AFTER_ADMISSION: &str = " after mutating admission happens";
 /// Deduplicates owner references, keeping the first. A warning names the duplicates and says `when` they were found.
 pub(super) fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mut Vec<String>) {
     let Some(owners) = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array) else { return };
-    let (mut owner_seen, mut uid_seen) = (Seen::default(), Seen::default());
+    let mut owner_seen = Seen::default();
     let (kept, again): (Vec<&Value>, Vec<&Value>) = owners.iter().partition(|owner| owner_seen.insert(Content(owner)));
     if again.is_empty() {
         return;
     }
-    let uids = again.into_iter().map(|owner| owner.str_at(&["uid"]).unwrap_or(""));
-    let repeated: Vec<&str> = uids.filter(|uid| uid_seen.insert(*uid)).collect();
+    let repeated: Vec<&str> = again.into_iter().map(|owner| owner.str_at(&["uid"]).unwrap_or("")).collect();
     let kept: Vec<Value> = kept.into_iter().cloned().collect();
     warnings.push(format!(
         ".metadata.ownerReferences contains duplicate entries{when}; API server dedups owner references in 1.20+, and may reject \

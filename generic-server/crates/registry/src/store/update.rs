@@ -46,6 +46,11 @@ pub trait Change: Send + Sync {
         Ok(())
     }
 
+    /// Checks and completes the new state of an existing object, once mutating admission has run.
+    fn admitted(&self, _new: &mut Value, _current: &Value) -> Result<(), Status> {
+        Ok(())
+    }
+
     /// Returns whether the new state is the client's document as is (PUT), rather than derived from the current state.
     fn replaces(&self) -> bool {
         false
@@ -111,13 +116,10 @@ impl Registry {
 
     async fn create_by_update(&self, write: &mut Write<'_>, update: &Update<'_>) -> Result<Attempt<Written>, Status> {
         let Update { name, change, .. } = *update;
-        let Some(mut object) = change.apply(None, write.warnings).await? else { return Err(self.not_found(name)) };
-        // The object is created whatever its resourceVersion, but the value must parse.
-        metadata::asked_version(&object).map_err(Status::unknown_error)?;
+        let Some(object) = change.apply(None, write.warnings).await? else { return Err(self.not_found(name)) };
         if !change.tracks_fields() {
             self.check_uid(write, name, &object, "")?;
         }
-        metadata::metadata_mut(&mut object).remove("resourceVersion");
         self.create_with(write, object, Some(change)).await
     }
 
@@ -136,10 +138,14 @@ impl Registry {
         self.check_size(&new)?;
         if change.replaces() {
             metadata::note_repeated_owners(&mut new, "", write.warnings);
+            // A patch cannot refer to another object, so a uid that it changes is left to validation.
+            self.check_uid(write, name, &new, metadata::text(&current.value, "uid"))?;
         }
-        self.check_version(write, update, &new, current)?;
+        // The client has seen a newer state than the cache. Read it before admission is shown an old one.
+        if !current.is_latest && metadata::asked_version(&new).is_ok_and(|asked| asked > current.revision) {
+            return Err(Status::stale(&self.group_resource(), name));
+        }
         self.place(write, &mut new);
-        metadata::metadata_mut(&mut new).insert("resourceVersion", current.revision.to_string());
         if !change.tracks_fields() {
             field_manager::track(write, self, Some(&old_versioned), &mut new).await;
         }
@@ -148,6 +154,9 @@ impl Registry {
             metadata::forget_managers(&mut new);
         }
         metadata::note_repeated_owners(&mut new, metadata::AFTER_ADMISSION, write.warnings);
+        change.admitted(&mut new, &old_versioned)?;
+        self.check_version(name, &mut new, current)?;
+        self.keep_in_place(write, &mut new)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let (mut new, old) = match self.row.built_in {
             true => (self.in_stored_version(write.row, new).await?, &current.value),
@@ -217,39 +226,22 @@ impl Registry {
         Ok(Written { bytes, created: false })
     }
 
-    /// Checks the new state's resourceVersion and uid. A state derived from the current one inherits them unless the
-    /// client's document overrides them.
-    fn check_version(
-        &self,
-        write: &Write<'_>,
-        update: &Update<'_>,
-        new: &Value,
-        current: &Current,
-    ) -> Result<(), Status> {
-        let name = update.name;
-        let asked = metadata::asked_version(new).map_err(Status::unknown_error)?;
-        let pinned = asked != 0;
-        let old_uid = metadata::text(&current.value, "uid");
-        let names_one = match (self.row.built_in, write.subresource) {
-            (true, "" | "scale") => !pinned,
-            (false, "scale") => true,
-            // A patch cannot refer to another object, so a changed uid is left to regular validation.
-            (false, "") => update.change.replaces(),
-            _ => false,
-        };
-        if names_one {
-            self.check_uid(write, name, new, old_uid)?;
+    /// Checks the new state's resourceVersion, and fills it in for an unconditional update.
+    fn check_version(&self, name: &str, new: &mut Value, current: &Current) -> Result<(), Status> {
+        match metadata::asked_version(new).map_err(Status::unknown_error)? {
+            0 if !self.row.strategy.traits().allows_unconditional_update => {
+                let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
+                let resource = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
+                Err(Status::invalid(&resource, name, vec![error]))
+            }
+            asked if asked != 0 && asked != current.revision => Err(Status::stale(&self.group_resource(), name)),
+            _ => {
+                if metadata::text(new, "resourceVersion") != metadata::text(&current.value, "resourceVersion") {
+                    metadata::metadata_mut(new).insert("resourceVersion", current.revision.to_string());
+                }
+                Ok(())
+            }
         }
-        // A scale without a resourceVersion uses the object's.
-        if !pinned && write.subresource != "scale" && !self.row.strategy.traits().allows_unconditional_update {
-            let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
-            let resource = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
-            return Err(Status::invalid(&resource, name, vec![error]));
-        }
-        if pinned && asked != current.revision {
-            return Err(Status::stale(&self.group_resource(), name));
-        }
-        Ok(())
     }
 
     /// Checks the new state's uid against the existing one, which is empty if there is no object.
@@ -265,15 +257,6 @@ impl Registry {
              UID in precondition: {uid}, UID in object meta: {old_uid}"
         );
         Err(Status::conflict(&self.group_resource(), name, why))
-    }
-
-    /// Sets the object's namespace from the request.
-    fn place(&self, write: &Write<'_>, new: &mut Value) {
-        if self.row.namespaced {
-            metadata::metadata_mut(new).insert("namespace", write.namespace);
-        } else {
-            metadata::metadata_mut(new).remove("namespace");
-        }
     }
 
     fn prepare(&self, write: &Write<'_>, new: &mut Value, old: &Value) {
@@ -327,7 +310,7 @@ impl Registry {
         let (tolerated, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|e| e.tolerated);
         write.warnings.extend(tolerated.iter().map(ToString::to_string));
         if !errors.is_empty() {
-            return Err(Status::invalid(&self.group_kind(), name, errors));
+            return Err(Status::invalid(&self.group_kind(), metadata::text(new, "name"), errors));
         }
         match write.subresource {
             "" => write.warnings.extend(strategy.warnings(new, Some(old))),

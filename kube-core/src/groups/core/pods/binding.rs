@@ -35,22 +35,24 @@ impl Endpoint for Binding {
 
 impl Binding {
     async fn bind(&self, posted: &mut CreateOnlyRequest) -> Result<(), Status> {
-        let name = Str::from(Meta::of(&posted.document).name());
         let below_pod = !posted.request.info.subresource.is_empty();
-        if below_pod && name != posted.request.info.name {
-            return Err(Status::bad_request("name in URL does not match name in Binding object"));
-        }
-        if name.is_empty() {
-            plainly(&validate(&posted.document))?;
-            return Err(Status::bad_request("Name parameter required."));
-        }
+        let asked =
+            Str::from(if below_pod { posted.request.info.name.as_str() } else { Meta::of(&posted.document).name() });
         // On the subresource, the binding's identity fields are preconditions on the pod.
         if !below_pod {
             posted.wipe();
         }
         posted.track();
-        posted.admit(&self.pods, &self.row, &name).await?;
+        posted.mutate(&self.pods, &self.row, &asked).await?;
+        let name = Str::from(Meta::of(&posted.document).name());
+        if below_pod && name != asked {
+            return Err(Status::bad_request("name in URL does not match name in Binding object"));
+        }
         plainly(&validate(&posted.document))?;
+        posted.validate(&self.pods, &self.row, if asked.is_empty() { &name } else { &asked }).await?;
+        if name.is_empty() {
+            return Err(Status::bad_request("Name parameter required."));
+        }
         let binding = Meta::of(&posted.document);
         let wanted = Preconditions { uid: binding.uid().into(), resource_version: binding.resource_version().into() };
         let place = (posted.request.info.namespace.as_str(), name.as_str());
