@@ -2,12 +2,16 @@
 
 use std::collections::HashMap;
 
-use bytes::BytesMut;
-use streaming::spdy::{Connection, StreamReader, StreamWriter};
+use bytes::{Bytes, BytesMut};
+use streaming::{
+    spdy::{Connection, StreamReader, StreamWriter},
+    websocket::{Frame, Idle, NORMAL, WebSocketReader, sink},
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
 };
+use tokio_util::sync::CancellationToken;
 
 type Ends = (StreamReader, StreamWriter);
 
@@ -63,4 +67,39 @@ async fn connect(port: String, error: StreamWriter, (mut from, to): Ends) {
         }
     }
     let _ = error.finish().await;
+}
+
+/// Forwards one connection over a WebSocket. Its data channel (0) and its error channel (1) begin with the port.
+pub(super) async fn over_websocket<T: AsyncRead + AsyncWrite + Send + 'static>(io: T, port: u16) {
+    let (read_half, write_half) = tokio::io::split(io);
+    let (client, writer) = sink(write_half, Idle::default(), CancellationToken::new());
+    tokio::spawn(writer);
+    let mut reader = WebSocketReader::new(read_half, client.clone(), Idle::default(), 1 << 20);
+    for channel in [0, 1] {
+        let _ = client.send(Frame::Channel(channel, Bytes::copy_from_slice(&port.to_le_bytes()))).await;
+    }
+    if let Ok(stream) = TcpStream::connect(("127.0.0.1", port)).await {
+        let (mut from, mut to) = stream.into_split();
+        let up = async {
+            while let Some(message) = reader.next().await {
+                let data = message.bytes.get(usize::from(message.begins)..).unwrap_or_default();
+                if to.write_all(data).await.is_err() {
+                    break;
+                }
+            }
+        };
+        let down = async {
+            let mut buffer = BytesMut::new();
+            while from.read_buf(&mut buffer).await.is_ok_and(|read| read > 0) {
+                if client.send(Frame::Channel(0, buffer.split().freeze())).await.is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = up => {}
+            () = down => {}
+        }
+    }
+    client.close(NORMAL).await;
 }

@@ -53,6 +53,7 @@ fn answer(mut request: Request<Incoming>, asked: &mpsc::UnboundedSender<String>)
         "containerLogs" => whole(StatusCode::OK, "one line\nanother line\n"),
         "exec" => run(&request, upgrade, all("command"), streams),
         "attach" => run(&request, upgrade, vec!["cat".to_owned()], streams),
+        "portForward" if is_websocket(headers) => forwarded_over_websocket(&request, upgrade, all("port")),
         "portForward" => forwarded(headers, &protocols, upgrade),
         _ => whole(StatusCode::NOT_FOUND, "404 page not found\n"),
     }
@@ -102,18 +103,12 @@ fn run(request: &Request<Incoming>, upgrade: OnUpgrade, command: Vec<String>, wa
     }
     let headers = request.headers();
     if is_websocket(headers) {
-        let Some(protocol) = asked_protocols(headers).find(|protocol| *protocol == "v4.channel.k8s.io") else {
-            return whole(StatusCode::FORBIDDEN, "");
-        };
-        let Ok(handshake) = Handshake::read(request.method(), headers) else {
-            return whole(StatusCode::BAD_REQUEST, "");
-        };
         tokio::spawn(async move {
             if let Ok(io) = upgrade.await {
                 command::over_websocket(TokioIo::new(io), command, wanted).await;
             }
         });
-        return switched(handshake.answer(Some(protocol)));
+        return to_websocket(request);
     }
     let asked = headers.get_all("x-stream-protocol-version").iter();
     // Kubelets do not support protocol v5 over SPDY.
@@ -139,6 +134,27 @@ fn forwarded(headers: &HeaderMap, protocols: &[String], upgrade: OnUpgrade) -> A
         }
     });
     switched(to_spdy("portforward.k8s.io"))
+}
+
+fn forwarded_over_websocket(request: &Request<Incoming>, upgrade: OnUpgrade, ports: Vec<String>) -> Answer {
+    let port = ports.first().and_then(|port| port.parse().ok()).unwrap_or_default();
+    tokio::spawn(async move {
+        if let Ok(io) = upgrade.await {
+            forward::over_websocket(TokioIo::new(io), port).await;
+        }
+    });
+    to_websocket(request)
+}
+
+/// Accepts a WebSocket with the only protocol that this kubelet speaks. After a refusal, the upgrade fails.
+fn to_websocket(request: &Request<Incoming>) -> Answer {
+    let Some(protocol) = asked_protocols(request.headers()).find(|protocol| *protocol == "v4.channel.k8s.io") else {
+        return whole(StatusCode::FORBIDDEN, "");
+    };
+    match Handshake::read(request.method(), request.headers()) {
+        Ok(handshake) => switched(handshake.answer(Some(protocol))),
+        Err(_) => whole(StatusCode::BAD_REQUEST, ""),
+    }
 }
 
 fn to_spdy(protocol: &'static str) -> HeaderMap {

@@ -33,7 +33,8 @@ fn with_pod(server: &Server, kubelet: u16) {
     assert_eq!(server.request("PATCH", &format!("{POD}/status"), Some(&running)).status, 200);
 }
 
-fn started(arguments: &[&str]) -> (Server, Kubelet) {
+/// Starts a server with the pod `p`, on a fake kubelet.
+pub(crate) fn started(arguments: &[&str]) -> (Server, Kubelet) {
     let (mut server, kubelet) = (Server::prepare(), Kubelet::default());
     server.set_arguments(arguments);
     server.run();
