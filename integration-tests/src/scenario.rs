@@ -15,7 +15,7 @@
 //! match on the listed members only. Lists must have as many items as listed, unless the last is `"..."`. A string
 //! `"$name"` binds to the value at its position and must match it from then on; in requests it expands to that value.
 //! `"!"` matches an absent member, `"~text"` a string containing that text, and `"*"` any present value. `$ns` is the
-//! scenario's own namespace, which is deleted afterward.
+//! scenario's own namespace, which is deleted afterward. The member `"Warning"` matches the list of `Warning` headers.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -182,8 +182,13 @@ impl Step {
         let headers: Vec<_> = self.headers.iter().map(|(name, value)| (name.clone(), filled(value))).collect();
         let reply = server.send(&self.method, &filled(&self.path), &headers, &filled(&self.body))?;
         let body = documents(&reply);
+        let mut seen = body.clone();
+        if let (Some(_), Some(members)) = (self.expected.get("Warning"), seen.as_object_mut()) {
+            let warnings = reply.headers.iter().filter(|(name, _)| name == "warning");
+            members.insert("Warning".to_owned(), warnings.map(|(_, text)| text.as_str()).collect());
+        }
         let failure = match reply.status == self.status {
-            true => compare(&self.expected, Some(&body), "", bound).err(),
+            true => compare(&self.expected, Some(&seen), "", bound).err(),
             false => Some(format!("expected {}", self.status)),
         };
         let request = format!("{} {}", self.method, self.path);

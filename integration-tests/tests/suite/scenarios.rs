@@ -36,3 +36,16 @@ fn every_scenario_goes_as_it_is_written() {
     let failures: Vec<String> = all().into_iter().filter_map(play).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
+
+#[test]
+fn rules_follow_their_feature_gates() {
+    let mut server = Server::prepare();
+    server.set_arguments(&[
+        "--feature-gates=DRANodeAllocatableResources=true,DRAListTypeAttributes=true,DRAConsumableCapacity=false",
+        "--feature-gates=ContainerRestartRules=false,RestartAllContainersOnContainerExits=false",
+    ]);
+    server.run();
+    for one in parse(include_str!("../gated.http")).expect("scenarios") {
+        assert_eq!(one.play(&target(server.port()), &format!("gated-{}", one.line)), Ok(()));
+    }
+}

@@ -111,7 +111,7 @@ pub(super) fn match_profiles(spec: &Field<'_>, annotations: &Value, scope: &Scop
     }
 }
 
-/// Validates that seccomp annotations and fields agree. Templates get only this comparison.
+/// Validates that seccomp annotations and fields agree.
 fn seccomp_matches(spec: &Field<'_>, annotations: &Value, errors: &mut Errors) {
     let compare = |key: &str, holder: &Field<'_>, errors: &mut Errors| {
         let Some(annotation) = annotations.get(key).and_then(Value::as_str) else { return };
