@@ -1,5 +1,6 @@
 //! Tests that every kind served in several versions round-trips through the other version.
 
+mod edition;
 #[path = "../../generic-server/crates/apimachinery/tests/typed/mod.rs"]
 mod typed;
 
