@@ -163,3 +163,15 @@ fn path_back(imports: &BTreeMap<String, BTreeSet<String>>, module: &str) -> Vec<
     }
     Vec::new()
 }
+
+/// Runs a checking script in `tools`, and fails with what it reports.
+fn assert_passes(script: &str, arguments: &[&str]) {
+    let script = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools")).join(script);
+    let output = Command::new("python3").arg(script).args(arguments).output().expect("python3 runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn names_of_fields_and_gates_exist() {
+    assert_passes("check-names", &[]);
+}
