@@ -242,5 +242,9 @@ async fn bodies_pass_unchanged() {
             assert_eq!(raw(port, request.as_bytes()).expect("an answer").text(), "abc", "{method} {route}");
         }
         check_half_close(port, route).expect(route);
+        // A query that cannot be forwarded is never dropped.
+        let headers = "Host: localhost\r\nAuthorization: Bearer admintoken";
+        let request = format!("DELETE {route}?labelSelector={} HTTP/1.1\r\n{headers}\r\n\r\n", "a".repeat(70_000));
+        assert_eq!(raw(port, request.as_bytes()).expect("an answer").status, 414, "{route}");
     }
 }
