@@ -80,8 +80,6 @@ pub(crate) struct Rules {
 pub(crate) struct SubresourceRules {
     /// The subresource name.
     pub(crate) name: &'static str,
-    /// If not empty, the only fields that its writers come to manage; `*` is any item.
-    pub(crate) owns: &'static [&'static [&'static str]],
     /// Restores the members that the subresource may not change.
     pub(crate) update: fn(&WriteContext<'_>, &mut Value, &Value),
     /// Validates an update (new, old), excluding metadata.
@@ -442,13 +440,9 @@ impl Strategy for KindStrategy {
         if let Some((_, members)) = self.rules.resets.iter().find(|(name, _)| *name == subresource) {
             return ResetFields::exclude(members);
         }
-        let owns = self.subresource(subresource).map_or(&[][..], |rules| rules.owns);
         match subresource {
             "" if self.rules.traits.has_status => ResetFields::exclude(&[&["status"]]),
             "status" => ResetFields::exclude(self.rules.status_leaves),
-            _ if !owns.is_empty() => {
-                ResetFields::Include(owns.iter().map(|path| path.iter().copied().map(Into::into).collect()).collect())
-            }
             _ => ResetFields::None,
         }
     }

@@ -31,7 +31,6 @@ pub(super) const SIGNING_REQUESTS: Rules = Rules {
     validate_status: |_, new, old, errors| validate_update(new, old, Through::Status, errors),
     subresources: &[SubresourceRules {
         name: "approval",
-        owns: &[],
         update: approval,
         validate: |_, new, old, errors| validate_update(new, old, Through::Approval, errors),
     }],

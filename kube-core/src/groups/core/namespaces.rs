@@ -22,7 +22,6 @@ pub(super) const RULES: Rules = Rules {
     validate_status,
     subresources: &[SubresourceRules {
         name: "finalize",
-        owns: &[],
         update: |_, new, old| restore(new, old, &["status"]),
         validate: validate_finalize,
     }],

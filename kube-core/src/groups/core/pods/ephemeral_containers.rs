@@ -13,7 +13,7 @@ const EPHEMERAL: [&str; 2] = ["spec", "ephemeralContainers"];
 
 /// The rules for the ephemeral containers subresource.
 pub(super) const EPHEMERAL_CONTAINERS: SubresourceRules =
-    SubresourceRules { name: "ephemeralcontainers", owns: &[&EPHEMERAL], update, validate };
+    SubresourceRules { name: "ephemeralcontainers", update, validate };
 
 /// Discards all changes except those to ephemeral containers.
 fn update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {

@@ -14,17 +14,7 @@ use crate::{
 };
 
 /// The rules for the resize subresource.
-pub(super) const RESIZE: SubresourceRules = SubresourceRules {
-    name: "resize",
-    owns: &[
-        &["spec", "containers", "*", "resources"],
-        &["spec", "containers", "*", "resizePolicy"],
-        &["spec", "initContainers", "*", "resources"],
-        &["spec", "initContainers", "*", "resizePolicy"],
-    ],
-    update,
-    validate,
-};
+pub(super) const RESIZE: SubresourceRules = SubresourceRules { name: "resize", update, validate };
 
 /// The path of the pod-level resources.
 const POD_LEVEL: [&str; 2] = ["spec", "resources"];
