@@ -185,7 +185,13 @@ fn unknown_formats(definition: &Value) -> Vec<Str> {
 
 fn formats(props: &Value, found: &mut Vec<Str>) {
     let format = props.get("format").and_then(Value::as_shared_str);
-    if let Some(format) = format.filter(|f| !f.is_empty() && !schema::is_known_format(f)) {
+    let suits = |format: &str| match props.str_at(&["type"]).unwrap_or("") {
+        "" | "string" => schema::has_format(format, "").is_some(),
+        "integer" => matches!(format, "int32" | "int64"),
+        "number" => matches!(format, "float" | "double"),
+        _ => false,
+    };
+    if let Some(format) = format.filter(|f| !f.is_empty() && !suits(f)) {
         found.push(format.clone());
     }
     let one = |key: &str| props.get(key).filter(|v| v.as_object().is_some());
