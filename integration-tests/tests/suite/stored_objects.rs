@@ -6,6 +6,7 @@ pub(crate) mod go;
 mod limits;
 mod retired;
 mod samples;
+mod servable;
 
 use integration_tests::{Etcd, Server};
 use serde_json::{Value, json};

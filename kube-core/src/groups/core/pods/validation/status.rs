@@ -350,7 +350,7 @@ fn devices(devices: &Field<'_>, errors: &mut Errors) {
         let message = device.at("message");
         if message.is_set() && message.text().is_empty() {
             message.required("must be non-empty if specified", errors);
-        } else if message.text().len() > MAX_MESSAGE {
+        } else if apimachinery::go_text::counted_len(message.text()) > MAX_MESSAGE {
             errors.push(FieldError::too_long(message, MAX_MESSAGE));
         }
         if !seen.insert(text(value, "resourceID")) {
