@@ -15,6 +15,7 @@
 mod autoregister;
 mod availability;
 mod backends;
+mod discovery_documents;
 mod download;
 mod metrics;
 mod monitor;

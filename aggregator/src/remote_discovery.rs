@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{Value, codec::json, meta::GroupVersion, object};
+use apimachinery::meta::GroupVersion;
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version},
     offload,
@@ -15,6 +15,7 @@ use http::{HeaderValue, StatusCode};
 
 use crate::{
     backends::{Backend, Backends},
+    discovery_documents::{self, items},
     download::{Download, Failures, Get},
 };
 
@@ -84,59 +85,16 @@ impl Refresher {
 
 /// Reads a group version from an APIGroupDiscoveryList. Returns `None` for any other document.
 fn read_all(text: &[u8], group: &str, version: &str) -> Result<Option<Resources>, String> {
-    let document = json::decode(text).unwrap_or_default();
-    if document.str_at(&["kind"]) != Some("APIGroupDiscoveryList") {
-        return Ok(None);
-    }
-    let group = items(&document, "items").iter().find(|g| g.str_at(&["metadata", "name"]) == Some(group));
+    let Some(groups) = discovery_documents::groups(text)? else { return Ok(None) };
+    let group = groups.iter().find(|g| g.str_at(&["metadata", "name"]) == Some(group));
     let version = group.and_then(|g| items(g, "versions").iter().find(|v| v.str_at(&["version"]) == Some(version)));
-    let mut resources = version.map_or(Ok(Vec::new()), |version| entries(version, "resources"))?;
-    for resource in &mut resources {
-        // Older clients dereference the kind without a check.
-        let fill = |entry: &mut Value| {
-            if entry.get("responseKind").is_none_or(Value::is_null) {
-                entry.set(&["responseKind"], object! { "group" => "", "version" => "", "kind" => "" });
-            }
-        };
-        fill(resource);
-        resource.get_mut("subresources").and_then(Value::as_array_mut).into_iter().flatten().for_each(fill);
-    }
-    Ok(Some(Resources::from_aggregated(&resources.into())))
+    let resources = version.map(|version| items(version, "resources")).unwrap_or_default();
+    Ok(Some(Resources::from_aggregated(&resources.to_vec().into())))
 }
 
 /// Reads an APIResourceList.
 fn read_list(text: &[u8]) -> Result<Resources, String> {
-    let list = json::decode(text).map_err(|error| error.to_string())?;
-    list.as_object().ok_or("the document is not an object")?;
-    Ok(Resources::from_list(&entries(&list, "resources")?.into()))
-}
-
-fn items<'a>(owner: &'a Value, member: &str) -> &'a [Value] {
-    owner.get(member).and_then(Value::as_array).unwrap_or_default()
-}
-
-/// Returns a list of resources. A value of the wrong type would keep clients from decoding the discovery of all groups.
-fn entries(owner: &Value, member: &str) -> Result<Vec<Value>, String> {
-    match owner.get(member) {
-        Some(list) if !has_type(member, list) => Err("a resource has a value of the wrong type".to_owned()),
-        _ => Ok(items(owner, member).to_vec()),
-    }
-}
-
-/// Returns whether a member of either discovery format has its type.
-fn has_type(name: &str, value: &Value) -> bool {
-    let is_text = |value: &Value| value.as_str().is_some();
-    let is_object = |value: &Value| value.as_object().is_some_and(|all| all.iter().all(|(n, v)| has_type(n, v)));
-    match name {
-        _ if value.is_null() => true,
-        "resources" | "subresources" | "acceptedTypes" => value.as_array().is_some_and(|all| all.iter().all(is_object)),
-        "verbs" | "shortNames" | "categories" => value.as_array().is_some_and(|all| all.iter().all(is_text)),
-        "responseKind" => is_object(value),
-        "namespaced" => value.as_bool().is_some(),
-        "name" | "singularName" | "resource" | "singularResource" | "subresource" | "scope" | "group" | "version"
-        | "kind" | "storageVersionHash" => is_text(value),
-        _ => true,
-    }
+    Ok(Resources::from_list(&discovery_documents::resources(text)?.into()))
 }
 
 impl RemoteGroups for Backends {
@@ -190,12 +148,14 @@ impl RemoteGroups for Backends {
 
 #[cfg(test)]
 mod tests {
+    use apimachinery::{Value, json};
+
     use super::*;
 
     fn read(resources: &str) -> Result<Value, String> {
         let text = format!(
             r#"{{"kind":"APIGroupDiscoveryList","items":[
-                {{"metadata":{{"name":"other"}},"versions":[{{"version":"v1","resources":7}}]}},
+                {{"metadata":{{"name":"other"}},"versions":[{{"version":"v1","resources":[]}}]}},
                 {{"metadata":{{"name":"g"}},"versions":[{{"version":"v1","resources":{resources}}}]}}]}}"#
         );
         read_all(text.as_bytes(), "g", "v1").map(|read| read.expect("aggregated").aggregated)
@@ -204,16 +164,21 @@ mod tests {
     #[test]
     fn missing_kinds_become_empty() {
         let kind = r#""responseKind":{"group":"","version":"","kind":""}"#;
-        let expect = format!(r#"[{{"resource":"a",{kind},"subresources":[{{"subresource":"b",{kind}}}]}}]"#);
+        let expect = format!(
+            r#"[{{"resource":"a",{kind},"scope":"","singularResource":"","verbs":null,
+                "subresources":[{{"subresource":"b",{kind},"verbs":null}}]}}]"#
+        );
         let found = read(r#"[{"resource":"a","responseKind":null,"subresources":[{"subresource":"b"}]}]"#);
         assert_eq!(found.ok(), json::decode(expect.as_bytes()).ok());
     }
 
     #[test]
     fn wrong_types_are_refused() {
-        for bad in ["{}", "[7]", r#"[{"verbs":"get"}]"#, r#"[{"subresources":[{"responseKind":{"kind":1}}]}]"#] {
+        for bad in ["{}", "[7]", r#"[{"verbs":"get"}]"#] {
             assert!(read(bad).is_err(), "{bad}");
             assert!(read_list(format!(r#"{{"resources":{bad}}}"#).as_bytes()).is_err(), "{bad}");
         }
+        assert!(read(r#"[{"subresources":[{"responseKind":{"kind":1}}]}]"#).is_err());
+        assert!(read_list(br#"{"kind":"Status","status":"Failure"}"#).is_err());
     }
 }

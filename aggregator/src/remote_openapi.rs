@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::codec::json;
+use apimachinery::config::{map, object, text, unmarshal};
 use generic_server::{
     offload,
     openapi::{InvalidDocument, RemoteSpec},
@@ -81,7 +81,10 @@ async fn download_v3(backend: &Backend, etag: Option<&HeaderValue>) -> Result<Do
         Download::Changed(index, _) => index,
         refused => return Ok(refused),
     };
-    let index = offload::once(index.len(), || json::decode(&index)).map_err(|error| format!("/openapi/v3: {error}"))?;
+    let entry = object("handler3.OpenAPIV3DiscoveryGroupVersion", [text("serverRelativeURL")]);
+    let shape = object("handler3.OpenAPIV3Discovery", [map("paths", entry)]);
+    let index = offload::once(index.len(), || unmarshal(&shape, &index));
+    let (index, _) = index.map_err(|error| format!("/openapi/v3: {error}"))?;
     match index.str_at(&["paths", &format!("apis/{}/{}", backend.group, backend.version), "serverRelativeURL"]) {
         Some(path) if !path.starts_with('/') => Err(format!("/openapi/v3: {path:?} is not a path")),
         Some(path) => match GET.download(backend, path, etag).await? {

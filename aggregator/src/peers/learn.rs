@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{Str, Value, codec::json, meta::GroupVersionResource};
+use apimachinery::{Str, Value, meta::GroupVersionResource};
 use bytes::Bytes;
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version, priority},
@@ -18,6 +18,7 @@ use outbound::{full, root_cause};
 use storage::cache::{Everything, Scope};
 
 use super::{PROXIED, Peer, Peers};
+use crate::discovery_documents;
 
 /// The maximum size of a discovery document, in bytes.
 const LIMIT: usize = crate::download::LIMIT;
@@ -114,8 +115,7 @@ impl Peers {
         let address = found.into_iter().next().ok_or_else(no_address)?;
         let mut peer = Peer::default();
         for path in ["/api", "/apis"] {
-            let document = self.document(&address, path).await.map_err(|why| ("fetch_discovery", why))?;
-            for group in document.get("items").and_then(Value::as_array).unwrap_or_default() {
+            for group in &self.fetch_groups(&address, path).await.map_err(|why| ("fetch_discovery", why))? {
                 self.add(&mut peer, group);
             }
         }
@@ -154,7 +154,7 @@ impl Peers {
         self.backends.get(group, version).is_some() || self.tables.iter().any(custom)
     }
 
-    async fn document(&self, address: &str, path: &str) -> Result<Value, String> {
+    async fn fetch_groups(&self, address: &str, path: &str) -> Result<Vec<Value>, String> {
         let request = http::Request::get(format!("https://{address}{path}"))
             .header(header::ACCEPT, ACCEPT)
             .header(PROXIED, "true")
@@ -172,6 +172,6 @@ impl Peers {
         }
         let read = tokio::time::timeout(TIMEOUT, Limited::new(answer.into_body(), LIMIT).collect()).await;
         let body: Bytes = read.map_err(late)?.map_err(|error| error.to_string())?.to_bytes();
-        json::decode(&body).map_err(|error| error.to_string())
+        discovery_documents::groups(&body)?.ok_or_else(|| "the document is not an APIGroupDiscoveryList".to_owned())
     }
 }
