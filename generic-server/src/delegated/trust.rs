@@ -3,10 +3,13 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value, codec::json};
+use apimachinery::{
+    Value,
+    config::{built_in, texts, unmarshal},
+};
 use arc_swap::ArcSwap;
 use authn::{ClientCertificates, RequestHeader, RequestHeaderOptions};
-use outbound::{CallError, ClusterClient};
+use outbound::{CallError, ClusterClient, Reply};
 use reload::Watched;
 
 use super::{DelegationError, READ};
@@ -88,7 +91,8 @@ impl ClientTrust {
     async fn look_up(&self, cluster: &ClusterClient) -> Result<u64, DelegationError> {
         let list =
             cluster.get(CONFIG_MAP, READ).await?.ok_or_else(|| CallError::of_answer("not a Kubernetes API server"))?;
-        let list = json::decode(&list).map_err(CallError::of_answer)?;
+        let shape = built_in("io.k8s.api.core.v1.ConfigMapList");
+        let list = Reply::parse(&list).and_then(|reply| reply.decode(&shape)).map_err(CallError::of_answer)?;
         if let Some(found) = list.get("items").and_then(Value::as_array).and_then(<[Value]>::first) {
             self.published.store(Arc::new(parse(found.get("data").unwrap_or(&Value::Null))?));
         }
@@ -124,10 +128,10 @@ fn parse(data: &Value) -> Result<TrustedCertificates, DelegationError> {
         parsed.transpose().map_err(|why| DelegationError::InvalidSetting { key, reason: why.to_string() })
     };
     let list = |key| {
-        let parsed = serde_json::from_str::<Option<Vec<Str>>>(text(key).unwrap_or("[]"));
-        parsed
-            .map(Option::unwrap_or_default)
-            .map_err(|why| DelegationError::InvalidSetting { key, reason: why.to_string() })
+        let parsed = unmarshal(&texts("").schema, text(key).unwrap_or("[]").as_bytes());
+        let (list, _) = parsed.map_err(|why| DelegationError::InvalidSetting { key, reason: why.0 })?;
+        let names = list.as_array().unwrap_or_default().iter().filter_map(Value::as_shared_str);
+        Ok::<Vec<_>, DelegationError>(names.cloned().collect())
     };
     let options = RequestHeaderOptions {
         allowed_names: list("requestheader-allowed-names")?,

@@ -1,13 +1,14 @@
 //! Continue tokens, which mark where a paginated list resumes.
 
-use apimachinery::{Value, codec::json, meta::status::Status, object};
-use base64::{
-    Engine, alphabet,
-    engine::general_purpose::{GeneralPurpose, NO_PAD},
+use apimachinery::{
+    Value,
+    codec::{base64::decode_url, json},
+    config::{self, field, text, unmarshal},
+    meta::status::Status,
+    object,
+    schema::{IntFormat, Schema, Shape},
 };
-
-/// Go-compatible base64, which ignores trailing bits.
-const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
 /// A decoded continue token.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,21 +24,16 @@ impl ContinueToken {
     pub(super) fn token(&self) -> String {
         let revision = self.revision.map_or(-1, |r| r as i64);
         let value = object! { "v" => "meta.k8s.io/v1", "rv" => revision, "start" => self.start.as_str() };
-        URL_SAFE.encode(json::encode(&value))
+        URL_SAFE_NO_PAD.encode(json::encode(&value))
     }
 
     /// Decodes a token. The error is the response to the request that supplied it.
     pub(super) fn open(token: &str) -> Result<Self, Status> {
         let bad =
             |why: String| Status::bad_request(format!("invalid continue token: continue key is not valid: {why}"));
-        let bytes = URL_SAFE.decode(token).map_err(|e| match e {
-            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => {
-                bad(format!("illegal base64 data at input byte {at}"))
-            }
-            // An incomplete group of four.
-            _ => bad(format!("illegal base64 data at input byte {}", token.len() - token.len() % 4)),
-        })?;
-        let value = json::decode(&bytes).map_err(|e| bad(e.to_string()))?;
+        let bytes = decode_url(token).map_err(|e| bad(e.to_string()))?;
+        let fields = [text("v"), field("rv", Schema::of(Shape::Integer(IntFormat::Int64))), text("start")];
+        let (value, _) = unmarshal(&config::object("storage.continueToken", fields), &bytes).map_err(|e| bad(e.0))?;
         let start = value.str_at(&["start"]).unwrap_or("");
         match value.str_at(&["v"]).unwrap_or("") {
             "meta.k8s.io/v1" => {}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    codec::json,
+    config::{self, built_in, unmarshal},
     meta::{Meta, status::Status},
     object,
 };
@@ -120,12 +120,9 @@ impl TolerationLimits {
         if text.is_empty() {
             return Ok(Some(Vec::new()));
         }
-        let list = json::decode(text.as_bytes()).map_err(|why| Status::new(500, "", why.to_string()))?;
-        let wrong = || Status::new(500, "", "json: cannot unmarshal into Go value of type []v1.Toleration");
-        match list {
-            Value::Null => Ok(None),
-            list => list.as_array().map(|list| Some(list.to_vec())).ok_or_else(wrong),
-        }
+        let shape = config::list("", built_in("io.k8s.api.core.v1.Toleration")).schema;
+        let (list, _) = unmarshal(&shape, text.as_bytes()).map_err(|why| Status::new(500, "", why.0))?;
+        Ok(Some(list.as_array().unwrap_or_default().to_vec()))
     }
 }
 

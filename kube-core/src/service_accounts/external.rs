@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH},
 };
 
-use apimachinery::{Value, codec::json, meta::go_text::quote};
+use apimachinery::{Value, codec::json, config, meta::go_text::quote};
 use arc_swap::ArcSwap;
 use auth::single_flight::{Budget, Flight};
 use authn::jwt::{Token, VerifyingKey};
@@ -229,10 +229,12 @@ impl ExternalSigner {
 
 /// Returns the key ID from a header.
 fn read_header(header: &str) -> Result<String, String> {
-    let bytes = BASE64.decode(header).map_err(|why| format!("while unwrapping header: {why}"))?;
-    let header = json::decode(&bytes).map_err(|why| format!("while parsing header JSON: {why}"))?;
-    let members = header.as_object().ok_or("while parsing header JSON: not an object")?;
-    if let Some(unknown) = members.keys().find(|name| !matches!(name.as_str(), "alg" | "kid" | "typ")) {
+    let bytes =
+        apimachinery::codec::base64::decode_url(header).map_err(|why| format!("while unwrapping header: {why}"))?;
+    let shape = config::object("struct", ["alg", "kid", "typ"].map(config::text));
+    let decoded = config::unmarshal(&shape, &bytes);
+    let (header, unknown) = decoded.map_err(|why| format!("while parsing header JSON: {why}"))?;
+    if let Some(unknown) = unknown.first() {
         return Err(format!("while parsing header JSON: json: unknown field {}", quote(unknown)));
     }
     let text = |name: &str| header.str_at(&[name]).unwrap_or_default();

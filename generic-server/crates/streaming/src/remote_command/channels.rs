@@ -1,6 +1,6 @@
 //! Decodes client messages into channel data and channel close signals.
 
-use apimachinery::{Value, json};
+use apimachinery::{Value, config};
 use bytes::{Bytes, BytesMut};
 
 use super::{CLOSE, RESIZE};
@@ -79,16 +79,9 @@ impl Size {
     }
 
     fn read(document: &[u8]) -> Option<Self> {
-        let document = json::decode(document).ok()?;
-        let members = document.as_object()?;
-        let side = |name: &str| {
-            // Match member names case-insensitively, as Go does.
-            let found = members.iter().rfind(|(own, _)| own.eq_ignore_ascii_case(name));
-            match found.map(|(_, value)| value) {
-                None | Some(Value::Null) => Some(0),
-                Some(value) => u16::try_from(value.as_i64()?).ok(),
-            }
-        };
+        let shape = config::object("remotecommand.TerminalSize", ["Width", "Height"].map(config::int32));
+        let (size, _) = config::unmarshal(&shape, document).ok()?;
+        let side = |name: &str| u16::try_from(size.get(name).and_then(Value::as_i64).unwrap_or(0)).ok();
         Some(Size { width: side("Width")?, height: side("Height")? })
     }
 }

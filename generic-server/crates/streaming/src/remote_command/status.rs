@@ -1,6 +1,6 @@
 //! A command's exit status, as received from kubelets and as reported to clients.
 
-use apimachinery::{Value, json};
+use apimachinery::{Value, config, json};
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ impl Outcome {
 
     fn of_status(message: &[u8]) -> Self {
         let failed = |why: String| Outcome::Failed(format!("error stream protocol error: {why}"));
-        let status = match json::decode(message) {
-            Ok(status) if status.as_object().is_some() => status,
-            Ok(_) => return failed(format!("no Status in {}", quoted(message))),
+        let status = match config::unmarshal(&config::built_in("io.k8s.apimachinery.pkg.apis.meta.v1.Status"), message)
+        {
+            Ok((status, _)) => status,
             Err(why) => return failed(format!("{why} in {}", quoted(message))),
         };
         match status.str_at(&["status"]).unwrap_or_default() {
@@ -81,7 +81,7 @@ impl Outcome {
         if status.str_at(&["reason"]) != Some("NonZeroExitCode") {
             return Outcome::Failed(status.str_at(&["message"]).unwrap_or_default().to_owned());
         }
-        let Some(details) = status.get("details").filter(|details| !details.is_null()) else {
+        let Some(details) = status.get("details") else {
             return failed("details must be set".to_owned());
         };
         let causes = details.get("causes").and_then(Value::as_array).unwrap_or_default();

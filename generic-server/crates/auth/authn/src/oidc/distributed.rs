@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use apimachinery::{Map, Str, Value, meta::go_text};
+use apimachinery::{Map, Str, Value, config, json, meta::go_text, schema::Schema};
 use outbound::ReloadingClient;
 use tokio_util::sync::CancellationToken;
 
@@ -59,15 +59,19 @@ impl DistributedClaims {
             return Ok(None);
         }
         let Some(names) = claims.get("_claim_names") else { return Ok(None) };
-        let wrong = |what: &str, value: &Value| format!("oidc: {what}: json: cannot unmarshal {}", value.type_name());
-        let names = names.as_object().ok_or_else(|| wrong("error parsing distributed claim names", names))?;
+        let decode = |values: Schema, value: &Value, what: &str| {
+            let decoded = config::unmarshal(&config::map("", values).schema, &json::encode(value));
+            decoded.map(|(map, _)| map).map_err(|why| format!("oidc: {what}: {why}"))
+        };
+        let names = decode(config::string(), names, "error parsing distributed claim names")?;
         let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources")?;
-        let sources = sources.as_object().ok_or_else(|| wrong("could not parse claim sources", sources))?;
+        let endpoint = config::object("oidc.endpoint", ["endpoint", "access_token", "JWT"].map(config::text));
+        let sources = decode(endpoint, sources, "could not parse claim sources")?;
         let Some(source) = names.get(&self.claim).and_then(Value::as_shared_str) else { return Ok(None) };
         let endpoint = sources
             .get(source)
             .ok_or_else(|| format!("id token _claim_names contained a source {source} missing in _claims_sources"))?;
-        let text = |name: &str| endpoint.get(name).and_then(Value::as_shared_str).filter(|t| !t.is_empty()).cloned();
+        let text = |name: &str| endpoint.get(name).and_then(Value::as_shared_str).cloned();
         Ok(text("endpoint").map(|url| (url, text("access_token"))))
     }
 

@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::codec::json;
+use apimachinery::{
+    config::{list, named, object, unmarshal},
+    schema::Schema,
+};
 use arc_swap::ArcSwap;
 use auth::single_flight::{Budget, Flight};
 use outbound::ReloadingClient;
@@ -91,9 +94,11 @@ impl RemoteKeys {
             self.metrics.keys_failed();
             return Err(format!("oidc: get keys failed: {}", document.said()));
         }
-        let keys = json::decode(&document.body)
+        // The keys stay untyped, because one that cannot be used is skipped.
+        let shape = object("jose.JSONWebKeySet", [list("keys", named("jose.JSONWebKey", Schema::default()))]);
+        let keys = unmarshal(&shape, &document.body)
             .map_err(|e| e.to_string())
-            .and_then(|set| keys_of_set(&set).map_err(|e| e.to_string()));
+            .and_then(|(set, _)| keys_of_set(&set).map_err(|e| e.to_string()));
         let keys = keys.inspect_err(|_| self.metrics.keys_failed());
         let keys = keys.map_err(|why| format!("oidc: failed to decode keys: {why}"))?;
         self.metrics.keys_fetched(&document.body);

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{Str, codec::json, meta::go_text};
+use apimachinery::{Str, config, meta::go_text};
 use outbound::ReloadingClient;
 use tokio_util::sync::CancellationToken;
 
@@ -119,7 +119,10 @@ impl Provider {
         if found.status != 200 {
             return Err(found.said());
         }
-        let document = json::decode(&found.body)
+        let urls =
+            ["issuer", "authorization_endpoint", "token_endpoint", "jwks_uri", "userinfo_endpoint"].map(config::text);
+        let fields = urls.into_iter().chain([config::texts("id_token_signing_alg_values_supported")]);
+        let (document, _) = config::unmarshal(&config::object("oidc.providerJSON", fields), &found.body)
             .map_err(|why| format!("oidc: failed to decode provider discovery object: {why}"))?;
         let text = |name: &str| document.str_at(&[name]).unwrap_or_default();
         if text("issuer") != self.issuer {
