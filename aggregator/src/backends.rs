@@ -8,9 +8,8 @@ use std::{
     },
 };
 
-use apimachinery::{Str, Value, meta::GroupVersion};
+use apimachinery::{Str, Value, codec::base64, meta::GroupVersion};
 use arc_swap::{ArcSwap, ArcSwapOption};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use generic_server::{discovery::Resources, endpoint::Endpoint, openapi::RemoteSpec};
 use outbound::{
     Asker, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable, egress::Network,
@@ -272,7 +271,7 @@ fn client(
     certificates: &ServerCertificates,
 ) -> Result<HttpsClient, String> {
     let insecure = spec.get("insecureSkipTLSVerify").and_then(Value::as_bool).unwrap_or(false);
-    let bundle = STANDARD.decode(spec.str_at(&["caBundle"]).unwrap_or("")).map_err(|e| e.to_string())?;
+    let bundle = base64::decode(spec.str_at(&["caBundle"]).unwrap_or("")).map_err(|e| e.to_string())?;
     let trust = match bundle.as_slice() {
         _ if insecure => Trust::Anybody,
         [] => Trust::System,

@@ -30,7 +30,7 @@ impl Cluster {
         Some(Cluster {
             server: cluster.str_at(&["server"])?.to_owned(),
             server_name: cluster.str_at(&["tls-server-name"]).map(str::to_owned),
-            authorities: STANDARD.decode(cluster.str_at(&["certificate-authority-data"])?).ok()?,
+            authorities: apimachinery::codec::base64::decode(cluster.str_at(&["certificate-authority-data"])?).ok()?,
         })
     }
 

@@ -7,7 +7,6 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, TimeForm, Timestamp, status::Status},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use storage::cache::Object;
 
 use crate::{
@@ -49,7 +48,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
 /// Returns the seconds until a token expires, or `None` if it never does. An unparsable time counts as expired.
 fn seconds_left(secret: &Value, now: i64) -> Option<i64> {
     let expiration = secret.str_at(&["data", "expiration"]).filter(|text| !text.is_empty())?;
-    let text = STANDARD.decode(expiration).ok().and_then(|text| String::from_utf8(text).ok());
+    let text = apimachinery::codec::base64::decode(expiration).ok().and_then(|text| String::from_utf8(text).ok());
     let ends = text.and_then(|text| Timestamp::parse(&text, TimeForm::Seconds).ok());
     Some(ends.map_or(0, |ends| ends.seconds().saturating_sub(now)))
 }
@@ -57,6 +56,7 @@ fn seconds_left(secret: &Value, now: i64) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use apimachinery::object;
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
 
     use super::*;
 

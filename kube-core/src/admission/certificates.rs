@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Value, meta::status::Status};
+use apimachinery::{Value, codec::base64, meta::status::Status};
 use async_trait::async_trait;
 use auth::{Authorizer, User};
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use crate::groups::{
@@ -83,7 +82,7 @@ impl Admission for SubjectRestriction {
             return Ok(());
         }
         let pem = object.str_at(&["spec", "request"]).unwrap_or_default();
-        let parsed = parse_request(&BASE64.decode(pem).unwrap_or_default())
+        let parsed = parse_request(&base64::decode(pem).unwrap_or_default())
             .map_err(|why| a.forbidden(object, format!("failed to parse CSR: {why}")))?;
         if parsed.organizations().iter().any(|group| group == User::MASTERS) {
             let why = format!("use of {API_CLIENT} signer with {} group is not allowed", User::MASTERS);

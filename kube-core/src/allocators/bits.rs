@@ -214,7 +214,7 @@ fn parse(stored: &[u8]) -> Result<(String, Vec<u8>), String> {
     };
     let range = object.str_at(&["range"]).unwrap_or_default().to_owned();
     let data = object.get("data").and_then(Value::as_str).unwrap_or_default();
-    Ok((range, BASE64.decode(data).map_err(|e| e.to_string())?))
+    Ok((range, apimachinery::codec::base64::decode(data).map_err(|e| e.to_string())?))
 }
 
 #[cfg(test)]

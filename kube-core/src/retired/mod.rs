@@ -7,8 +7,11 @@ pub(crate) mod budgets;
 mod networking;
 mod workloads;
 
-use apimachinery::{Str, Value, array, codec::pem, object};
-use base64::{Engine as _, prelude::BASE64_STANDARD};
+use apimachinery::{
+    Str, Value, array,
+    codec::{base64, pem},
+    object,
+};
 use x509::CertificateRequest;
 
 use crate::{
@@ -72,7 +75,7 @@ fn signing_request(request: &mut Value) {
 
 /// Infers the signer of a request that predates signer names.
 fn signer(spec: &Value) -> &'static str {
-    let text = BASE64_STANDARD.decode(spec.str_at(&["request"]).unwrap_or("")).unwrap_or_default();
+    let text = base64::decode(spec.str_at(&["request"]).unwrap_or("")).unwrap_or_default();
     let usages = spec.get("usages").and_then(Value::as_array).unwrap_or_default();
     let usages: Vec<&str> = usages.iter().filter_map(Value::as_str).collect();
     let block = pem::first(&text).map(|(block, _)| block).filter(|block| block.label == b"CERTIFICATE REQUEST");

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    codec::json,
+    codec::{base64, json},
     meta::{Meta, Status, TimeForm, Timestamp},
     object,
 };
 use auth::{User, service_account_of_name};
 use authn::{TokenError, TokenNotes};
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::Registry;
 
 use super::{
@@ -108,7 +107,7 @@ impl Legacy {
         if meta.is_terminating() {
             return Err(invalidated());
         }
-        let held = secret.str_at(&["data", "token"]).and_then(|data| BASE64.decode(data).ok()).unwrap_or_default();
+        let held = secret.str_at(&["data", "token"]).and_then(|data| base64::decode(data).ok()).unwrap_or_default();
         if held != token.as_bytes() {
             return Err(TokenError::Invalid("Token does not match server's copy".to_owned()));
         }

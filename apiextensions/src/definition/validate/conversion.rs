@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Str, Value,
+    codec::base64,
     meta::{
         field_error::{FieldError, is_full},
         names,
@@ -42,8 +43,7 @@ fn ca_bundle(definition: &Value) -> Option<&str> {
 }
 
 fn is_pem(bundle: &str) -> bool {
-    use base64::{Engine, engine::general_purpose::STANDARD};
-    STANDARD.decode(bundle).is_ok_and(|pem| x509::Roots::from_bundle(&pem).is_ok())
+    base64::decode(bundle).is_ok_and(|pem| x509::Roots::from_bundle(&pem).is_ok())
 }
 
 /// Validates the conversion. Field names in upstream's internal form differ from the API's.

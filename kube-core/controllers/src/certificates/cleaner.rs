@@ -5,10 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Value,
-    codec::pem,
+    codec::{base64, pem},
     meta::{Meta, TimeForm, Timestamp, status::Status},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::REQUESTS;
 use crate::{
@@ -62,7 +61,7 @@ fn ends_at(request: &Value) -> Option<i64> {
 
 /// Returns the expiry of a base64-encoded PEM certificate.
 fn expiry(certificate: &str) -> Option<i64> {
-    let text = STANDARD.decode(certificate).ok()?;
+    let text = base64::decode(certificate).ok()?;
     let (block, _) = pem::first(&text)?;
     Some(x509::Certificate::parse(&block.der).ok()?.not_after())
 }

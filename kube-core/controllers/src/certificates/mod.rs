@@ -9,7 +9,7 @@ mod signer;
 
 use apimachinery::{
     Value,
-    codec::pem,
+    codec::{base64, pem},
     meta::{GrRef, TimeForm, Timestamp, status::Status},
     object,
 };
@@ -48,13 +48,12 @@ fn usages(request: &Value) -> Vec<&str> {
 
 /// Parses the base64-encoded PEM request.
 fn parsed(request: &Value) -> Result<CertificateRequest, Status> {
-    use base64::{Engine as _, engine::general_purpose::STANDARD};
     let wrong = |why: &dyn std::fmt::Display| {
         let name = apimachinery::meta::Meta::of(request).name();
         Status::internal_error(format!("unable to parse csr {name:?}: {why}"))
     };
     let text = request.str_at(&["spec", "request"]).unwrap_or_default();
-    let text = STANDARD.decode(text).map_err(|error| wrong(&error))?;
+    let text = base64::decode(text).map_err(|error| wrong(&error))?;
     let block = pem::first(&text).map(|(block, _)| block).filter(|block| block.label == b"CERTIFICATE REQUEST");
     let block = block.ok_or_else(|| wrong(&"PEM block type must be CERTIFICATE REQUEST"))?;
     CertificateRequest::parse(&block.der).map_err(|error| wrong(&error))

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
+    codec::base64,
     meta::{Meta, status::Status},
 };
 use async_trait::async_trait;
 use auth::Authorizer;
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
@@ -273,7 +273,7 @@ fn signing_request(a: &Attributes<'_>, request: &Value, node: &str) -> Result<()
     }
     let pem = request.str_at(&["spec", "request"]).unwrap_or_default();
     let parsed =
-        parse_request(&BASE64.decode(pem).unwrap_or_default()).map_err(|why| format!("unable to parse csr: {why}"))?;
+        parse_request(&base64::decode(pem).unwrap_or_default()).map_err(|why| format!("unable to parse csr: {why}"))?;
     let wanted = format!("system:node:{node}");
     holds(parsed.common_name() == wanted, format_args!("can only create a node CSR with CN={wanted}"))
 }

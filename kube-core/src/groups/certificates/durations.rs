@@ -1,8 +1,11 @@
 //! Counts the issued certificates whose requests asked for a duration, and those that got it.
 
-use apimachinery::{Value, codec::pem, meta::Status};
+use apimachinery::{
+    Value,
+    codec::{base64, pem},
+    meta::Status,
+};
 use async_trait::async_trait;
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use prometheus::{IntCounterVec, Opts};
 use registry::{Reservation, Reserve};
 use x509::Certificate;
@@ -46,7 +49,7 @@ fn certificate(request: &Value) -> Option<&str> {
 
 /// Returns the seconds for which the first certificate of a chain is valid.
 fn lifetime(chain: &str) -> Option<i64> {
-    let chain = BASE64.decode(chain).ok()?;
+    let chain = base64::decode(chain).ok()?;
     let (block, _) = pem::first(&chain)?;
     let (not_before, not_after) = Certificate::parse(&block.der).ok()?.validity();
     Some(not_after - not_before)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
+    codec::base64,
     meta::{
         field_error::{BadValue, FieldError},
         names,
@@ -11,7 +12,6 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use auth::Authorizer;
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::{
     Consult, ValidationRequest,
     printer::{Doc, NAME, Table, items, labels, name, text, text_at},
@@ -84,7 +84,7 @@ fn uid(uid: &Field<'_>, errors: &mut Errors) {
 
 /// Decodes a base64 field.
 pub(super) fn decoded(data: &Field<'_>) -> Vec<u8> {
-    BASE64.decode(data.text()).unwrap_or_default()
+    base64::decode(data.text()).unwrap_or_default()
 }
 
 fn omitted(field: &Field<'_>, why: &str, errors: &mut Errors) {

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Map, Value,
+    codec::base64,
     meta::{TimeForm, Timestamp, names},
     object,
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::resource::WriteContext;
 
 use super::{conditions, request};
@@ -160,7 +160,7 @@ const USAGES: [&str; 23] = [
 ];
 
 fn decoded(data: &Field<'_>) -> Vec<u8> {
-    BASE64.decode(data.text()).unwrap_or_default()
+    base64::decode(data.text()).unwrap_or_default()
 }
 
 /// Validates a request, tolerating problems that the old one already had.

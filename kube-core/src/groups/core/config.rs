@@ -173,7 +173,7 @@ fn names_its_account(secret: &Field<'_>, errors: &mut Errors) {
 
 /// Validates JSON content without revealing it in errors.
 fn holds_json(value: &Field<'_>, errors: &mut Errors) {
-    let content = BASE64.decode(value.text()).unwrap_or_default();
+    let content = apimachinery::codec::base64::decode(value.text()).unwrap_or_default();
     let why = match json::decode(&content) {
         Err(why) => why.to_string(),
         Ok(Value::Object(_) | Value::Null) => return,
@@ -201,7 +201,9 @@ fn secret_warnings(_features: &Features, secret: &Value, _old: Option<&Value>) -
     if secret.str_at(&["type"]) != Some("kubernetes.io/tls") {
         return Vec::new();
     }
-    let part = |key: &str| BASE64.decode(secret.str_at(&["data", key]).unwrap_or_default()).unwrap_or_default();
+    let part = |key: &str| {
+        apimachinery::codec::base64::decode(secret.str_at(&["data", key]).unwrap_or_default()).unwrap_or_default()
+    };
     key_pair::problem(&part("tls.crt"), &part("tls.key")).into_iter().collect()
 }
 

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use apimachinery::{
-    Value, json,
+    Value,
+    codec::base64,
+    json,
     meta::{go_text::quote, go_url::GoUrl, status::Status},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use generic_server::{
     Body,
@@ -225,7 +226,7 @@ fn tunnel_headers(request: &Request) -> HeaderMap {
 /// Parses a tunnel handshake, whose key must be 16 bytes in Base64.
 fn tunnel_handshake(request: &Request) -> Result<Handshake, Refusal> {
     let key = header_of(&request.headers, header::SEC_WEBSOCKET_KEY);
-    if STANDARD.decode(key).map_or(0, |key| key.len()) != 16 {
+    if base64::decode(key).map_or(0, |key| key.len()) != 16 {
         return Err(Refusal { status: StatusCode::BAD_REQUEST, text: "" });
     }
     Handshake::read(&request.method, &request.headers)

@@ -9,7 +9,6 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use auth::User;
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 
 use crate::{TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of};
 
@@ -104,7 +103,10 @@ enum SecretError {
 /// Validates a token against its secret and returns its user.
 fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User, SecretError> {
     let data = |key: &str| {
-        let text = held.str_at(&["data", key]).and_then(|text| BASE64.decode(text).ok()).unwrap_or_default();
+        let text = held
+            .str_at(&["data", key])
+            .and_then(|text| apimachinery::codec::base64::decode(text).ok())
+            .unwrap_or_default();
         String::from_utf8(text).unwrap_or_default()
     };
     if Meta::of(held).is_terminating() {
@@ -155,6 +157,7 @@ fn same(a: &[u8], b: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use apimachinery::object;
+    use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 
     use super::*;
 

@@ -1,7 +1,6 @@
 //! Bearer tokens for WebSockets. Browsers cannot set headers on them, so a token may be sent as a subprotocol.
 
 use auth::header_text;
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{
     HeaderMap, HeaderValue,
     header::{CONNECTION, SEC_WEBSOCKET_PROTOCOL, UPGRADE},
@@ -47,7 +46,7 @@ pub fn take_token(headers: &mut HeaderMap) -> Result<Option<String>, WebSocketTo
     if tokens.len() > 1 {
         return Err(WebSocketTokenError::Several);
     }
-    let token = URL_SAFE_NO_PAD.decode(&first[PREFIX.len()..]);
+    let token = apimachinery::codec::base64::decode_url(&first[PREFIX.len()..]);
     let token = token.map_err(|_| WebSocketTokenError::Encoding)?;
     let token = String::from_utf8(token).map_err(|_| WebSocketTokenError::NotUtf8)?;
     match (token.is_empty(), others.is_empty()) {

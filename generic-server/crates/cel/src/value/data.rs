@@ -5,8 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use apimachinery::{Str, Value as Json, codec::json::encode_into, schema::ListType};
-use base64::{Engine, engine::general_purpose::STANDARD};
+use apimachinery::{
+    Str, Value as Json,
+    codec::{base64, json::encode_into},
+    schema::ListType,
+};
 
 use super::{Error, Result, Value, time};
 use crate::types::{
@@ -46,7 +49,7 @@ pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
         (DeclKind::Int, Json::Float(f)) if f.fract() == 0.0 => Ok(Value::Int(*f as i64)),
         (DeclKind::Double, Json::Int(i)) => Ok(Value::Double(*i as f64)),
         (DeclKind::Double, Json::Float(f)) => Ok(Value::Double(*f)),
-        (DeclKind::Bytes, Json::String(s)) => match STANDARD.decode(s.as_str()) {
+        (DeclKind::Bytes, Json::String(s)) => match base64::decode(s.as_str()) {
             Ok(bytes) => Ok(Value::Bytes(bytes.into())),
             Err(e) => Err(Error::Failed(format!("Invalid byte formatted string {s}: {e}"))),
         },

@@ -138,7 +138,8 @@ impl Webhook {
 
     /// Creates a webhook from the `clientConfig` of a webhook configuration or custom resource definition.
     pub fn of_config(config: &Value, services: Arc<Resolver>) -> Self {
-        let bundle = STANDARD.decode(config.str_at(&["caBundle"]).unwrap_or_default()).unwrap_or_default();
+        let bundle =
+            apimachinery::codec::base64::decode(config.str_at(&["caBundle"]).unwrap_or_default()).unwrap_or_default();
         Webhook::new(WebhookTarget::of(config), bundle, services)
     }
 

@@ -4,14 +4,10 @@
 use std::{collections::HashSet, time::Duration};
 
 use apimachinery::{
-    codec::json,
+    codec::{base64, json},
     config::{APISERVER_CONFIG_SIBLINGS, ConfigError, ConfigKind, Untyped, list, object, pointer, root, text, texts},
     meta::GoDuration,
     schema::{Field, IntFormat, Schema, Shape},
-};
-use base64::{
-    Engine, alphabet,
-    engine::{GeneralPurpose, general_purpose::PAD},
 };
 use serde::Deserialize;
 
@@ -139,13 +135,7 @@ impl std::fmt::Debug for Key {
 impl Key {
     /// Returns the decoded key, which is empty if it is not valid base64.
     pub(super) fn secret(&self) -> Vec<u8> {
-        self.decoded().unwrap_or_default()
-    }
-
-    /// Decodes the key as Go does, which skips line breaks and does not look at the unused bits.
-    fn decoded(&self) -> Result<Vec<u8>, base64::DecodeError> {
-        GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true))
-            .decode(self.secret.replace(['\r', '\n'], ""))
+        base64::decode(&self.secret).unwrap_or_default()
     }
 }
 
@@ -329,7 +319,7 @@ impl Validation {
                 self.required(&secret, "secret is a mandatory field for a key");
                 continue;
             }
-            match key.decoded() {
+            match base64::decode(&key.secret) {
                 Err(_) => self.invalid(&secret, "REDACTED", "secrets must be base64 encoded"),
                 Ok(bytes) if !sizes.contains(&bytes.len()) => {
                     let sizes = sizes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");

@@ -131,7 +131,8 @@ impl VerifyingKey {
     /// Parses a JSON Web Key. Returns `None` for invalid keys and unsupported types (shared secrets, Ed25519).
     pub fn of_jwk(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk.str_at(&[name]);
-        let number = |name: &str| BASE64.decode(text(name)?).ok().filter(|bytes| !bytes.is_empty());
+        let number =
+            |name: &str| apimachinery::codec::base64::decode_url(text(name)?).ok().filter(|bytes| !bytes.is_empty());
         let id = Str::from(text("kid").unwrap_or_default());
         match text("kty")? {
             "RSA" => {
