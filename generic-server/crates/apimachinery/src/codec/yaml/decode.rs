@@ -263,9 +263,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn binary(&mut self, text: &str) -> Scalar {
-        use base64::Engine as _;
-        let packed: String = text.split(['\n', '\r']).collect();
-        match base64::engine::general_purpose::STANDARD.decode(packed) {
+        match crate::codec::base64::decode(text) {
             Ok(bytes) => {
                 if std::str::from_utf8(&bytes).is_err() {
                     self.warn(|| "!!binary data that is not valid UTF-8 is replaced with U+FFFD".into());

@@ -4,7 +4,10 @@ mod algorithm;
 mod key;
 
 pub use algorithm::Algorithm;
-use apimachinery::{Str, Value, codec::json};
+use apimachinery::{
+    Str, Value,
+    codec::{base64::decode_url, json},
+};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 pub use key::{KeySetError, KeyType, VerifyingKey, VerifyingKeyError, keys_of_set};
 
@@ -29,15 +32,16 @@ impl<'a> Token<'a> {
         if text.len() > MAX_LEN {
             return None;
         }
-        let (message, signature) = text.rsplit_once('.')?;
+        // As upstream, a token may come with the final line break of its file or response.
+        let (message, signature) = text.trim_ascii().rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
         let object = |part: &str| {
-            let bytes = BASE64.decode(part).ok()?;
+            let bytes = decode_url(part).ok()?;
             json::decode_strict(&bytes).ok().filter(|(value, _)| value.as_object().is_some())
         };
         let (header, repeated) = object(header)?;
         let key_id = header.get("kid").is_none_or(|id| id.is_null() || id.as_str().is_some());
-        let signature = BASE64.decode(signature).ok()?;
+        let signature = decode_url(signature).ok()?;
         let (claims, doubled) = object(claims)?;
         (key_id && repeated.is_empty()).then_some(Token { message, signature, header, claims, doubled })
     }
@@ -85,7 +89,7 @@ pub fn assemble<E>(
 
 /// Returns the `kid` in a token's header if it is set but not a string.
 pub fn wrong_key_id(text: &str) -> Option<Value> {
-    let header = BASE64.decode(text.split('.').next()?).ok()?;
+    let header = decode_url(text.split('.').next()?).ok()?;
     let id = json::decode(&header).ok()?.get("kid")?.clone();
     (!id.is_null() && id.as_str().is_none()).then_some(id)
 }
@@ -97,7 +101,7 @@ pub fn claimed_issuer(text: &str) -> Option<Str> {
     if text.len() > MAX_LEN {
         return None;
     }
-    let claims = json::decode(&BASE64.decode(claims).ok()?).ok()?;
+    let claims = json::decode(&decode_url(claims).ok()?).ok()?;
     match claims.as_object()?.get("iss") {
         None | Some(Value::Null) => Some(Str::default()),
         Some(issuer) => issuer.as_shared_str().cloned(),
@@ -118,6 +122,7 @@ mod tests {
             assert!(Token::parse(text).is_none(), "{text:.20}");
         }
         assert!(Token::parse("e30.e30.").is_some());
+        assert_eq!(Token::parse("e30.e30.YQ \r\n").expect("a token").signature, b"a");
         let twice = format!("e30.{}.", encoded(r#"{"exp":1,"exp":9999999999}"#));
         assert_eq!(Token::parse(&twice).expect("a token").doubled, ["duplicate field \"exp\""]);
     }
