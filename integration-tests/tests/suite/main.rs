@@ -64,6 +64,7 @@ mod remote_objects;
 mod repeated_applies;
 mod request_memory;
 mod restricted;
+mod reviews;
 mod safe_deletions;
 mod scenarios;
 mod service_controllers;
