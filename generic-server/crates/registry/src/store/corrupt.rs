@@ -80,8 +80,12 @@ impl Lister {
 
     /// Rejects with 422 unless the object `name` exists and is unreadable.
     pub async fn check_unreadable(&self, namespace: &str, name: &str) -> Result<(), Status> {
+        self.unreadable_entry(namespace, name).await.map(drop)
+    }
+
+    async fn unreadable_entry(&self, namespace: &str, name: &str) -> Result<CacheEntry, Status> {
         match self.entry(&self.key(namespace, name), ReadAt::Latest).await? {
-            Some(CacheEntry::Broken(_)) => Ok(()),
+            Some(entry @ CacheEntry::Broken(_)) => Ok(entry),
             _ => {
                 // Upstream names the resource where a kind should be.
                 let kind = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
@@ -94,10 +98,11 @@ impl Lister {
 }
 
 impl Registry {
-    /// Deletes the unreadable object `name`, ignoring preconditions and finalizers.
+    /// Deletes the unreadable object `name`, ignoring preconditions and finalizers. Rejects any other with 422.
     pub async fn delete_unreadable(&self, write: &mut Write<'_>, name: &str) -> Result<Deleted, Status> {
         let key = self.key(write.namespace, name);
-        let entry = self.entry(&key, ReadAt::Latest).await?.ok_or_else(|| self.not_found(name))?;
+        // Only the revision that was found unreadable is deleted, so an object that is repaired meanwhile stays.
+        let entry = self.unreadable_entry(write.namespace, name).await?;
         let attributes = Attributes { dry_run: false, ..write.attributes(Operation::Delete, name, None) };
         self.admission.mutate(&attributes, &mut Value::Null, write.warnings).await?;
         self.admission.validate(&attributes, &Value::Null, write.warnings).await?;
