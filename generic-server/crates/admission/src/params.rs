@@ -94,7 +94,7 @@ impl ParamRef {
         };
         let mut objects =
             self.select(registry, &registry.synced().await.map_err(ParamError::Unavailable)?, namespace)?;
-        if objects.is_empty() && self.deny {
+        if objects.is_empty() && (self.deny || self.selector.is_none()) {
             // Another server may have just created them.
             objects = self.select(registry, &registry.current().await.map_err(ParamError::Unavailable)?, namespace)?;
         }

@@ -79,6 +79,34 @@ fn start_before_etcd_hides_nothing() {
 }
 
 #[test]
+fn lagging_replica_finds_new_params() {
+    let etcd = Etcd::start();
+    let lag = Lag::to(&etcd);
+    let (first, lagging) = (server_on(&etcd.url()), server_on(&lag.url));
+    let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic";
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]});
+    let policy = json!({"paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
+        "matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]});
+    first.made(&format!("{policies}ies"), json!({"metadata": {"name": "p"}, "spec": policy}));
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"],
+        "paramRef": {"name": "param", "parameterNotFoundAction": "Allow"}});
+    first.made(&format!("{policies}ybindings"), json!({"metadata": {"name": "p"}, "spec": binding}));
+    let add_param = |namespace: &str| {
+        first.made(&format!("/api/v1/namespaces/{namespace}/configmaps"), json!({"metadata": {"name": "param"}}));
+    };
+    let create = |namespace: &str| {
+        let path = format!("/api/v1/namespaces/{namespace}/secrets?dryRun=All");
+        lagging.request("POST", &path, Some(&json!({"metadata": {"name": "s"}}))).status
+    };
+    add_param("kube-public");
+    lagging.in_the_end("the policy is enforced", || create("kube-public") == 422);
+    assert_eq!(create("default"), 201);
+    lag.set(100);
+    add_param("default");
+    assert_eq!(create("default"), 422);
+}
+
+#[test]
 fn lagging_replica_confirms_a_miss() {
     let etcd = Etcd::start();
     let lag = Lag::to(&etcd);
