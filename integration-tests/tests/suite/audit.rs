@@ -77,6 +77,27 @@ fn who_did_what_and_what_came_of_it_is_recorded_as_the_policy_says() {
 }
 
 #[test]
+fn failed_validations_are_recorded_together() {
+    let server = audited(&[]);
+    let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic";
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]});
+    let validations = vec![json!({"expression": "false"}); 30];
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": validations});
+    server.made(&format!("{policies}ies"), json!({"metadata": {"name": "p"}, "spec": policy}));
+    for name in ["a", "b"] {
+        let binding = json!({"metadata": {"name": name}, "spec": {"policyName": "p", "validationActions": ["Audit"]}});
+        server.made(&format!("{policies}ybindings"), binding);
+    }
+    let maps = "/api/v1/namespaces/default/configmaps";
+    server.made(maps, json!({"metadata": {"name": "a"}}));
+    let noted = &event(&server, maps)["annotations"]["validation.policy.admission.k8s.io/validation_failure"];
+    let failures: Vec<Value> = serde_json::from_str(noted.as_str().expect("an annotation")).expect("a list");
+    let indexes: Vec<_> = failures.iter().filter_map(|failure| failure["expressionIndex"].as_u64()).collect();
+    assert_eq!(indexes, (0..30).chain(0..20).collect::<Vec<_>>());
+    assert_ne!(failures[0]["binding"], failures[30]["binding"]);
+}
+
+#[test]
 fn what_is_refused_and_what_lasts_is_recorded_too() {
     let server = audited(&[]);
     let get = |path: &str, token: &str| {

@@ -27,8 +27,10 @@ use crate::{
 
 /// The maximum length of a message produced by an expression, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
-/// The annotation that records the first failed validation.
+/// The annotation that records the failed validations.
 const FAILURE: &str = "validation.policy.admission.k8s.io/validation_failure";
+/// The maximum number of validations in that annotation, as in upstream since v1.37.
+const MAX_FAILURES: usize = 50;
 /// The maximum length of an audit annotation, in bytes.
 const MAX_NOTE: usize = 10 * 1024;
 
@@ -225,22 +227,30 @@ fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_NOTE)]
 }
 
-/// The audit annotations of a policy's bindings: the distinct values of each key, in order.
+/// The audit annotations of a write.
 #[derive(Default)]
-struct Notes(Vec<(String, Vec<String>)>);
+struct Notes {
+    /// The policies' own annotations: the distinct values of each key, in order.
+    values: Vec<(String, Vec<String>)>,
+    /// The failed validations with the Audit action, as JSON. Differs: v1.36 records only the first.
+    failures: Vec<String>,
+}
 
 impl Notes {
     fn add(&mut self, policy: &str, key: &str, value: String) {
         let key = format!("{policy}/{key}");
-        match self.0.iter_mut().find(|(own, _)| *own == key) {
-            None => self.0.push((key, vec![value])),
+        match self.values.iter_mut().find(|(own, _)| *own == key) {
+            None => self.values.push((key, vec![value])),
             Some((_, values)) if values.contains(&value) => {}
             Some((_, values)) => values.push(value),
         }
     }
 
     fn publish(self, a: &Attributes<'_>) {
-        for (key, values) in self.0 {
+        if !self.failures.is_empty() {
+            a.annotate(audit::Level::Metadata, FAILURE, format!("[{}]", self.failures.join(",")));
+        }
+        for (key, values) in self.values {
             a.annotate(audit::Level::Metadata, key, values.join(", "));
         }
     }
@@ -250,7 +260,7 @@ impl Notes {
 fn failure_note(policy: &str, binding: &Binding, finding: &Finding) -> String {
     let mut out = Vec::new();
     for (key, value) in
-        [("[{\"message\":", finding.message.as_str()), (",\"policy\":", policy), (",\"binding\":", &binding.name)]
+        [("{\"message\":", finding.message.as_str()), (",\"policy\":", policy), (",\"binding\":", &binding.name)]
     {
         out.extend_from_slice(key.as_bytes());
         json::write_string(&mut out, value);
@@ -262,7 +272,7 @@ fn failure_note(policy: &str, binding: &Binding, finding: &Finding) -> String {
         }
         json::write_string(&mut out, action);
     }
-    out.extend_from_slice(b"]}]");
+    out.extend_from_slice(b"]}");
     String::from_utf8_lossy(&out).into_owned()
 }
 
@@ -359,9 +369,8 @@ impl Validating {
         for finding in &findings.findings {
             self.act((policy, binding), finding, elapsed, warnings, refusal);
             let is_noted = !finding.is_ignored && binding.actions.iter().any(|action| action == "Audit");
-            if is_noted {
-                let value = failure_note(&policy.name, binding, finding);
-                found.subject.a.annotate(audit::Level::Metadata, FAILURE, value);
+            if is_noted && notes.failures.len() < MAX_FAILURES {
+                notes.failures.push(failure_note(&policy.name, binding, finding));
             }
         }
         for (key, value) in findings.notes {
