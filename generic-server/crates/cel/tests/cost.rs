@@ -54,6 +54,23 @@ fn estimates_and_charges() {
 }
 
 #[test]
+fn object_names_are_short() {
+    let estimate = |metadata: &str, text: &str| {
+        let schema = format!(r#"{{"type":"object","properties":{{"metadata":{{"type":"object"{metadata}}}}}}}"#);
+        let schema = structural::parse(&json::decode(schema.as_bytes()).expect("JSON"));
+        let decl = Arc::new(Decl::of_schema(&schema, true, "self").expect("an object"));
+        Env::new().variable_with("self", &decl).compile(text).expect("it compiles").cost().max
+    };
+    // Three steps select the name, and `isIP` costs one for every ten bytes.
+    assert_eq!(estimate("", "isIP(self.metadata.name)"), 3 + 102);
+    assert_eq!(estimate("", "isIP(self.metadata.generateName)"), 3 + 101);
+    for (declared, cost) in [(25, 10), (1000, 102)] {
+        let metadata = format!(r#","properties":{{"name":{{"type":"string","maxLength":{declared}}}}}"#);
+        assert_eq!(estimate(&metadata, "isIP(self.metadata.name)"), 3 + cost);
+    }
+}
+
+#[test]
 fn sizes_of_computed_items_are_unknown() {
     assert!(compile("self.l.map(x, 'a').join()").0.cost().max > 10_000_000);
 }

@@ -12,6 +12,8 @@ use crate::syntax::is_reserved;
 
 /// The maximum request size in bytes, which bounds whatever a schema leaves unbounded.
 const MAX_REQUEST: u64 = 3 * 1024 * 1024;
+/// The maximum length of an object's name.
+const MAX_NAME: u64 = 253;
 /// The minimum serialized sizes, in bytes.
 const MIN_STRING: u64 = 2;
 const MIN_CONTAINER: u64 = 2;
@@ -358,11 +360,12 @@ fn text(schema: &Schema) -> Decl {
     }
 }
 
+fn member<'a>(of: &'a Schema, name: &str) -> Option<&'a Schema> {
+    of.as_object()?.field(name).map(|field| &field.schema)
+}
+
 /// Returns whether a schema declares the kind, apiVersion and names itself, so that its own metadata is visible.
 fn declares_identity(schema: &Schema) -> bool {
-    fn member<'a>(of: &'a Schema, name: &str) -> Option<&'a Schema> {
-        of.as_object()?.field(name).map(|field| &field.schema)
-    }
     let has_texts = |of: &Schema, names: [&str; 2]| {
         names.iter().all(|name| member(of, name).is_some_and(|field| matches!(field.shape, Shape::String(_))))
     };
@@ -394,14 +397,24 @@ fn object(schema: &Schema, root: bool, name: &str) -> Decl {
     }
     if root {
         let text = Arc::new(Decl::string());
-        let metadata =
-            Decl::object(&format!("{name}.metadata"), vec![("name", text.clone()), ("generateName", text.clone())]);
+        // A generated name has a suffix of at least one character.
+        let names = [("name", MAX_NAME), ("generateName", MAX_NAME - 1)];
+        let names = names.map(|(field, max)| (field, Arc::new(object_name(schema, field, max))));
+        let metadata = Decl::object(&format!("{name}.metadata"), names.into());
         for (name, decl) in [("kind", text.clone()), ("apiVersion", text), ("metadata", Arc::new(metadata))] {
             fields.push(FieldDecl { name: name.into(), json: name.into(), decl });
         }
     }
     fields.sort_by(|a, b| a.name.cmp(&b.name));
     Decl::new(DeclKind::Object(fields), size, 0)
+}
+
+/// Declares a name in an object's metadata, which has at most `max` characters unless the schema allows fewer. Differs:
+/// v1.36 estimates costs as if it could fill a request.
+fn object_name(root: &Schema, field: &str, max: u64) -> Decl {
+    let max = max * 4; // bytes, as in `max_text`
+    let declared = member(root, "metadata").and_then(|metadata| member(metadata, field));
+    Decl::new(DeclKind::String, MIN_STRING, declared.map_or(max, |schema| max_text(schema, max).min(max)))
 }
 
 /// Escapes a field name for use in expressions. Returns `None` if the name cannot be represented.
