@@ -119,6 +119,40 @@ fn objects_are_what_the_webhook_makes_of_them() {
 }
 
 #[test]
+fn failed_conversion_keeps_managers() {
+    let fails = Arc::new(AtomicBool::new(false));
+    let setting = Setting::new({
+        let fails = fails.clone();
+        move |request| if fails.load(Ordering::SeqCst) { fail(&request, "not today") } else { convert(&request) }
+    });
+    let mut versions = definition("hook.test", Value::Null)["spec"]["versions"].take();
+    let scale = json!({"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"});
+    versions[0]["subresources"] = json!({"status": {}, "scale": scale});
+    versions[0]["schema"]["openAPIV3Schema"]["properties"]["status"] =
+        json!({"type": "object", "properties": {"size": {"type": "integer"}}});
+    let write = |method: &str, path: &str, body: Value| {
+        let reply = setting.server.request(method, path, Some(&body));
+        assert_eq!(reply.status, 200, "{method} {path}: {}", reply.text());
+    };
+    write("PATCH", &format!("{DEFINITIONS}/gadgets.hook.test"), json!({"spec": {"versions": versions}}));
+    assert_eq!(setting.create("v2", "a", "count", 3).status, 201);
+    setting.server.in_the_end("the subresources are served", || setting.get("v1", "a/scale").status == 200);
+    let managers = || setting.get("v1", "a").json()["metadata"]["managedFields"].take();
+    let before = managers();
+    assert_eq!(before[0]["apiVersion"], "hook.test/v2");
+
+    fails.store(true, Ordering::SeqCst);
+    write("PATCH", &Setting::path("v1", "a"), json!({"metadata": {"labels": {"a": "b"}}}));
+    write("PATCH", &Setting::path("v1", "a/status"), json!({"status": {"size": 1}}));
+    let mut replaced = setting.get("v1", "a").json();
+    (replaced["spec"]["size"], replaced["metadata"]["managedFields"]) = (json!(4), Value::Null);
+    write("PUT", &Setting::path("v1", "a"), replaced);
+    assert_eq!(managers(), before);
+    write("PATCH", &Setting::path("v1", "a/scale"), json!({"spec": {"replicas": 5}}));
+    assert_eq!(managers()[0], before[0]);
+}
+
+#[test]
 fn a_list_is_converted_in_batches_and_a_watch_once_for_all() {
     let setting = Setting::new(|request| {
         // Objects read from the store have no resourceVersion at this point.
