@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    codec::{Media, cbor, json},
+    codec::{Media, cbor, json, yaml},
     meta::{GvkRef, status::Status},
 };
 use bytes::Bytes;
@@ -158,14 +158,21 @@ async fn drain(body: &mut RequestBody) {
     }
 }
 
-/// Records a patch for auditing, converting CBOR to JSON.
+/// Records a patch for auditing, as JSON. One that cannot be decoded is left out. Differs: v1.36 records any patch
+/// verbatim, and loses the whole event unless it is JSON.
 pub(super) fn record_patch(request: &Request, bytes: &Bytes, kind: PatchType) {
-    if kind.applied() != Some(Media::Cbor) {
-        request.audit.patch(bytes);
-    } else if request.audit.is_on()
-        && let Ok(config) = cbor::decode(bytes)
-    {
-        request.audit.patch(&json::encode(&config).into());
+    if request.audit.level() < audit::Level::Request {
+        return;
+    }
+    let recorded = match kind.applied() {
+        Some(Media::Cbor) => cbor::decode(bytes).ok().map(|config| json::encode(&config).into()),
+        // Every upstream release takes this for JSON, so YAML in flow style still loses its event.
+        Some(_) if bytes.trim_ascii_start().starts_with(b"{") => Some(bytes.clone()),
+        Some(_) => yaml::decode(bytes).ok().map(|config| json::encode(&config).into()),
+        None => json::decode(bytes).is_ok().then(|| bytes.clone()),
+    };
+    if let Some(patch) = recorded {
+        request.audit.patch(&patch);
     }
 }
 

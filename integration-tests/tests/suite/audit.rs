@@ -1,7 +1,7 @@
 //! The audit log of a real server. In blocking mode, the default, an event is written before the response is sent.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Server, TokenKey, Watch, raw};
+use integration_tests::{Server, TokenKey, Watch, raw, send};
 use serde_json::{Value, json};
 
 const POLICY: &str = "
@@ -74,6 +74,22 @@ fn who_did_what_and_what_came_of_it_is_recorded_as_the_policy_says() {
     ];
     assert_eq!(raw(server.port(), &request.concat()).expect("an answer").status, 200);
     assert_eq!(event(&server, &path)["requestObject"], json!({"data": {"l": "1"}}));
+}
+
+#[test]
+fn patches_that_are_not_json_are_recorded() {
+    let server = audited(&[]);
+    let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}});
+    for (manager, media, body, code, recorded) in [
+        ("block", "apply-patch+yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\n", 201, applied),
+        ("bad-yaml", "apply-patch+yaml", "a: [", 400, Value::Null),
+        ("bad-json", "merge-patch+json", "{a", 400, Value::Null),
+    ] {
+        let path = format!("/api/v1/namespaces/default/configmaps/a?fieldManager={manager}");
+        let reply = send(server.port(), "PATCH", &path, &format!("application/{media}"), body.as_bytes());
+        assert_eq!(reply.expect("an answer").status, code, "{manager}");
+        assert_eq!(event(&server, &path)["requestObject"], recorded, "{manager}");
+    }
 }
 
 #[test]
