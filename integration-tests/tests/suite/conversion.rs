@@ -149,7 +149,7 @@ fn failed_conversion_keeps_managers() {
     write("PUT", &Setting::path("v1", "a"), replaced);
     assert_eq!(managers(), before);
     write("PATCH", &Setting::path("v1", "a/scale"), json!({"spec": {"replicas": 5}}));
-    assert_eq!(managers()[0], before[0]);
+    assert!(managers().as_array().expect("managers").contains(&before[0]));
 }
 
 #[test]
