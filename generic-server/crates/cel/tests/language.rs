@@ -196,6 +196,42 @@ fn objects_compare_their_unknown_fields() {
 }
 
 #[test]
+fn sets_and_map_lists_match_by_value() {
+    let read = |text: &str| json::decode(text.as_bytes()).expect("JSON");
+    let set = |items: &str| format!(r#""x-kubernetes-list-type":"set","items":{items}"#);
+    let formatted = |format: &str| set(&format!(r#"{{"type":"string","format":"{format}"}}"#));
+    let keyed = r#""x-kubernetes-list-type":"map","x-kubernetes-list-map-keys":["k"],
+        "items":{"type":"object","properties":{"k":{"type":"integer"}}}"#;
+    for (list, items, first) in [
+        (set(r#"{"type":"integer"}"#), "[1,2]", "1"),
+        (set(r#"{"type":"number"}"#), "[1,2.5]", "1.0"),
+        (formatted("byte"), r#"["YQ==","Yg=="]"#, "b'a'"),
+        (formatted("duration"), r#"["1m","-2s"]"#, "duration('60s')"),
+        (formatted("date"), r#"["2020-01-01","2020-01-02"]"#, "timestamp('2020-01-01T00:00:00Z')"),
+        (
+            formatted("date-time"),
+            r#"["2020-01-01T01:00:00+01:00","2020-01-02T00:00:00.5Z"]"#,
+            "timestamp('2020-01-01T00:00:00Z')",
+        ),
+        (keyed.to_owned(), r#"[{"k":1},{"k":2}]"#, "self[0]"),
+    ] {
+        let schema = structural::parse(&read(&format!(r#"{{"type":"array",{list}}}"#)));
+        let decl = Arc::new(Decl::of_schema(&schema, false, "self").expect("a list"));
+        let value = [from_json(&read(items), &decl).expect("it fits")];
+        for text in [
+            "self == self",
+            "self == [self[1], FIRST]",
+            "self != [FIRST, FIRST]",
+            "self + self + [FIRST] == [self[1], FIRST]",
+        ] {
+            let program = Env::new().variable_with("self", &decl).compile(&text.replace("FIRST", first));
+            let result = program.expect("it compiles").evaluate(&value[..], 1_000).0;
+            assert!(matches!(result, Ok(Value::Bool(true))), "{items}: {text}: {result:?}");
+        }
+    }
+}
+
+#[test]
 fn type_inference_terminates() {
     holds("[].sortBy(e, e) == [] && [].map(x, x).all(x, x.a) && [].map(x, [x]) + [] == []");
     fails("[].map(x, x)[0].a", "index out of bounds: 0");

@@ -1,10 +1,11 @@
 //! JSON lists, maps and objects, typed by their declaration and converted lazily on access.
 
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{HashMap, HashSet, hash_map::Entry},
     sync::Arc,
 };
 
+use ::base64::{Engine, engine::general_purpose::STANDARD};
 use apimachinery::{
     Str, Value as Json,
     codec::{base64, json::encode_into},
@@ -115,12 +116,7 @@ impl Data {
     }
 
     pub(crate) fn item(&self, i: usize) -> Option<Result> {
-        let item = self.json.as_array()?.get(i)?;
-        let decl = match &self.decl.kind {
-            DeclKind::List(items) => items,
-            _ => &self.decl,
-        };
-        Some(from_json(item, decl))
+        Some(from_json(self.json.as_array()?.get(i)?, self.item_decl()))
     }
 
     /// Looks up an object field by its name in expressions, or a map entry by key.
@@ -179,9 +175,37 @@ impl Data {
                     identity.push(b',');
                 }
             }
-            _ => encode_into(&mut identity, item),
+            _ => {
+                // One time or duration can be written in several ways.
+                let value = from_json(item, self.item_decl()).ok();
+                encode_into(&mut identity, value.and_then(|value| self.item_json(&value)).as_ref().unwrap_or(item));
+            }
         }
         identity
+    }
+
+    fn item_decl(&self) -> &Arc<Decl> {
+        match &self.decl.kind {
+            DeclKind::List(items) => items,
+            _ => &self.decl,
+        }
+    }
+
+    /// Converts a value to an item of this list, losslessly. Returns `None` if JSON cannot represent it there.
+    fn item_json(&self, value: &Value) -> Option<Json> {
+        Some(match (value, &self.item_decl().kind) {
+            (Value::Null, _) => Json::Null,
+            (Value::Bool(b), _) => Json::Bool(*b),
+            (Value::Int(i), _) => Json::Int(*i),
+            (Value::Double(d), _) => Json::Float(*d),
+            (Value::String(s), _) => Json::String(s.clone()),
+            (Value::Data(data), _) => data.json.clone(),
+            (Value::Bytes(bytes), DeclKind::Bytes) => Json::from(STANDARD.encode(bytes)),
+            (Value::Duration(nanoseconds), DeclKind::Duration) => Json::from(format!("{nanoseconds}ns")),
+            (Value::Timestamp(at), DeclKind::DateTime) => Json::from(time::text(*at)),
+            (Value::Timestamp(at), DeclKind::Date) => Json::from(time::text(*at).strip_suffix("T00:00:00Z")?),
+            _ => return None,
+        })
     }
 
     /// Returns whether a set or map list has the same items as another list, ignoring order. Returns `None` for other
@@ -192,17 +216,18 @@ impl Data {
         }
         let mine = self.json.as_array()?;
         let places: HashMap<_, _> = mine.iter().enumerate().map(|(i, item)| (self.identity(item), i)).collect();
-        let mut count = 0;
+        let mut matched = HashSet::with_capacity(places.len());
         for item in other.items()? {
             let item = item.ok()?;
-            let place = to_json(&item).and_then(|json| places.get(&self.identity(&json)).copied());
+            let place = self.item_json(&item).and_then(|json| places.get(&self.identity(&json)).copied());
             let same = place.and_then(|i| self.item(i)).is_some_and(|mine| mine.is_ok_and(|mine| mine.equals(&item)));
             if !same {
                 return Some(false);
             }
-            count += 1;
+            matched.extend(place);
         }
-        Some(count == mine.len())
+        // Differs: v1.36 accepts a list that repeats one item in place of another.
+        Some(matched.len() == places.len())
     }
 
     /// Returns the union of a set or map list with another list, whose items replace map list items with the same key.
@@ -214,7 +239,7 @@ impl Data {
         let mut merged = self.json.as_array()?.to_vec();
         let mut places: HashMap<_, _> = merged.iter().enumerate().map(|(i, item)| (self.identity(item), i)).collect();
         for item in other.items()? {
-            let item = to_json(&item.ok()?)?;
+            let item = self.item_json(&item.ok()?)?;
             match places.entry(self.identity(&item)) {
                 Entry::Occupied(place) => merged[*place.get()] = item,
                 Entry::Vacant(place) => {
@@ -225,17 +250,4 @@ impl Data {
         }
         Some(Value::Data(Data { json: Json::Array(Arc::new(merged)), decl: self.decl.clone() }))
     }
-}
-
-/// Converts a value to JSON losslessly. Returns `None` if JSON cannot represent it.
-fn to_json(value: &Value) -> Option<Json> {
-    Some(match value {
-        Value::Null => Json::Null,
-        Value::Bool(b) => Json::Bool(*b),
-        Value::Int(i) => Json::Int(*i),
-        Value::Double(d) => Json::Float(*d),
-        Value::String(s) => Json::String(s.clone()),
-        Value::Data(data) => data.json.clone(),
-        _ => return None,
-    })
 }
