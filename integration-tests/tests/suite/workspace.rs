@@ -175,3 +175,8 @@ fn assert_passes(script: &str, arguments: &[&str]) {
 fn names_of_fields_and_gates_exist() {
     assert_passes("check-names", &[]);
 }
+
+#[test]
+fn the_counterparts_of_upstreams_rules_exist() {
+    assert_passes("upstream-rules", &[]);
+}
