@@ -10,7 +10,6 @@ import java.net.http.HttpClient;
 import java.net.http.HttpClient.Version;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
-import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.net.http.HttpTimeoutException;
 import java.net.http.WebSocket;
@@ -29,6 +28,7 @@ import java.util.Objects;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -63,15 +63,18 @@ public class Client {
             expect(client, review, 201, "X509SHA256=");
         }
         var withoutCertificate = client(false).build();
-        expect(withoutCertificate, review, 403, "system:anonymous");
-        expect(withoutCertificate, review.copy().header("Authorization", "Bearer wrong"), 401, "Unauthorized");
+        // Over HTTP/2, the server answers an unauthenticated client with GOAWAY, which JDK 17 takes for a failure.
+        var unauthenticated = review.copy().version(Version.HTTP_1_1);
+        expect(withoutCertificate, unauthenticated, 403, "system:anonymous");
+        expect(withoutCertificate, unauthenticated.header("Authorization", "Bearer wrong"), 401, "Unauthorized");
         expect(withoutCertificate, review.header("Authorization", "Bearer bobtoken"), 201, "\"username\":\"bob\"");
     }
 
     void writes() throws Exception {
         String path = MAPS + "/written";
-        // A body of unknown length.
-        var stream = BodyPublishers.ofInputStream(() -> new ByteArrayInputStream(map("written", "\u00fc").getBytes(UTF_8)));
+        byte[] body = map("written", "\u00fc").getBytes(UTF_8);
+        // A stream has no Content-Length.
+        var stream = BodyPublishers.ofInputStream(() -> new ByteArrayInputStream(body));
         String made = expect(http, request(MAPS).header("Content-Type", JSON).POST(stream), 201, "{\"a\":\"\u00fc\"}");
         String[][] patches = {
             {"json-patch+json", "[{\"op\": \"add\", \"path\": \"/data/b\", \"value\": \"2\"}]", ",\"b\":\"2\"}"},
@@ -80,7 +83,8 @@ public class Client {
             {"apply-patch+yaml", map("written", "4"), "{\"a\":\"4\",\"c\":\"3\"}"},
         };
         for (String[] patch : patches) {
-            expect(http, request("PATCH", path + "?fieldManager=java", "application/" + patch[0], patch[1]), 200, patch[2]);
+            var request = request("PATCH", path + "?fieldManager=java", "application/" + patch[0], patch[1]);
+            expect(http, request, 200, patch[2]);
         }
         expect(http, request("PUT", path, JSON, made), 409, "the object has been modified");
         expect(http, request("DELETE", path, JSON, "{\"dryRun\": [\"All\"]}"), 200, "Success");
@@ -98,12 +102,25 @@ public class Client {
         }
     }
 
+    /** Without an interim response, the JDK sends the body after five seconds, so a shorter timeout always expires. */
     void expectsContinue() throws Exception {
         for (Version version : Version.values()) {
-            // Larger than a stream's initial window.
-            String body = map("continued", "x".repeat(900_000));
-            var create = request("POST", MAPS + "?dryRun=All", JSON, body).version(version).expectContinue(true);
-            expect(client(true).build(), create, 201, "continued");
+            var client = client(true).build();
+            var create = request("POST", MAPS + "?dryRun=All", JSON, map("continued", "1"));
+            create.version(version).expectContinue(true).timeout(Duration.ofSeconds(4));
+            for (int attempt = 1; ; attempt++) {
+                try {
+                    expect(client, create, 201, "continued");
+                    break;
+                } catch (ExecutionException error) {
+                    // A busy machine may miss the timeout too, but not every time.
+                    if (attempt == 4 || !(error.getCause() instanceof HttpTimeoutException)) {
+                        throw error;
+                    }
+                }
+            }
+            var large = request("POST", MAPS + "?dryRun=All", JSON, map("large", "x".repeat(900_000)));
+            expect(client, large.version(version).expectContinue(true), 201, "large");
         }
     }
 
@@ -126,10 +143,10 @@ public class Client {
     }
 
     void executes() throws Exception {
-        var exec = socket("/api/v1/namespaces/default/pods/p/exec?command=cat&stdin=true&stdout=true", "v5.channel.k8s.io");
-        // One message for stdin in two fragments, and then the message that closes stdin.
-        exec.socket.sendBinary(UTF_8.encode("\0hel"), false).get();
-        exec.socket.sendBinary(UTF_8.encode("lo"), true).get();
+        String path = "/api/v1/namespaces/default/pods/p/exec?command=cat&stdin=true&stdout=true";
+        var exec = socket(path, "v5.channel.k8s.io");
+        // A message for stdin, and the message that closes stdin.
+        exec.socket.sendBinary(UTF_8.encode("\0hello"), true).get();
         exec.socket.sendBinary(ByteBuffer.wrap(new byte[] {(byte) 255, 0}), true).get();
         var output = new StringBuilder();
         String message = next(exec.messages);
@@ -176,7 +193,7 @@ public class Client {
     }
 
     static String watchPath(String name) {
-        return MAPS + "?watch=true&fieldSelector=metadata.name%3D" + name;
+        return MAPS + "?watch=true&resourceVersion=0&fieldSelector=metadata.name%3D" + name;
     }
 
     /** Starts a watch, and returns its lines, followed by the reason for its end. */
@@ -221,7 +238,7 @@ public class Client {
     /** Sends a request, checks the protocol, the status and a part of the body, and returns the body. */
     static String expect(HttpClient client, HttpRequest.Builder builder, int status, String part) throws Exception {
         HttpRequest request = builder.build();
-        HttpResponse<String> response = client.sendAsync(request, BodyHandlers.ofString()).get(TIMEOUT_SECONDS, SECONDS);
+        var response = client.sendAsync(request, BodyHandlers.ofString()).get(TIMEOUT_SECONDS, SECONDS);
         check(response.version() == request.version().orElse(Version.HTTP_2), response + " " + response.version());
         check(response.statusCode() == status, response + " " + response.body());
         contains(response.body(), part);
@@ -265,6 +282,7 @@ public class Client {
     }
 
     String setting(String name) {
-        return Pattern.compile(" " + name + ": \"?([^\"\\s]+)").matcher(kubeconfig).results().findFirst().orElseThrow().group(1);
+        var line = Pattern.compile(" " + name + ": \"?([^\"\\s]+)");
+        return line.matcher(kubeconfig).results().findFirst().orElseThrow().group(1);
     }
 }

@@ -19,7 +19,8 @@ const objects = k8s.KubernetesObjectApi.makeApiClient(config);
 const namespace = 'default';
 const MAPS = '/api/v1/namespaces/default/configmaps';
 
-const create = (name, labels, data) => core.createNamespacedConfigMap({ namespace, body: { metadata: { name, labels }, data } });
+const create = (name, labels, data) =>
+  core.createNamespacedConfigMap({ namespace, body: { metadata: { name, labels }, data } });
 const patch = (name, body, strategy, more) =>
   core.patchNamespacedConfigMap({ name, namespace, body, ...more }, k8s.setHeaderOptions('Content-Type', strategy));
 const status = (code, reason) => (error) => {
@@ -70,7 +71,10 @@ test('sends each type of patch', async () => {
   const name = 'patched';
   const { JsonPatch, MergePatch, StrategicMergePatch, ServerSideApply } = k8s.PatchStrategy;
   await create(name, {}, { a: '1' });
-  assert.deepEqual((await patch(name, [{ op: 'add', path: '/data/b', value: '2' }], JsonPatch)).data, { a: '1', b: '2' });
+  assert.deepEqual((await patch(name, [{ op: 'add', path: '/data/b', value: '2' }], JsonPatch)).data, {
+    a: '1',
+    b: '2',
+  });
   assert.deepEqual((await patch(name, { data: { a: null } }, MergePatch)).data, { b: '2' });
   assert.deepEqual((await patch(name, { data: { $patch: 'replace', c: '3' } }, StrategicMergePatch)).data, { c: '3' });
   const applied = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name, namespace }, data: { c: '4' } };
@@ -83,10 +87,14 @@ test('sends each type of patch', async () => {
 test('lists in compressed pages', async () => {
   const data = { large: randomBytes(100_000).toString('hex') };
   await Promise.all(['page-a', 'page-b', 'page-c'].map((name) => create(name, { paged: 'yes' }, data)));
-  const page = (_continue) => core.listNamespacedConfigMap({ namespace, labelSelector: 'paged in (yes)', limit: 2, _continue });
+  const page = (_continue) =>
+    core.listNamespacedConfigMap({ namespace, labelSelector: 'paged in (yes)', limit: 2, _continue });
   const first = await page();
   const items = [...first.items, ...(await page(first.metadata._continue)).items];
-  assert.deepEqual(items.map((item) => item.metadata.name), ['page-a', 'page-b', 'page-c']);
+  assert.deepEqual(
+    items.map((item) => item.metadata.name),
+    ['page-a', 'page-b', 'page-c'],
+  );
   assert.ok(items.every((item) => item.data.large === data.large));
 });
 
@@ -100,9 +108,18 @@ test('finds a custom resource by discovery', async () => {
   };
   const definitions = config.makeApiClient(k8s.ApiextensionsV1Api);
   await definitions.createCustomResourceDefinition({ body: { metadata: { name: 'widgets.example.com' }, spec } });
-  const isServed = () => objects.list('example.com/v1', 'Widget', namespace).then(() => true, () => false);
+  const isServed = () =>
+    objects.list('example.com/v1', 'Widget', namespace).then(
+      () => true,
+      () => false,
+    );
   while (!(await isServed()));
-  const widget = { apiVersion: 'example.com/v1', kind: 'Widget', metadata: { name: 'w', namespace }, spec: { size: 1.5 } };
+  const widget = {
+    apiVersion: 'example.com/v1',
+    kind: 'Widget',
+    metadata: { name: 'w', namespace },
+    spec: { size: 1.5 },
+  };
   await objects.create(widget);
   assert.deepEqual((await objects.read(widget)).spec, widget.spec);
 });
@@ -111,27 +128,56 @@ test('a watch ends at its timeout', async () => {
   const { metadata } = await create('watched');
   await patch('watched', { data: { a: '1' } }, k8s.PatchStrategy.MergePatch);
   const [push, next] = queue();
-  const query = { resourceVersion: metadata.resourceVersion, fieldSelector: 'metadata.name=watched', timeoutSeconds: 2 };
-  await new k8s.Watch(config).watch(MAPS, query, (type, map) => push(type, map.data), (error) => push('end', error));
-  assert.deepEqual([await next(), await next()], [['MODIFIED', { a: '1' }], ['end', null]]);
+  const query = {
+    resourceVersion: metadata.resourceVersion,
+    fieldSelector: 'metadata.name=watched',
+    timeoutSeconds: 2,
+  };
+  await new k8s.Watch(config).watch(
+    MAPS,
+    query,
+    (type, map) => push(type, map.data),
+    (error) => push('end', error),
+  );
+  assert.deepEqual(
+    [await next(), await next()],
+    [
+      ['MODIFIED', { a: '1' }],
+      ['end', null],
+    ],
+  );
 });
 
 test('an informer follows a selector', async (t) => {
   const labelSelector = 'informed=yes';
   await create('listed', { informed: 'yes' });
-  const informer = k8s.makeInformer(config, MAPS, () => core.listNamespacedConfigMap({ namespace, labelSelector }), labelSelector);
+  const informer = k8s.makeInformer(
+    config,
+    MAPS,
+    () => core.listNamespacedConfigMap({ namespace, labelSelector }),
+    labelSelector,
+  );
   const [push, next] = queue();
-  for (const verb of ['add', 'update', 'delete', 'error']) informer.on(verb, (map) => push(verb, map.metadata?.name ?? map));
+  for (const verb of ['add', 'update', 'delete', 'error'])
+    informer.on(verb, (map) => push(verb, map.metadata?.name ?? map));
   await informer.start();
   t.after(() => informer.stop());
   await create('ignored');
   await create('later', { informed: 'yes' });
   await patch('later', { data: { a: '1' } }, k8s.PatchStrategy.MergePatch);
   await patch('listed', { metadata: { labels: null } }, k8s.PatchStrategy.MergePatch);
-  for (const event of [['add', 'listed'], ['add', 'later'], ['update', 'later'], ['delete', 'listed']]) {
+  for (const event of [
+    ['add', 'listed'],
+    ['add', 'later'],
+    ['update', 'later'],
+    ['delete', 'listed'],
+  ]) {
     assert.deepEqual(await next(), event);
   }
-  assert.deepEqual(informer.list().map((map) => map.data), [{ a: '1' }]);
+  assert.deepEqual(
+    informer.list().map((map) => map.data),
+    [{ a: '1' }],
+  );
 });
 
 test('reads and follows logs', async () => {
@@ -149,7 +195,9 @@ test('runs a command until its input ends', async () => {
   const [output, errors, [outcome]] = await Promise.all([buffer(stdout), text(stderr), next()]);
   assert.ok(output.equals(input));
   assert.deepEqual([errors, outcome.details.causes], ['done\n', [{ reason: 'ExitCode', message: '3' }]]);
-  await assert.rejects(new k8s.Exec(config).exec(namespace, 'gone', 'c', command, stdout, null, null, false), { message: /404/ });
+  await assert.rejects(new k8s.Exec(config).exec(namespace, 'gone', 'c', command, stdout, null, null, false), {
+    message: /404/,
+  });
 });
 
 test('forwards a port', async (t) => {
@@ -157,7 +205,14 @@ test('forwards a port', async (t) => {
   t.after(() => echo.close());
   await once(echo, 'listening');
   const [input, output] = [new PassThrough(), new PassThrough()];
-  const socket = await new k8s.PortForward(config).portForward(namespace, 'p', [echo.address().port], output, null, input);
+  const socket = await new k8s.PortForward(config).portForward(
+    namespace,
+    'p',
+    [echo.address().port],
+    output,
+    null,
+    input,
+  );
   const sent = randomBytes(200_000);
   input.write(sent);
   let received = Buffer.alloc(0);
