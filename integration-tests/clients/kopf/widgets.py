@@ -21,7 +21,8 @@ def defaults(spec: kopf.Spec, patch: kopf.Patch, userinfo: kopf.UserInfo, dryrun
 
 
 @kopf.on.validate("widgets", operations=["CREATE", "UPDATE"])
-def limits(spec: kopf.Spec, old: Any, warnings: list[str], **_: Any) -> None:
+def limits(spec: kopf.Spec, warnings: list[str], **review: Any) -> None:
+    old = review["old"]
     if old and spec["size"] < old["spec"]["size"]:
         raise kopf.AdmissionError("a widget cannot shrink", code=422)
     if spec["size"] == 13:
