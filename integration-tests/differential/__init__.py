@@ -1,0 +1,1 @@
+"""Sends generated requests to this server and to the Go server, and compares the responses."""

@@ -1,0 +1,99 @@
+"""Compares this server with the Go server on generated requests. README.md explains the options and the output."""
+
+import argparse
+import io
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from chaos.seeds import ISOLATE, TESTS, seed_list
+
+from .plan import FAMILIES
+from .reach import Reach
+from .run import Run
+from .servers import PROFILES, Servers
+from .webhook import Webhook
+
+NEWEST = "1.36"
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Parses the command line."""
+
+    def words(text: str) -> list[str]:
+        return text.lower().split(",")
+
+    parser = argparse.ArgumentParser(prog="differential", description=__doc__)
+    add = parser.add_argument
+    add("server", nargs="?", type=Path, help="this project's kube-apiserver")
+    add("--go", type=Path, help="the Go server (default: that of tools/go-peers)")
+    add("--emulated-version", help="the version that both serve (default: that of the Go server)")
+    add("--go-against-go", action="store_true", help="use a second Go server as ours, to find this tool's own noise")
+    add("--profile", choices=PROFILES, default="default", help="`all` enables every API and feature gate")
+    add("--flag", action="append", default=[], help="another flag for both servers, as --flag=--name=value")
+    add("--groups", type=words, help="API groups by their first word, such as core,apps,rbac")
+    add("--kinds", type=words, help="such as pods, Service or autoscaling/v1/horizontalpodautoscalers")
+    add("--families", type=words, help=f"of {','.join(FAMILIES)} (default: all, but no scenarios with a selection)")
+    add("--seeds", type=seed_list, default=[1], help="such as 1,4-6; they share the requests and the seconds")
+    add("--requests", type=int, help="start no case after this many (default: 20,000, unless --seconds is given)")
+    add("--seconds", type=float, default=1e9, help="start no case after this time")
+    add("--shrink-seconds", type=float, default=30, help="the time for shrinking all findings (default: 30)")
+    add("--only", default="", help="shrink and report only the signatures that match this regular expression")
+    add("--out", type=Path, help="write scenarios and reach to this directory, and print only the signatures")
+    add("--replay", type=Path, nargs="+", help="run these scenario files, and print both servers' answers")
+    add("--merge", type=Path, nargs="+", help="print what these reach.json files miss together, and their totals")
+    add("--isolated", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    arguments.requests = arguments.requests or (20_000 if arguments.seconds == 1e9 else 10**12)
+    arguments.families = arguments.families or FAMILIES[bool(arguments.groups or arguments.kinds) :]
+    if unknown := set(arguments.families) - set(FAMILIES):
+        parser.error(f"no such family: {', '.join(unknown)}")
+    if not (arguments.server or arguments.go_against_go or arguments.merge):
+        parser.error("name a server")
+    return arguments
+
+
+def compare(arguments: argparse.Namespace, directory: Path) -> bool:
+    """Starts the servers, and returns whether they agree."""
+    release = re.findall(r"v(\d+\.\d+)", subprocess.check_output([arguments.go, "--version"], text=True))[0]
+    version = arguments.emulated_version or release
+    flags = [*PROFILES[arguments.profile], *arguments.flag]
+    go = [str(arguments.go.resolve()), *flags, *([f"--emulated-version={version}"] if version != release else [])]
+    ours = None if arguments.go_against_go else [str(arguments.server.resolve()), *flags]
+    if ours and version != NEWEST:
+        ours.append(f"--emulated-version={version}")
+    servers = Servers(directory, ours, go)
+    servers.start()
+    run = Run(arguments, servers, Webhook(directory), f"go={release} emulated={version} profile={arguments.profile}")
+    agree = run.replay() if arguments.replay else run.generate()
+    print(", ".join(f"{count:,} {name}" for name, count in run.counts.items()) + ".")
+    print("CPU seconds: " + ", ".join(f"{name} {seconds:.1f}" for name, seconds in servers.stop().items()) + ".")
+    return agree
+
+
+def main() -> int:
+    """Returns the exit status."""
+    arguments = parse_arguments()
+    if arguments.merge:
+        reach = Reach()
+        for file in arguments.merge:
+            reach.merge(file)
+        print(*reach.missing(), reach.summary(), sep="\n")
+        return 0
+    if not arguments.isolated:
+        peers = arguments.go or Path(subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip())
+        go = arguments.go or peers / "kube-apiserver"
+        # A store in memory needs no time to sync.
+        with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
+            command = [*ISOLATE, sys.executable, "-B", "-m", "differential", f"--go={go}", "--isolated", *sys.argv[1:]]
+            return subprocess.run(command, env=os.environ | {"TMPDIR": directory}, check=False).returncode
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)
+    return 0 if compare(arguments, Path(tempfile.mkdtemp())) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,65 @@
+"""The tables of accepted differences, in `accepted/*.tsv`."""
+
+import re
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from .comparison import ABSENT, Difference
+
+DIRECTORY = Path(__file__).parent / "accepted"
+
+
+@dataclass(frozen=True)
+class Line:
+    """One accepted difference. README.md describes the columns."""
+
+    origin: str
+    request: re.Pattern[str]
+    place: re.Pattern[str]
+    ours: re.Pattern[str]
+    go: re.Pattern[str]
+    # The servers' states may differ afterward, so the case ends if the request stored something.
+    ends_case: bool
+    reason: str
+
+
+def parse(name: str, text: str) -> list[Line]:
+    """Parses a table."""
+    lines = []
+    for number, row in enumerate(text.splitlines(), 1):
+        if row and not row.startswith("#"):
+            columns = row.split("\t")
+            if len(columns) != 6 or columns[4] not in ("end", "continue") or not columns[5]:
+                raise ValueError(f"{name}:{number}: expected request, place, ours, Go, end or continue, and a reason")
+            special = {"*": ".*", "-": f"^{re.escape(ABSENT)}$"}
+            request, place, ours, go = (re.compile(special.get(it, it), re.DOTALL) for it in columns[:4])
+            lines.append(Line(f"{name}:{number}", request, place, ours, go, columns[4] == "end", columns[5]))
+    return lines
+
+
+class Accepted:
+    """All lines, and how often each was used."""
+
+    def __init__(self, lines: list[Line]) -> None:
+        self.lines = lines
+        self.uses = Counter[str]()
+
+    @classmethod
+    def load(cls) -> "Accepted":
+        """Reads every table."""
+        return cls([line for file in sorted(DIRECTORY.glob("*.tsv")) for line in parse(file.name, file.read_text())])
+
+    def find(self, difference: Difference, request: Callable[[], str]) -> Line | None:
+        """Returns the first line that covers a difference."""
+        for line in self.lines:
+            if (
+                line.place.fullmatch(difference.place)
+                and line.ours.search(difference.ours)
+                and line.go.search(difference.go)
+                and line.request.search(request())
+            ):
+                self.uses[line.origin] += 1
+                return line
+        return None

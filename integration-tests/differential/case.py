@@ -1,0 +1,135 @@
+"""What a family of cases works with: a source of random choices, and a way to send requests."""
+
+import json
+import random
+from dataclasses import dataclass, replace
+from typing import Any
+from urllib.parse import quote
+
+from chaos.client import Json
+
+from . import shapes
+from .answers import Answer
+from .edits import NOTHING, at, json_patch, put
+from .findings import Findings
+from .material import Resource
+from .reach import Reach
+from .session import Session
+from .shapes import Shape
+from .steps import JSON, PROTOBUF, WEBHOOK_PATCH, YAML, Step
+from .values import Values
+from .variations import Variations
+from .webhook import LABEL
+
+DRY_RUN = {"dryRun": "All"}
+MANAGERS = ["alice", "bob", "kubectl"]
+TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
+MAX_CORPUS = 100
+
+
+class Ended(Exception):
+    """The case cannot go on."""
+
+
+@dataclass
+class Case:
+    """One case. Its requests depend only on the seed and on the Go server's answers."""
+
+    rng: random.Random
+    session: Session
+    group: str
+    values: Values
+    findings: Findings
+    reach: Reach
+    # The case's objects have the label for which the mutating webhook is called.
+    has_webhook: bool = False
+
+    def run(self, step: Step) -> Answer:
+        """Runs a step, and returns the Go server's answer."""
+        exchange = self.session.send(step)
+        self.reach.note(exchange.ours)
+        if exchange.unexplained:
+            self.findings.add(self.session, self.group)
+        return exchange.go
+
+    def send(self, method: str, path: str, body: Any = None, query: Json | None = None, **options: Any) -> Answer:
+        """Runs a request with the `options` of a `Step`. Ends the case if the servers' states may now differ."""
+        if query:
+            path += "?" + "&".join(f"{name}={quote(str(value), safe='$=,!()/')}" for name, value in query.items())
+        step = Step(len(self.session.exchanges) + 1, method, path, body, **options)
+        try:
+            answer = self.run(step)
+        except ValueError:
+            answer = self.run(replace(step, headers=step.headers | {"Content-Type": JSON}))
+        if self.session.exchanges[-1].diverged:
+            raise Ended
+        return answer
+
+    def write(self, resource: Resource, method: str, path: str, body: Any, query: Json, media_type: str = "") -> Answer:
+        """Sends an object or a patch, with encodings and options chosen at random. Returns the Go server's answer."""
+        rng, headers = self.rng, self.accept(0.1)
+        media_type = media_type or rng.choices([JSON, PROTOBUF, YAML], [82, 12, 6])[0]
+        if media_type != JSON:
+            headers["Content-Type"] = media_type
+        if rng.random() < 0.15:
+            query = query | {"fieldValidation": rng.choice(["Strict", "Strict", "Ignore", "Warn"])}
+        if rng.random() < 0.3:
+            query = {"fieldManager": rng.choice(MANAGERS)} | query
+        if self.has_webhook and isinstance(body, dict) and body and rng.random() < 0.7:
+            base = _unnamed(body if method != "PATCH" else rng.choice(resource.samples or [body]))
+            varied = self.variations(base, resource.shape).next()
+            headers[WEBHOOK_PATCH] = json.dumps(json_patch(base, _with_generated_name(varied)))
+        answer = self.send(method, path, _with_generated_name(body), query, headers=headers)
+        if answer.ok and isinstance(answer.body, dict) and answer.body.get("kind") == resource.kind:
+            shapes.collect(body, resource.shape, self.reach.sent)
+            shapes.collect(answer.body, resource.shape, self.reach.returned)
+        return answer
+
+    def accept(self, chance: float) -> dict[str, str]:
+        """Returns headers that may ask for another encoding."""
+        if self.rng.random() >= chance:
+            return {}
+        return {"Accept": self.rng.choices([f"{PROTOBUF}, {JSON}", YAML], [4, 1])[0]}
+
+    def variations(self, base: Any, shape: Shape, below: str = "") -> Variations:
+        """Returns a source of variations, if possible of those below one top-level field."""
+        return Variations(self.rng, self.values, base, shape, below)
+
+    def start(self, resource: Resource, *, only_samples: bool = False) -> Json:
+        """Returns a valid object, with the labels of the case."""
+        is_varied = resource.corpus and not only_samples and self.rng.random() < 0.4
+        return self.labeled(self.rng.choice(resource.corpus if is_varied else resource.samples), resource)
+
+    def labeled(self, value: Json, resource: Resource) -> Json:
+        """Adds the label by which the case lists its objects, and that for the webhook."""
+        if "list" not in resource.verbs:
+            return value
+        labels = at(value, ("metadata", "labels"))
+        labels = (labels if isinstance(labels, dict) else {}) | {"case": "$name"}
+        return dict(put(value, ("metadata", "labels"), labels | ({LABEL: "on"} if self.has_webhook else {})))
+
+    def keep(self, resource: Resource, sent: Json, answer: Answer) -> None:
+        """Adds an accepted object to the corpus if it reached a field that none of its resource had."""
+        if answer.ok and not answer.warnings and not self.has_webhook and len(resource.corpus) < MAX_CORPUS:
+            known = len(resource.reached)
+            shapes.collect(answer.body, resource.shape, resource.reached)
+            is_plain = any(at(sent, ("metadata", "name")) == at(it, ("metadata", "name")) for it in resource.samples)
+            if len(resource.reached) > known and is_plain and len(json.dumps(sent)) < 8000:
+                resource.corpus.append(sent)
+
+
+def editable(stored: Json) -> Json:
+    """Returns an object as a client would send it back, without what the server maintains."""
+    dropped = ("managedFields", "creationTimestamp", "deletionTimestamp")
+    return stored | {"metadata": {name: it for name, it in stored.get("metadata", {}).items() if name not in dropped}}
+
+
+def _unnamed(value: Json) -> Json:
+    """Both servers get the same patch from the webhook, so it cannot hold one's UID or version."""
+    return dict(put(put(value, ("metadata", "uid"), NOTHING), ("metadata", "resourceVersion"), NOTHING))
+
+
+def _with_generated_name(body: Any) -> Any:
+    """Ends `generateName` with the text by which the random suffix is recognized."""
+    prefix = at(body, ("metadata", "generateName"))
+    return put(body, ("metadata", "generateName"), f"{prefix[:40]}gen-") if prefix and isinstance(prefix, str) else body

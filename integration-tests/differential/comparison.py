@@ -1,0 +1,164 @@
+"""Finds where two answers differ, and gives each difference a signature that is the same for the same fault."""
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from .answers import Answer
+
+ABSENT = "(absent)"
+# These are the current time plus a period, so they differ by as much as the servers' work does.
+DEADLINES = (".deletionTimestamp", ".expirationTimestamp")
+TOLERANCE = 5
+_CLOCK = re.compile(r"(.*)T(\d\d):(\d\d):(\d\d)Z|(-?\d+) s after 1970")
+_PARTICULARS = [
+    (re.compile(r"(Invalid|Unsupported|Duplicate) value: [\[{].*[\]}](?=: |$)", re.DOTALL), r"\1 value: _"),
+    (re.compile(r'"(?:[^"\\]|\\.)*"'), "_"),
+    (re.compile(r"(Invalid|Unsupported|Duplicate) value: [^ ]+(?=: |$)"), r"\1 value: _"),
+    (re.compile(r"^\w+ in version _ cannot be handled as a \w+"), "KIND cannot be handled"),
+    (re.compile(r"map\[.*\]|\{.*\}", re.DOTALL), "_"),
+    (re.compile(r"\[[^\] ]*\]"), ""),
+    (re.compile(r"[\w$/-]*(?:\.[\w$/-]+)+"), "PATH"),
+    (re.compile(r"-?\d+"), "N"),
+]
+
+
+@dataclass(frozen=True)
+class Difference:
+    """A place, and each server's text there, or `ABSENT`.
+
+    The place is `status`, `cause`, `warning`, `type`, or a path in the `body` or the webhook's `review`.
+    """
+
+    place: str
+    ours: str
+    go: str
+
+    @property
+    def signature(self) -> str:
+        """The difference without names, numbers and values."""
+        if self.place in ("status", "cause", "warning", "type") or self.place.endswith(".message"):
+            ours, go = (_general(self.place, text) for text in (self.ours, self.go))
+            return f"{self.place}: ours {ours} | Go {go}"
+        place = re.sub(r"[kv]:(\{.*?\}|\".*?\")", "ITEM", self.place)
+        place = re.sub(r"(abels|nnotations|data|Selector|limits|requests)\.(?!match).*", r"\1.KEY", place)
+        root, *rest = place.split(".")
+        where = f"{root}{' managedFields' * ('managedFields' in place)} {'.'.join(rest[-2:])}"
+        return f"{where}: ours {_sort_of(self.ours)} | Go {_sort_of(self.go)}"
+
+
+def differences(ours: Answer, go: Answer) -> list[Difference]:
+    """Returns the differences, the most telling first."""
+    if ours == go:
+        return []
+    our_causes, go_causes = _causes(ours), _causes(go)
+    if ours.status != go.status:
+        if (ours.ok and go_causes) or (go.ok and our_causes):
+            return list(_unmatched("cause", our_causes, go_causes))
+        return [Difference("status", _outcome(ours), _outcome(go))]
+    found = list(_unmatched("cause", our_causes, go_causes))
+    bodies = [ours.body, go.body]
+    if our_causes or go_causes:
+        # The message repeats the causes.
+        bodies = [_without_causes(body, keep_message=not found) for body in bodies]
+    found += _walk("body", *bodies)
+    found += _unmatched("warning", ours.warnings, go.warnings)
+    found += _walk("review", ours.review, go.review)
+    if ours.media_type != go.media_type:
+        found.append(Difference("type", ours.media_type, go.media_type))
+    return sorted(found, key=lambda it: "managedFields" in it.place or it.place.endswith(("resourceVersion", "generation")))
+
+
+def _causes(answer: Answer) -> list[str]:
+    if answer.ok or not isinstance(answer.body, dict):
+        return []
+    causes = (answer.body.get("details") or {}).get("causes") or []
+    return [f"{it.get('field', '')}: {it.get('message', '')} ({it.get('reason', '')})" for it in causes]
+
+
+def _without_causes(body: Any, *, keep_message: bool) -> Any:
+    if not isinstance(body, dict):
+        return body
+    details = {name: value for name, value in (body.get("details") or {}).items() if name != "causes"}
+    return body | {"details": details} | ({} if keep_message else {"message": ""})
+
+
+def _outcome(answer: Answer) -> str:
+    message = answer.body.get("message", "") if isinstance(answer.body, dict) else answer.body
+    return str(answer.status) if answer.ok else f"{answer.status} {message}"
+
+
+def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Difference]:
+    """Compares texts in any order, as Go finds many by walking a map. Two about the same field make one difference."""
+    only_go = list((Counter(go) - Counter(ours)).elements())
+    for text in (Counter(ours) - Counter(go)).elements():
+        subject = text.partition(": ")[0]
+        rivals = [other for other in only_go if other.partition(": ")[0] == subject]
+        other = max(rivals, key=lambda it: len(set(_words(it)) & set(_words(text))), default=ABSENT)
+        if rivals:
+            only_go.remove(other)
+        yield Difference(place, text, other)
+    yield from (Difference(place, ABSENT, text) for text in only_go)
+
+
+def _walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
+    if ours == go:
+        return
+    if isinstance(ours, dict) and isinstance(go, dict):
+        for name in sorted(ours.keys() | go.keys()):
+            yield from _walk(f"{place}.{name}", ours.get(name, ...), go.get(name, ...))
+    elif isinstance(ours, list) and isinstance(go, list) and len(ours) == len(go):
+        if place.endswith(".managedFields"):
+            # Servers sort the entries by their time.
+            ours, go = (sorted(entries, key=_manager) for entries in (ours, go))
+        for pair in zip(ours, go, strict=True):
+            yield from _walk(f"{place}[]", *pair)
+    elif not (isinstance(ours, str) and isinstance(go, str) and _is_equivalent(place, ours, go)):
+        yield Difference(place, _text(ours), _text(go))
+
+
+def _manager(entry: Any) -> str:
+    return str([entry.get(name) for name in ("manager", "operation", "subresource", "apiVersion")] if entry else "")
+
+
+def _words(text: str) -> list[str]:
+    return sorted(re.findall(r"[^\s,;\[\]]+", text))
+
+
+def _is_equivalent(place: str, ours: str, go: str) -> bool:
+    if place == "body.message":
+        return (", " in go or "\n" in go) and _words(ours) == _words(go)
+    if place.endswith(DEADLINES) and (first := _CLOCK.fullmatch(ours)) and (second := _CLOCK.fullmatch(go)):
+        seconds = [int(it[5] or int(it[2]) * 3600 + int(it[3]) * 60 + int(it[4])) for it in (first, second)]
+        return first[1] == second[1] and abs(seconds[0] - seconds[1]) <= TOLERANCE
+    return False
+
+
+def _text(value: Any) -> str:
+    if value is ...:
+        return ABSENT
+    return value if isinstance(value, str) and value else json.dumps(value, ensure_ascii=False, sort_keys=True)
+
+
+def _sort_of(text: str) -> str:
+    if text in (ABSENT, "null", "{}", "[]", '""', "true", "false", "0"):
+        return text
+    return {"{": "object", "[": "list"}.get(text[0], "value")
+
+
+def _general(place: str, text: str) -> str:
+    prefix = ""
+    if place == "cause" and text != ABSENT:
+        field, _, text = text.partition(": ")
+        prefix = re.sub(r"\[.*\]$|\[.*?\]", "", field).rpartition(".")[2] + ": "
+        text = text.rpartition(" (")[0]
+    elif place == "status":
+        prefix, text = text[:4], text[4:]
+    elif place == "warning":
+        text = text.removeprefix('299 - "').removesuffix('"').replace('\\"', '"')
+    for pattern, replacement in _PARTICULARS:
+        text = pattern.sub(replacement, text[:5000])
+    return prefix + " ".join(text.split())[:110]

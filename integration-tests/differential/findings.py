@@ -1,0 +1,92 @@
+"""Groups the unexplained differences by signature, and turns each group into a minimal scenario."""
+
+import time
+from collections import Counter
+from dataclasses import dataclass, field
+
+from . import scenarios
+from .session import Exchange, Pair, Session
+from .shrinking import shrink
+from .steps import Step
+
+# The runs that the shrinking of one finding may take.
+MAX_ATTEMPTS = 250
+
+
+@dataclass
+class Finding:
+    """A signature, with the smallest example that was seen."""
+
+    signature: str
+    title: str
+    purpose: str
+    exchanges: list[Exchange]
+    size: int
+    # How often it was seen in each API group.
+    groups: Counter[str] = field(default_factory=Counter)
+    is_shrunk: bool = False
+
+    @property
+    def group(self) -> str:
+        """The API group in which it was seen most."""
+        return self.groups.most_common(1)[0][0]
+
+    def repeat(self, pair: Pair, steps: list[Step]) -> bool:
+        """Runs steps, and keeps them as the example if the last one shows the difference."""
+        session = Session(pair, self.title, self.purpose)
+        try:
+            for step in steps:
+                exchange = session.send(step)
+                if step is not steps[-1] and (exchange.diverged or (step.until and step.is_setup and not exchange.go.ok)):
+                    return False
+        except ValueError:
+            return False
+        finally:
+            session.close()
+        shows = any(difference.signature == self.signature for difference in exchange.unexplained)
+        if shows:
+            self.exchanges = session.exchanges
+        return shows
+
+    def confirm(self, pair: Pair) -> bool:
+        """Returns whether the difference shows twice more. One that does not came from timing or Go's map order."""
+        steps = [exchange.step for exchange in self.exchanges]
+        return self.repeat(pair, steps) and self.repeat(pair, steps)
+
+    def minimize(self, pair: Pair, deadline: float) -> None:
+        """Shrinks the example, until the deadline at most."""
+        attempts = iter(range(MAX_ATTEMPTS, 0, -1))
+
+        def shows(steps: list[Step]) -> bool:
+            return next(attempts, 0) > 0 and time.monotonic() < deadline and self.repeat(pair, steps)
+
+        shrink([exchange.step for exchange in self.exchanges], shows)
+        self.is_shrunk = time.monotonic() < deadline
+
+    def scenario(self) -> str:
+        """Returns the example as a scenario."""
+        seen = ", ".join(f"{count} in {group}" for group, count in self.groups.most_common(4))
+        title = f"{self.signature}\n#   seen {seen}; from {self.title}{'' if self.is_shrunk else '; not shrunk'}"
+        return scenarios.write(title, self.exchanges)
+
+
+class Findings(dict[str, Finding]):
+    """The findings by signature."""
+
+    def add(self, session: Session, group: str) -> None:
+        """Notes the first unexplained difference of the session's last step."""
+        *earlier, last = session.exchanges
+        # Requests that changed nothing matter only if they bound a variable.
+        text = str(last.step)
+        kept = [it for it in earlier if it.step.is_setup or (it.step.is_stored and it.go.ok) or _binds(it, text)]
+        size = len(text) + sum(200 + len(it.step.body_text()) for it in kept)
+        signature = last.unexplained[0].signature
+        finding = self.get(signature)
+        if finding is None or size < finding.size:
+            groups = finding.groups if finding else Counter()
+            finding = self[signature] = Finding(signature, session.title, session.purpose, [*kept, last], size, groups)
+        finding.groups[group] += 1
+
+
+def _binds(exchange: Exchange, text: str) -> bool:
+    return any(f"${kind}{exchange.step.number}" in text for kind in ("continue", "list", "rv"))

@@ -1,0 +1,8 @@
+SelfSubjectReview:
+- {}
+TokenReview:
+- spec: {token: none, audiences: [a]}
+- spec: {token: admin-token}
+TokenRequest:
+- spec: {audiences: [a], expirationSeconds: 3600}
+- spec: {boundObjectRef: {apiVersion: v1, kind: Secret, name: a}}

@@ -1,0 +1,2 @@
+StorageVersionMigration:
+- spec: {resource: {group: example.com, resource: things}}

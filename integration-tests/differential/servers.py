@@ -1,0 +1,97 @@
+"""Starts the two servers with equal flags."""
+
+import json
+import os
+import resource
+from pathlib import Path
+from typing import Any
+
+from chaos.network import HOST
+from chaos.processes import Process, write_server_files
+
+from .steps import JSON, Step
+from .wire import Connection, Reply
+
+FLAGS = [
+    f"--bind-address={HOST}",
+    "--advertise-address=192.0.2.1",
+    "--endpoint-reconciler-type=none",
+    "--tls-cert-file=tls.crt",
+    "--tls-private-key-file=tls.key",
+    "--token-auth-file=tokens.csv",
+    "--authorization-mode=RBAC",
+    # With an issuer, this server runs no controllers.
+    "--service-account-issuer=https://issuer.test",
+    "--service-account-key-file=tls.crt",
+    "--service-account-signing-key-file=tls.key",
+    "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112",
+    "--allow-privileged",
+    "--enable-priority-and-fairness=false",
+    "--profiling=false",
+]
+PROFILES = {
+    "default": [],
+    "all": ["--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true"],
+}
+ETCD_URL = f"http://{HOST}:20010"
+
+
+class Server(Process):
+    """A server, and the connection to it."""
+
+    def __init__(self, name: str, directory: Path, port: int, command: list[str]) -> None:
+        super().__init__(name, directory)
+        self.arguments = [*command, f"--secure-port={port}", *FLAGS]
+        self.connection = Connection(port)
+
+    def call(self, method: str, path: str, body: Any = None, media_type: str = JSON) -> Reply:
+        """Sends a request that is not compared."""
+        step = Step(0, method, path, body, {"Content-Type": media_type})
+        self.connection.send(step.encode(step.body_text(), str))
+        return self.connection.receive()
+
+    def get(self, path: str) -> Any:
+        """Returns a document, or an empty object."""
+        reply = self.call("GET", path)
+        return json.loads(reply.content) if reply.status == 200 else {}
+
+    def wait_until_ready(self) -> None:
+        """Waits until the server has made its own objects."""
+        paths = ["/readyz", "/api/v1/namespaces/default/services/kubernetes"]
+        if not self.wait_until(lambda: all(self.call("GET", path).status == 200 for path in paths)):
+            raise SystemExit(f"{self.name} did not start:\n{self.log()}")
+
+    def log(self) -> str:
+        """Returns the end of the server's log."""
+        return (self.directory / f"{self.name}.log").read_text(errors="replace")[-3000:]
+
+
+class Servers:
+    """Our server, or without one a second Go server, and the Go server with its etcd."""
+
+    def __init__(self, directory: Path, ours: list[str] | None, go: list[str]) -> None:
+        write_server_files(directory)
+        # Go programs spend less CPU time with fewer collections and no idle threads.
+        os.environ.update(GOGC="400", GOMAXPROCS="1")
+        self._etcd = Process("etcd", directory)
+        self._etcd.arguments = [os.environ.get("ETCD", "etcd"), "--data-dir=etcd", "--unsafe-no-fsync"]
+        self._etcd.arguments += [f"--listen-client-urls={ETCD_URL}", f"--advertise-client-urls={ETCD_URL}"]
+        go = [*go, f"--etcd-servers={ETCD_URL}"]
+        first = [*ours, "--data-dir=data"] if ours else [*go, "--etcd-prefix=/second"]
+        self.ours, self.go = Server("ours", directory, 20001, first), Server("Go", directory, 20002, go)
+
+    def start(self) -> None:
+        """Starts all, and waits for them."""
+        for process in (self._etcd, self.go, self.ours):
+            process.start()
+        self.ours.wait_until_ready()
+        self.go.wait_until_ready()
+
+    def stop(self) -> dict[str, float]:
+        """Kills all, and returns the CPU seconds of each party."""
+        seconds = {"generator": sum(resource.getrusage(resource.RUSAGE_SELF)[:2])}
+        for process in (self.ours, self.go, self._etcd):
+            before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+            process.end()
+            seconds[process.name] = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+        return seconds

@@ -1,0 +1,132 @@
+"""Runs the steps of one case on both servers, compares the answers, and removes what the case made."""
+
+import itertools
+import json
+import time
+from dataclasses import dataclass, field
+from urllib.parse import quote
+
+from .accepted import Accepted
+from .answers import Answer, Variables
+from .comparison import Difference, differences
+from .servers import Server
+from .steps import MERGE, WEBHOOK_PATCH, Step
+from .webhook import Webhook
+from .wire import Reply
+
+WAIT = 5
+
+
+@dataclass
+class Exchange:
+    """A step, both answers, and the differences that no table accepts."""
+
+    step: Step
+    ours: Answer
+    go: Answer
+    unexplained: list[Difference] = field(default_factory=list)
+    # The servers' states may differ from here on.
+    diverged: bool = False
+
+
+class Pair:
+    """What all cases share."""
+
+    def __init__(self, servers: tuple[Server, Server], webhook: Webhook, accepted: Accepted, setting: str) -> None:
+        self.servers, self.webhook, self.accepted = servers, webhook, accepted
+        # Such as `go=1.34 emulated=1.34 profile=default`, for the tables of accepted differences.
+        self.setting = setting
+        self.names = (f"n{number:07}" for number in itertools.count())
+        self._namespaces: dict[str, str] = {}
+
+    def namespace(self, purpose: str) -> str:
+        """Returns the namespace for a purpose. Each resource has one, so that a LimitRange never meets a pod."""
+        if purpose not in self._namespaces:
+            name = self._namespaces[purpose] = f"space{len(self._namespaces):04}"
+            for server in self.servers:
+                server.call("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
+                server.call("POST", f"/api/v1/namespaces/{name}/serviceaccounts", {"metadata": {"name": "default"}})
+        return self._namespaces[purpose]
+
+
+class Session:
+    """One run of a case, under a name that no other run has."""
+
+    def __init__(self, pair: Pair, title: str, purpose: str) -> None:
+        self.title, self.purpose = title, purpose
+        self.exchanges: list[Exchange] = []
+        self._pair = pair
+        name, namespace = next(pair.names), pair.namespace(purpose)
+        self._variables = [Variables(name, namespace) for _ in pair.servers]
+        self._created: list[dict[str, None]] = [{} for _ in pair.servers]
+
+    def send(self, step: Step) -> Exchange:
+        """Runs a step. Raises `ValueError`, and sends nothing, if it cannot be encoded."""
+        body, webhook = step.body_text(), self._pair.webhook
+        requests = [step.encode(body, variables.fill) for variables in self._variables]
+        webhook.patch = self._variables[1].fill(step.headers.get(WEBHOOK_PATCH, ""))
+        webhook.reviews.clear()
+        for server, request in zip(self._pair.servers, requests, strict=True):
+            server.connection.send(request)
+        ours, go = (self._receive(side, step, request) for side, request in enumerate(requests))
+        exchange = Exchange(step, ours, go)
+        if not step.is_setup:
+            self._judge(exchange)
+        self.exchanges.append(exchange)
+        if step.pause and go.ok:
+            time.sleep(step.pause)
+        return exchange
+
+    def close(self) -> None:
+        """Deletes the objects that the case made."""
+        for server, paths in zip(self._pair.servers, self._created, strict=True):
+            for path in reversed(paths):
+                _remove(server, path)
+
+    def _receive(self, side: int, step: Step, request: bytes) -> Answer:
+        server, variables = self._pair.servers[side], self._variables[side]
+        reply = _await(server, step, request)
+        if not reply.status and server.crashed():
+            raise SystemExit(f"{server.name} exited in {self.title}:\n{step}\n{server.log()}")
+        answer = variables.read(reply, self._pair.webhook.reviews.get(side, b""), step.number)
+        if step.expected is not None:
+            variables.bind(step.expected, answer.body)
+        if answer.status == 201 and step.is_stored and isinstance(answer.body, dict):
+            metadata, path = answer.body.get("metadata", {}), variables.fill(step.path.partition("?")[0])
+            if "uid" in metadata and "resourceVersion" in metadata:
+                name = quote(variables.fill(metadata.get("name", "")), safe="")
+                self._created[side][f"{path}/{name}" if step.method == "POST" else path] = None
+        return answer
+
+    def _judge(self, exchange: Exchange) -> None:
+        ours, go, step = exchange.ours, exchange.go, exchange.step
+        for difference in differences(ours, go):
+            line = self._pair.accepted.find(difference, lambda: f"{self._pair.setting} {self.title}\n{step}")
+            if line is None:
+                exchange.unexplained.append(difference)
+            changes_state = line.ends_case if line else difference.place.startswith("body")
+            exchange.diverged |= step.is_stored and (ours.ok != go.ok or (go.ok and changes_state))
+
+
+def _await(server: Server, step: Step, request: bytes) -> Reply:
+    text = step.until.encode()
+    if not text or "watch=" in step.path:
+        return server.connection.receive(text)
+    deadline, delay = time.monotonic() + WAIT, 0.005
+    while text not in (reply := server.connection.receive()).content and time.monotonic() < deadline:
+        if reply.status == 404 and "/customresourcedefinitions/" in step.path:
+            break
+        time.sleep(delay := delay * 1.5)
+        server.connection.send(request)
+    return reply
+
+
+def _remove(server: Server, path: str) -> None:
+    reply = server.call("DELETE", f"{path}?gracePeriodSeconds=0")
+    if reply.status != 200 or "/customresourcedefinitions/" in path:
+        return
+    if b'"finalizers"' in reply.content:
+        server.call("PATCH", path, {"metadata": {"finalizers": None}}, MERGE)
+    if path.rpartition("/")[0] == "/api/v1/namespaces":
+        name = json.loads(reply.content)["metadata"].get("name")
+        server.call("PUT", f"{path}/finalize", {"metadata": {"name": name}, "spec": {"finalizers": []}})

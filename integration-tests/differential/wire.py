@@ -1,0 +1,81 @@
+"""A lean HTTP/1.1 client. Sending and receiving are separate, so that two servers work at the same time."""
+
+import contextlib
+import io
+import socket
+from dataclasses import dataclass, field
+
+from chaos.client import TLS
+from chaos.network import HOST
+
+TIMEOUT = 30
+
+
+@dataclass
+class Reply:
+    """A response as it arrived, with the status 0 if there was none."""
+
+    status: int = 0
+    media_type: str = ""
+    warnings: list[str] = field(default_factory=list)
+    content: bytes = b""
+
+
+class Connection:
+    """A persistent connection, which is opened again after a failure."""
+
+    def __init__(self, port: int) -> None:
+        self._port = port
+        self._open: tuple[socket.socket, io.BufferedReader] | None = None
+
+    def send(self, request: bytes) -> None:
+        """Sends a request. A failure shows in `receive`."""
+        with contextlib.suppress(OSError):
+            if self._open is None:
+                plain = socket.create_connection((HOST, self._port), TIMEOUT)
+                plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                secure = TLS.wrap_socket(plain)
+                self._open = secure, secure.makefile("rb", 65536)
+            self._open[0].sendall(request)
+
+    def receive(self, last_line: bytes = b"") -> Reply:
+        """Reads a response. A stream is cut off after the first line that contains `last_line`."""
+        try:
+            return self._read(self._open[1], last_line) if self._open else Reply()
+        except (OSError, ValueError):
+            self.close()
+            return Reply()
+
+    def close(self) -> None:
+        """Closes the connection."""
+        for part in self._open or ():
+            part.close()
+        self._open = None
+
+    def _read(self, reader: io.BufferedReader, last_line: bytes) -> Reply:
+        reply, headers = Reply(int(reader.readline()[9:12])), {}
+        while line := reader.readline().rstrip():
+            name, _, value = line.partition(b": ")
+            if (name := name.lower()) == b"warning":
+                reply.warnings.append(value.decode(errors="replace"))
+            headers[name] = value
+        reply.media_type = headers.get(b"content-type", b"").decode()
+        if b"transfer-encoding" in headers:
+            while size := int(reader.readline(), 16):
+                reply.content += reader.read(size + 2)[:-2]
+                if last_line and (end := _end_of_line(reply.content, last_line)):
+                    reply.content = reply.content[:end]
+                    self.close()
+                    return reply
+            reader.readline()
+        else:
+            reply.content = reader.read(int(headers.get(b"content-length", 0)))
+        if headers.get(b"connection") == b"close":
+            self.close()
+        return reply
+
+
+def _end_of_line(content: bytes, text: bytes) -> int:
+    """Returns the end of the first whole line that contains the text, or 0."""
+    start = content.find(text)
+    return content.find(b"\n", start) + 1 if start >= 0 else 0
