@@ -1,7 +1,7 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
-.PHONY: bench-cluster bench-scale bench-in-process allocations outside-crate
+.PHONY: differential differential-short bench-cluster bench-scale bench-in-process allocations outside-crate
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -64,7 +64,7 @@ ifdef KUBE_REFERENCE_DIR
 endif
 	$(PYTHON_SUITE)
 	$(if $(KUBE_REFERENCE_DIR),,@echo "SKIPPED: four tests need recordings of the Go server, in KUBE_REFERENCE_DIR")
-	@echo "LEFT OUT: the long comparisons with the Go server, which make compare and make interop run"
+	@echo "LEFT OUT: the long comparisons with the Go server, which make differential and make interop run"
 	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
 
 # Runs an operator test suite with the official Python client against the debug build.
@@ -130,9 +130,22 @@ cluster: deps dist
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 	STORE=embedded integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 
-# Runs the scenarios against this server and the stock Go server, each on etcd, and prints where the responses differ.
+# Sends generated requests to this server and the stock Go server, and prints each difference as a scenario
+# (integration-tests/differential/README.md). SERVER names a binary to use instead of a release build.
+differential: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+
+# Tests the comparison of `make differential`, and runs a fixed set of its cases against the debug build.
+differential-short: deps
+	$(LIFECYCLE) -m unittest discover integration-tests/differential/tests
+	$(BUILD_DEBUG)
+	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=5000
+
+# Runs only the scenarios of `make differential`, against the debug build.
 compare: deps
-	cargo test --workspace --test suite compare::scenarios_against_go -- --ignored --nocapture
+	$(if $(SERVER),,$(BUILD_DEBUG))
+	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --families=scenarios $(ARGS)
 
 # Compares this server with the Go server on everything that Go stores, including an old release.
 interop: deps

@@ -40,7 +40,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seeds", type=seed_list, default=[1], help="such as 1,4-6; they share the requests and the seconds")
     add("--requests", type=int, help="start no case after this many (default: 20,000, unless --seconds is given)")
     add("--seconds", type=float, default=1e9, help="start no case after this time")
-    add("--shrink-seconds", type=float, default=30, help="the time for shrinking all findings (default: 30)")
+    add("--shrink-seconds", type=float, default=30, help="the time for repeating and shrinking findings (default: 30)")
     add("--only", default="", help="shrink and report only the signatures that match this regular expression")
     add("--out", type=Path, help="write scenarios and reach to this directory, and print only the signatures")
     add("--replay", type=Path, nargs="+", help="run these scenario files, and print both servers' answers")

@@ -20,7 +20,7 @@ VARYING = [
     ("rv", "resourceVersion", re.compile(r'resourceVersion(?:\\*": ?\\*"|:)(\d{2,9})\b')),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in (?:object meta: |precondition: |record \()(\d{2,9})\b")),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in the precondition \((\d{2,9})\b")),
-    ("continue", "eyJ2", re.compile(r"(eyJ2Ijoi[\w-]+)")),
+    ("continue", '"continue"', re.compile(r'"continue": ?"([\w=-]{9,})"')),
     ("token", "eyJhbGci", re.compile(r"(eyJhbGci[\w-]+\.[\w-]+\.[\w-]+)")),
     # Addresses and ports are allocated above the lowest ones of their ranges, which cases ask for.
     ("ip", "10.96.", re.compile(r"(10\.96\.[1-9]\d*\.\d+)")),
@@ -28,9 +28,13 @@ VARYING = [
     ("suffix", "kube-api-access-", re.compile(r"kube-api-access-([b-z2-9]{5})\b")),
     ("suffix", "gen-", re.compile(r"gen-([b-z2-9]{5})\b")),
 ]
-_PORT = re.compile(r'(odePort": ?|Invalid value: )(3(?:0[1-9]\d|008(?=[6-9])|009|1\d\d|2[0-6]\d|27[0-5]|276(?=[0-7]))\d)\b')
+_PORT = re.compile(
+    r'(odePort": ?|Invalid value: )(3(?:0[1-9]\d|008(?=[6-9])|009|1\d\d|2[0-6]\d|27[0-5]|276(?=[0-7]))\d)\b'
+)
 # A list's version is that of the whole store, which other writes advance.
-_LIST_VERSION = re.compile(r'("metadata": ?\{\s*(?:"(?:continue|remainingItemCount)":[^,]*,\s*)*"resourceVersion": ?")(\d+)')
+_LIST_VERSION = re.compile(
+    r'("metadata": ?\{\s*(?:"(?:continue|remainingItemCount)":[^,]*,\s*)*"resourceVersion": ?")(\d+)'
+)
 _TIME = re.compile(r"20[2-9]\d-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z| \+0000 UTC)")
 _NOISE = re.compile(r"0x[0-9a-f]{9,12}\b|(?<=current: )\d+")
 _AGE = re.compile(r'"\d\d?s"')
@@ -104,7 +108,7 @@ class Variables:
             text = re.sub(r":3[0-2]\d{3}/", ":$port/", _AGE.sub('"$age"', text))
         if "0x" in text or "current: " in text:
             text = _NOISE.sub("$number", text)
-        now = time.strftime("%Y-%m-%dT%H:%M:%S~", time.gmtime())
+        now = time.strftime("%Y-%m-%dT%H:%M:%S~", time.gmtime(time.time()))
         return _TIME.sub(lambda found: _now(found[0], now), text)
 
     def _name(self, kind: str, value: str, step: int) -> str:
@@ -135,7 +139,7 @@ def _as_json(reply: Reply) -> str:
         if reply.media_type == YAML:
             return json.dumps(yaml.load(reply.content, yaml.CSafeLoader), default=str)
     except (ValueError, KeyError, IndexError, TypeError, yaml.YAMLError) as error:
-        return f"undecodable: {type(error).__name__}"
+        return f"undecodable: {error!r}"
     return reply.content.decode(errors="backslashreplace")
 
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -13,12 +14,15 @@ ABSENT = "(absent)"
 # These are the current time plus a period, so they differ by as much as the servers' work does.
 DEADLINES = (".deletionTimestamp", ".expirationTimestamp")
 TOLERANCE = 5
+# Go collects these from a map.
+UNORDERED = ("body.status.resourceRules", "body.status.nonResourceRules")
 _CLOCK = re.compile(r"(.*)T(\d\d):(\d\d):(\d\d)Z|(-?\d+) s after 1970")
 _PARTICULARS = [
     (re.compile(r"(Invalid|Unsupported|Duplicate) value: [\[{].*[\]}](?=: |$)", re.DOTALL), r"\1 value: _"),
     (re.compile(r'"(?:[^"\\]|\\.)*"'), "_"),
     (re.compile(r"(Invalid|Unsupported|Duplicate) value: [^ ]+(?=: |$)"), r"\1 value: _"),
     (re.compile(r"^\w+ in version _ cannot be handled as a \w+"), "KIND cannot be handled"),
+    (re.compile(r"cannot unmarshal .* into Go (struct field|value) .*"), r"cannot unmarshal into \1"),
     (re.compile(r"map\[.*\]|\{.*\}", re.DOTALL), "_"),
     (re.compile(r"\[[^\] ]*\]"), ""),
     (re.compile(r"[\w$/-]*(?:\.[\w$/-]+)+"), "PATH"),
@@ -44,7 +48,7 @@ class Difference:
             ours, go = (_general(self.place, text) for text in (self.ours, self.go))
             return f"{self.place}: ours {ours} | Go {go}"
         place = re.sub(r"[kv]:(\{.*?\}|\".*?\")", "ITEM", self.place)
-        place = re.sub(r"(abels|nnotations|data|Selector|limits|requests)\.(?!match).*", r"\1.KEY", place)
+        place = re.sub(r"(abels|nnotations|\bdata|Selector|limits|requests)\.(?!match).*", r"\1.KEY", place)
         root, *rest = place.split(".")
         where = f"{root}{' managedFields' * ('managedFields' in place)} {'.'.join(rest[-2:])}"
         return f"{where}: ours {_sort_of(self.ours)} | Go {_sort_of(self.go)}"
@@ -69,7 +73,9 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     found += _walk("review", ours.review, go.review)
     if ours.media_type != go.media_type:
         found.append(Difference("type", ours.media_type, go.media_type))
-    return sorted(found, key=lambda it: "managedFields" in it.place or it.place.endswith(("resourceVersion", "generation")))
+    return sorted(
+        found, key=lambda it: "managedFields" in it.place or it.place.endswith(("resourceVersion", "generation"))
+    )
 
 
 def _causes(answer: Answer) -> list[str]:
@@ -87,6 +93,8 @@ def _without_causes(body: Any, *, keep_message: bool) -> Any:
 
 
 def _outcome(answer: Answer) -> str:
+    if not answer.status:
+        return "0   no response"
     message = answer.body.get("message", "") if isinstance(answer.body, dict) else answer.body
     return str(answer.status) if answer.ok else f"{answer.status} {message}"
 
@@ -114,6 +122,8 @@ def _walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
         if place.endswith(".managedFields"):
             # Servers sort the entries by their time.
             ours, go = (sorted(entries, key=_manager) for entries in (ours, go))
+        elif place in UNORDERED:
+            ours, go = (sorted(entries, key=_text) for entries in (ours, go))
         for pair in zip(ours, go, strict=True):
             yield from _walk(f"{place}[]", *pair)
     elif not (isinstance(ours, str) and isinstance(go, str) and _is_equivalent(place, ours, go)):
@@ -131,6 +141,7 @@ def _words(text: str) -> list[str]:
 def _is_equivalent(place: str, ours: str, go: str) -> bool:
     if place == "body.message":
         return (", " in go or "\n" in go) and _words(ours) == _words(go)
+    ours, go = (text.replace("$now", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())) for text in (ours, go))
     if place.endswith(DEADLINES) and (first := _CLOCK.fullmatch(ours)) and (second := _CLOCK.fullmatch(go)):
         seconds = [int(it[5] or int(it[2]) * 3600 + int(it[3]) * 60 + int(it[4])) for it in (first, second)]
         return first[1] == second[1] and abs(seconds[0] - seconds[1]) <= TOLERANCE
@@ -161,4 +172,5 @@ def _general(place: str, text: str) -> str:
         text = text.removeprefix('299 - "').removesuffix('"').replace('\\"', '"')
     for pattern, replacement in _PARTICULARS:
         text = pattern.sub(replacement, text[:5000])
-    return prefix + " ".join(text.split())[:110]
+    # A long message tells its rule without the field.
+    return ("" if place == "cause" and len(text) > 50 else prefix) + " ".join(text.split())[:110]

@@ -24,7 +24,7 @@ class Finding:
     size: int
     # How often it was seen in each API group.
     groups: Counter[str] = field(default_factory=Counter)
-    is_shrunk: bool = False
+    state: str = "not repeated"
 
     @property
     def group(self) -> str:
@@ -37,7 +37,9 @@ class Finding:
         try:
             for step in steps:
                 exchange = session.send(step)
-                if step is not steps[-1] and (exchange.diverged or (step.until and step.is_setup and not exchange.go.ok)):
+                if step is not steps[-1] and (
+                    exchange.diverged or (step.until and step.is_setup and not exchange.go.ok)
+                ):
                     return False
         except ValueError:
             return False
@@ -51,7 +53,9 @@ class Finding:
     def confirm(self, pair: Pair) -> bool:
         """Returns whether the difference shows twice more. One that does not came from timing or Go's map order."""
         steps = [exchange.step for exchange in self.exchanges]
-        return self.repeat(pair, steps) and self.repeat(pair, steps)
+        if self.repeat(pair, steps) and self.repeat(pair, steps):
+            self.state = "repeated"
+        return self.state == "repeated"
 
     def minimize(self, pair: Pair, deadline: float) -> None:
         """Shrinks the example, until the deadline at most."""
@@ -61,12 +65,13 @@ class Finding:
             return next(attempts, 0) > 0 and time.monotonic() < deadline and self.repeat(pair, steps)
 
         shrink([exchange.step for exchange in self.exchanges], shows)
-        self.is_shrunk = time.monotonic() < deadline
+        if time.monotonic() < deadline:
+            self.state = "shrunk"
 
     def scenario(self) -> str:
         """Returns the example as a scenario."""
         seen = ", ".join(f"{count} in {group}" for group, count in self.groups.most_common(4))
-        title = f"{self.signature}\n#   seen {seen}; from {self.title}{'' if self.is_shrunk else '; not shrunk'}"
+        title = f"{self.signature}\n#   seen {seen}; from {self.title}; {self.state}"
         return scenarios.write(title, self.exchanges)
 
 

@@ -20,7 +20,17 @@ DIRECTORY = Path(__file__).parent / "samples"
 INFLUENTIAL = {"apiservices", "customresourcedefinitions", "servicecidrs", "ipaddresses", "priorityclasses"}
 INFLUENTIAL |= {"storageclasses", "ingressclasses", "storageversions"}
 # The subresources that take an object, rather than a connection.
-SUBRESOURCES = {"status", "scale", "resize", "ephemeralcontainers", "approval", "finalize", "binding", "eviction", "token"}
+SUBRESOURCES = {
+    "status",
+    "scale",
+    "resize",
+    "ephemeralcontainers",
+    "approval",
+    "finalize",
+    "binding",
+    "eviction",
+    "token",
+}
 
 
 @dataclass
@@ -108,8 +118,8 @@ class Material:
         resource = Resource(api_version, kind, plural, entry["namespaced"], entry["verbs"], shape)
         version = api_version.rpartition("/")[2]
         samples = self._samples.get(f"{resource.group}/{version}/{kind}") or self._samples[f"{resource.group}/{kind}"]
-        for sample in (expanded for sample in samples for expanded in self._with_pod_specs(sample)):
-            sample = shapes.pruned({"apiVersion": api_version, "kind": kind} | sample, shape)
+        for expanded in (it for written in samples for it in self._with_pod_specs(written)):
+            sample = shapes.pruned({"apiVersion": api_version, "kind": kind} | expanded, shape)
             if "get" in resource.verbs or "metadata" in sample:
                 sample = put(sample, ("metadata", "name"), sample.get("metadata", {}).get("name", "$name"))
             resource.samples.append(sample)

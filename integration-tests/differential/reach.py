@@ -12,7 +12,9 @@ from .answers import Answer
 SOURCES = ["kube-core/src", "apiextensions/src"]
 _TOKEN = re.compile(r"""//[^\n]*|'(?:\\.|[^'\\])'|r(#+)"(.*?)"\1|"((?:[^"\\]|\\.)*)\"""", re.DOTALL)
 # What precedes a string that is not a validation message.
-_OTHER = re.compile(r"(expect|panic!|unreachable!|assert\w*!|warn!|info!|debug!|error!|[Cc]olumn\w*(::\w+)?)\([^;]*$|reason = $")
+_OTHER = re.compile(
+    r"(expect|panic!|unreachable!|assert\w*!|warn!|info!|debug!|error!|[Cc]olumn\w*(::\w+)?)\([^;]*$|reason = $"
+)
 _SETS = ("fields", "sent", "returned", "messages")
 
 

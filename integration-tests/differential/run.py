@@ -107,7 +107,7 @@ class Run:
         try:
             with contextlib.closing(session), contextlib.suppress(Ended):
                 planned.run(case)
-        except Exception:
+        except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError):
             # A fault of the generator fails the run, but does not cost its findings.
             self.counts["errors"] += 1
             if self.counts["errors"] <= 3:
@@ -126,10 +126,13 @@ class Run:
         findings = sorted(self._findings.values(), key=lambda it: -it.groups.total())
         findings = [it for it in findings if re.search(self._arguments.only, it.signature)]
         generated = [it for it in findings if it.group != "scenarios"]
-        unstable = [it for it in generated if not it.confirm(self._pair)]
+        unstable = []
+        for finding in sorted(generated, key=lambda it: it.size):
+            if time.monotonic() < deadline and not finding.confirm(self._pair):
+                unstable.append(finding)
         for finding in generated:
             if finding not in unstable:
-                finding.minimize(self._pair, min(deadline, time.monotonic() + self._arguments.shrink_seconds / 5))
+                finding.minimize(self._pair, min(deadline, time.monotonic() + self._arguments.shrink_seconds / 4))
         return [it for it in findings if it not in unstable], unstable
 
     def _report(self) -> bool:

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from os.path import commonprefix
 from typing import Any
 
 from .answers import Answer
@@ -51,7 +52,10 @@ def write(title: str, exchanges: list[Exchange]) -> str:
     exchanges = [exchange for exchange in exchanges if not exchange.step.is_setup]
     lines = [f"# {title}"]
     for difference in exchanges[-1].unexplained[:6]:
-        ours, go = (_line(text) for text in (difference.ours, difference.go))
+        same = len(commonprefix([difference.ours, difference.go]))
+        ours, go = (
+            _line(f"{it[:150]} … {it[same - 150 :]}" if same > 350 else it) for it in (difference.ours, difference.go)
+        )
         lines += [f"#   {_line(difference.place)}", f"#     ours: {ours}", f"#     Go:   {go}"]
     needed = {name for exchange in exchanges for name in _VARIABLE.findall(str(exchange.step))}
     for exchange in exchanges:

@@ -61,7 +61,14 @@ SCALARS: dict[str, list[Any]] = {
 
 def schema(rng: random.Random, depth: int, sort: str = "", *, has_old_self: bool = True) -> Json:
     """Returns a structural schema, which is valid most of the time."""
-    sorts = [*SCALARS, "string", "int-or-string", "any"] + ["object", "object", "array", "array", "map", "resource"] * depth
+    sorts = [*SCALARS, "string", "int-or-string", "any"] + [
+        "object",
+        "object",
+        "array",
+        "array",
+        "map",
+        "resource",
+    ] * depth
     sort = sort or rng.choice(sorts)
     node = _bare(rng, depth, sort, has_old_self)
     bounds = BOUNDS.get(node.get("type", ""), {})
@@ -91,7 +98,11 @@ def _bare(rng: random.Random, depth: int, sort: str, has_old_self: bool) -> Json
         case "any":
             return {"x-kubernetes-preserve-unknown-fields": True} | rng.choice([{}, {"type": "object"}])
         case "resource":
-            return {"type": "object", "x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
+            return {
+                "type": "object",
+                "x-kubernetes-embedded-resource": True,
+                "x-kubernetes-preserve-unknown-fields": True,
+            }
         case "array":
             return _array(rng, depth, has_old_self)
         case "map":
@@ -148,4 +159,6 @@ def value(rng: random.Random, node: Json) -> Any:
         return [value(rng, node["items"]) for _ in range(rng.randint(1, 2))]
     if node.get("x-kubernetes-int-or-string"):
         return rng.choice([1, 0, "50%", "a"])
-    return rng.choice(FORMATS.get(node.get("format", "")) or SCALARS.get(node.get("type", ""), [{"a": [1, {"b": None}]}]))
+    return rng.choice(
+        FORMATS.get(node.get("format", "")) or SCALARS.get(node.get("type", ""), [{"a": [1, {"b": None}]}])
+    )

@@ -53,7 +53,9 @@ def _plainer(step: Step) -> Iterator[Step]:
     path, _, query = step.path.partition("?")
     parameters = query.split("&") if query else []
     for parameter in parameters:
-        if not parameter.startswith(("dryRun=All", "watch=", "timeoutSeconds=", "labelSelector=case", "fieldSelector=")):
+        if not parameter.startswith(
+            ("dryRun=All", "watch=", "timeoutSeconds=", "labelSelector=case", "fieldSelector=")
+        ):
             rest = "&".join(other for other in parameters if other != parameter)
             yield replace(step, path=f"{path}?{rest}" if rest else path)
 

@@ -90,4 +90,6 @@ def _yaml(value: Any, indent: str) -> str:
         return "".join(f"\n{indent}{_yaml(key, '')[1:]}:{_yaml(item, indent + '  ')}" for key, item in value.items())
     if isinstance(value, list) and value:
         return "".join(f"\n{indent}-{_yaml(item, indent + '  ')}" for item in value)
-    return " " + (value if isinstance(value, str) and _PLAIN.fullmatch(value) else json.dumps(value, ensure_ascii=False))
+    return " " + (
+        value if isinstance(value, str) and _PLAIN.fullmatch(value) else json.dumps(value, ensure_ascii=False)
+    )

@@ -48,7 +48,9 @@ class Values:
             return rng.choice(shape["enum"])
         seen = self._seen.get(_key(site))
         listed = self._listed(site, "") if sort not in ("list", "map", "struct") else []
-        listed = [value for value in listed if sort[0].isupper() or isinstance(value, str) == (sort in ("string", "byte"))]
+        listed = [
+            value for value in listed if sort[0].isupper() or isinstance(value, str) == (sort in ("string", "byte"))
+        ]
         if seen and rng.random() < (0.4 if listed else 0.7):
             return rng.choice(seen)
         if listed:
@@ -87,7 +89,9 @@ class Values:
         if sort == "string" and forms and rng.random() < 0.7:
             return rng.choice(rng.choice(forms))
         if sort == "string" and isinstance(current, str) and rng.random() < 0.2:
-            return rng.choice([current.upper(), current.lower(), f"{current} ", current[:-1], f"{current}/a", current * 2])
+            return rng.choice(
+                [current.upper(), current.lower(), f"{current} ", current[:-1], f"{current}/a", current * 2]
+            )
         if type(current) is int and rng.random() < 0.2:
             return current + rng.choice([-1, 1])
         return rng.choice(boundaries.BY_SORT.get(sort, boundaries.ANYTHING))

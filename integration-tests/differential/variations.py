@@ -58,7 +58,9 @@ class Variations:
         if way == "key":
             return self._vary_key(value, site, current)
         if way == "items":
-            lists = [site.path[:end] for end in range(len(site.path) + 1) if isinstance(at(value, site.path[:end]), list)]
+            lists = [
+                site.path[:end] for end in range(len(site.path) + 1) if isinstance(at(value, site.path[:end]), list)
+            ]
             if lists:
                 owner = next((it for it in self._present if it.path == lists[-1]), site)
                 return put(value, lists[-1], self._vary_items(at(value, lists[-1]), owner))
@@ -87,7 +89,9 @@ class Variations:
             return value
         match self._rng.randrange(4):
             case 0:
-                return put(value, (*parent, key + AGAIN), self._rng.choice([current, self._values.likely(self._rng, site)]))
+                return put(
+                    value, (*parent, key + AGAIN), self._rng.choice([current, self._values.likely(self._rng, site)])
+                )
             case 1:
                 return put(put(value, site.path, NOTHING), (*parent, key[:1].swapcase() + key[1:]), current)
         return put(value, (*parent, "unknown"), self._rng.choice(boundaries.ANYTHING))

@@ -31,7 +31,9 @@ def definition(rng: random.Random) -> Json:
     version: Json = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": root}}
     version["subresources"] = rng.choice([{}, {"status": {}}, {"status": {}, "scale": SCALE}, {"scale": SCALE}])
     if rng.random() < 0.5:
-        path = rng.choice([".spec.a", ".spec.b", ".spec.a[0]", ".spec.*", ".status.replicas", ".spec.a[?(@.name=='a')].a"])
+        path = rng.choice(
+            [".spec.a", ".spec.b", ".spec.a[0]", ".spec.*", ".status.replicas", ".spec.a[?(@.name=='a')].a"]
+        )
         version["additionalPrinterColumns"] = [{"name": "A", "type": rng.choice(COLUMN_TYPES), "jsonPath": path}]
     if rng.random() < 0.2:
         version["selectableFields"] = [{"jsonPath": ".spec.replicas"}]

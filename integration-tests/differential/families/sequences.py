@@ -4,17 +4,29 @@ from typing import Any
 
 from chaos.client import Json
 
-from .. import boundaries, edits
+from .. import boundaries, edits, shapes
 from ..answers import Answer
 from ..case import DRY_RUN, MANAGERS, TABLE, Case, Ended, editable
 from ..edits import NOTHING, at, put
 from ..material import Resource
-from ..steps import APPLY, JSON_PATCH, MERGE, PROTOBUF, STRATEGIC
+from ..steps import APPLY, JSON, JSON_PATCH, MERGE, PROTOBUF, STRATEGIC
 from .objects import object_path, store
 
 DELETE_OPTIONS = {"ref": "apimachinery.pkg.apis.meta.v1.DeleteOptions"}
 METADATA = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1"
-SELECTORS = ["a", "!a", "app=one", "app!=one", "app in (one,two)", "app notin (one)", "a>1", "app in ()", "a b", "=", "a=é"]
+SELECTORS = [
+    "a",
+    "!a",
+    "app=one",
+    "app!=one",
+    "app in (one,two)",
+    "app notin (one)",
+    "a>1",
+    "app in ()",
+    "a b",
+    "=",
+    "a=é",
+]
 LIST_OPTIONS: dict[str, list[Any]] = {
     "limit": [1, 1, 1, 2, 0, -1, "a", 2**63],
     "resourceVersionMatch": ["Exact", "NotOlderThan", "a"],
@@ -115,7 +127,9 @@ class Sequence:
         return dict(put(whole | identity, ("metadata", "name"), self._sample["metadata"]["name"]))
 
     def _operation(self, base: Json, path: edits.Path, source: edits.Path) -> Json:
-        pointer = edits.json_pointer(path) + self._rng.choice(["", "", "", "", "/-", "/0", "/-1", "/01", "/9", "/a/b", "/"])
+        pointer = edits.json_pointer(path) + self._rng.choice(
+            ["", "", "", "", "/-", "/0", "/-1", "/01", "/9", "/a/b", "/"]
+        )
         operation = {"op": self._rng.choice(["test", "test", "copy", "move", "add", "remove", "replace", "other"])}
         value = self._rng.choice([at(base, path), at(base, path), None, *self._rng.sample(boundaries.ANYTHING, 1)])
         members = operation | {"path": pointer, "from": edits.json_pointer(source), "value": value}
@@ -166,7 +180,15 @@ class Sequence:
         options: Json = {"apiVersion": "v1", "kind": "DeleteOptions"}
         if rng.random() < 0.2:
             options["preconditions"] = {name: metadata[name] for name in ("uid", "resourceVersion")}
-        options = self._case.variations(options, DELETE_OPTIONS).next()
+        for name, shape in shapes.fields(DELETE_OPTIONS).items():
+            site = shapes.Site((name,), shape, DELETE_OPTIONS["ref"], name)
+            if name not in options and rng.random() < (0.5 if shape.get("type") == "integer" else 0.12):
+                is_odd = rng.random() < (0.7 if shape.get("type") == "integer" else 0.2)
+                options[name] = (
+                    self._case.values.odd(rng, site, None) if is_odd else self._case.values.likely(rng, site)
+                )
+        if rng.random() < 0.2:
+            options = self._case.variations(options, DELETE_OPTIONS).next()
         path, query = self._path, dict(self._query)
         if rng.random() < 0.2 and "deletecollection" in self._resource.verbs:
             path, query = self._resource.path, query | {"labelSelector": "case=$name"}
@@ -174,13 +196,18 @@ class Sequence:
         if rng.random() < 0.25 or self._query:
             # The server reads the parameters only if there is no body.
             scalars = {name: it for name, it in options.items() if isinstance(it, str | int) and name.isalpha()}
-            query, options = {name: it for name, it in scalars.items() if name not in ("apiVersion", "kind")} | query, {}
+            query, options = (
+                {name: it for name, it in scalars.items() if name not in ("apiVersion", "kind")} | query,
+                {},
+            )
         elif rng.random() < 0.1:
             headers["Content-Type"] = PROTOBUF
         if self._case.send("DELETE", path, options or None, query, headers=headers).ok:
             self._refresh()
             if self._stored:
-                self._list("")
+                for accept in (f"{PROTOBUF}, {JSON}", TABLE):
+                    selector = {"labelSelector": "case=$name"}
+                    self._case.send("GET", self._resource.path, None, selector, headers={"Accept": accept})
 
     def _finish(self, first: str) -> None:
         if self._stored:

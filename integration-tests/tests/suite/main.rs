@@ -11,7 +11,6 @@ mod certificates;
 mod check;
 mod clients;
 mod command_line;
-mod compare;
 mod config_files;
 mod connections;
 mod controllers;

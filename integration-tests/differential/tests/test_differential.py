@@ -1,0 +1,127 @@
+"""Shows that the comparison, the tables and the shrinker tell right from wrong."""
+
+import json
+import time
+import unittest
+
+from differential import accepted, edits, scenarios
+from differential.answers import Answer, Variables
+from differential.comparison import ABSENT, Difference, differences
+from differential.session import Exchange
+from differential.shrinking import shrink
+from differential.steps import AGAIN, MERGE, RAW, Step
+from differential.wire import Reply
+from lifecycle import protobuf
+
+
+def invalid(*causes):
+    listed = [{"field": field, "message": message, "reason": "R"} for field, message in causes]
+    message = "is invalid: [" + ", ".join(": ".join(cause) for cause in causes) + "]"
+    return Answer(422, {"message": message, "details": {"causes": listed}})
+
+
+def history(*versions):
+    """Returns the last answer of a server that returned these versions of one object."""
+    variables, now = Variables("n0000001", "space0001"), time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time()))
+    for step, version in enumerate(versions, 1):
+        body = {"metadata": {"name": "n0000001", "resourceVersion": version, "creationTimestamp": now}}
+        answer = variables.read(Reply(200, content=json.dumps(body).encode()), b"", step)
+    return answer
+
+
+def places(ours, go):
+    return [difference.place for difference in differences(ours, go)]
+
+
+class Comparison(unittest.TestCase):
+    def test_every_part_is_compared(self):
+        go = Answer(200, {"a": [{"b": 1}]}, ["w"], "t", {"c": 1})
+        for change, place in [
+            ({"status": 201}, "status"),
+            ({"body": {"a": [{"b": 2}]}}, "body.a[].b"),
+            ({"body": {"a": [{"b": 1}], "c": None}}, "body.c"),
+            ({"warnings": []}, "warning"),
+            ({"media_type": "u"}, "type"),
+            ({"review": {"c": 2}}, "review.c"),
+        ]:
+            self.assertEqual(places(Answer(**vars(go) | change), go), [place])
+
+    def test_causes_in_any_order(self):
+        first, second = ("a", "x"), ("b", "y")
+        self.assertEqual(places(invalid(first, second), invalid(second, first)), [])
+        self.assertEqual(places(invalid(first, first), invalid(first)), ["cause"])
+        self.assertEqual(differences(invalid(first), Answer(201)), [Difference("cause", "a: x (R)", ABSENT)])
+
+    def test_changed_version_is_seen(self):
+        self.assertEqual(places(history("10", "11"), history("70", "95")), [])
+        self.assertEqual(places(history("10", "10"), history("70", "95")), ["body.metadata.resourceVersion"])
+
+    def test_only_deadlines_have_tolerance(self):
+        def at(name, clock):
+            return Answer(200, {name: f"2020-01-01T00:{clock}Z"})
+
+        self.assertFalse(places(at("deletionTimestamp", "00:59"), at("deletionTimestamp", "01:00")))
+        self.assertTrue(places(at("deletionTimestamp", "00:30"), at("deletionTimestamp", "01:00")))
+        self.assertTrue(places(at("startTime", "00:59"), at("startTime", "01:00")))
+
+    def test_signature_ignores_values(self):
+        texts = [
+            's.p[0].n: Invalid value: "a": bad (R)',
+            "t.s.p[3].n: Invalid value: 5: bad (R)",
+            "s.p[0].n: Other (R)",
+        ]
+        first, second, third = (Difference("cause", text, ABSENT).signature for text in texts)
+        self.assertEqual(first, second)
+        self.assertNotEqual(first, third)
+
+
+class Tables(unittest.TestCase):
+    def test_line_covers_one_difference(self):
+        table = accepted.Accepted(accepted.parse("t", "POST /a\tcause\t^a: x\t-\tcontinue\tnewer"))
+        found = differences(invalid(("a", "x"), ("b", "y")), Answer(201))
+        self.assertEqual([bool(table.find(it, lambda: "POST /a")) for it in found], [True, False])
+        self.assertIsNone(table.find(found[0], lambda: "POST /b"))
+        self.assertIsNone(table.find(Difference("cause", "a: x", "a: z"), lambda: "POST /a"))
+
+    def test_reason_is_required(self):
+        self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
+        self.assertTrue(accepted.Accepted.load().lines)
+
+
+class Shrinking(unittest.TestCase):
+    def test_keeps_only_the_cause(self):
+        def shows(steps):
+            items = edits.at(steps[-1].body, ("b", "c"))
+            return any(step.method == "POST" for step in steps) and isinstance(items, list) and None in items
+
+        headers = {"Content-Type": MERGE, "Accept": "a"}
+        patch = Step(3, "PATCH", "/a?fieldManager=m", {"a": 1, "b": {"c": [1, None, 2], "d": 1}}, headers)
+        shrunk = shrink([Step(1, "POST", "/", {"a": 1}), Step(2, "GET", "/a"), patch], shows)
+        expected = Step(3, "PATCH", "/a", {"b": {"c": [None]}}, {"Content-Type": MERGE})
+        self.assertEqual(shrunk, [Step(1, "POST", "/", {}), expected])
+
+
+class Formats(unittest.TestCase):
+    def test_scenario_round_trip(self):
+        created = Answer(201, {"uid": "$uid1", "a": 1})
+        steps = [Step(1, "POST", "/a", {"a": 1}), Step(2, "PUT", "/a/b", {"uid": "$uid1"}, {"Accept": "c"})]
+        ours, go = Answer(200, {"a": 1, "b": 2}), Answer(200, {"a": 3})
+        exchanges = [Exchange(steps[0], created, created), Exchange(steps[1], ours, go, differences(ours, go))]
+        [(_, title, parsed)] = scenarios.parse(scenarios.write("Title", exchanges))
+        self.assertEqual((title, list(map(str, parsed))), ("Title", list(map(str, steps))))
+        self.assertEqual([step.expected for step in parsed], [{"uid": "$uid1"}, {"a": 3, "b": "!"}])
+
+    def test_repeated_keys_and_raw_numbers(self):
+        self.assertEqual(Step(1, "POST", "/", {"a": 1, "a" + AGAIN: RAW + "1e2"}).body_text(), '{"a": 1, "a": 1e2}')
+
+    def test_protobuf_round_trip(self):
+        container = {"name": "é", "livenessProbe": {"tcpSocket": {"port": "http"}}, "resources": {"limits": {"a": "1"}}}
+        metadata = {"creationTimestamp": "1969-12-31T23:59:59Z"}
+        pod = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": metadata,
+            "spec": {"containers": [container], "priority": -1},
+        }
+        self.assertEqual(protobuf.decode_body(protobuf.encode_body(pod)), pod)
+        self.assertRaises(ValueError, protobuf.encode_body, pod | {"spec": {"containers": [None]}})
