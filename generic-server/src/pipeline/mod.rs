@@ -132,7 +132,9 @@ impl Pipeline {
             info.forget_selectors();
         }
         let audit_id = audit_id(&parts.headers);
-        let rest = rest.filter(|_| !waits_to_send(&parts.headers));
+        // Over HTTP/1.1, reading the body would tell a waiting client to send it.
+        let is_withheld = waits_to_send(&parts.headers);
+        let rest = rest.filter(|_| !is_withheld || parts.version == http::Version::HTTP_2);
         let mut request = Request::from(RequestParts {
             method: parts.method,
             uri: parts.uri,
@@ -181,7 +183,7 @@ impl Pipeline {
             Err(panic) => (Err(panic::status()), Some(panic)),
         };
         if let Some(rest) = rest {
-            rest.drain().await;
+            rest.drain(is_withheld).await;
         }
         let made = audit.is_on().then(Instant::now);
         let mut response = match outcome {

@@ -106,10 +106,11 @@ impl Body for RequestBody {
 }
 
 impl Rest {
-    /// Drains a small remainder inline, and a larger one concurrently with the response.
-    pub(crate) async fn drain(&self) {
+    /// Drains a small remainder inline, and a larger one concurrently with the response. One that the client
+    /// withholds is not waited for, but keeps its stream open, since curl loses a response that a reset follows.
+    pub(crate) async fn drain(&self, is_withheld: bool) {
         let Some(mut body) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
-        if body.size_hint().lower() <= BEFORE.bytes && read(&mut body, &BEFORE).await {
+        if !is_withheld && body.size_hint().lower() <= BEFORE.bytes && read(&mut body, &BEFORE).await {
             return;
         }
         tokio::spawn(async move { read(&mut body, &AFTER).await });

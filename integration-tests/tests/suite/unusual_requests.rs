@@ -18,6 +18,7 @@ const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
+const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
@@ -84,18 +85,17 @@ impl Http2 {
         self.0.write_all(frames).expect("the connection is open");
     }
 
-    /// Returns the payload of a stream's next frame of a kind.
+    /// Returns the payload of a stream's next frame of a kind. Fails if any stream is reset first.
     fn next(&mut self, kind: u8, stream: u32) -> Vec<u8> {
         loop {
             let mut header = [0; 9];
             self.0.read_exact(&mut header).expect("a frame");
             let mut payload = vec![0; u32::from_be_bytes([0, header[0], header[1], header[2]]) as usize];
             self.0.read_exact(&mut payload).expect("a payload");
-            let is_wanted = header[5..] == stream.to_be_bytes();
-            if header[3] == kind && is_wanted {
+            if header[3] == kind && header[5..] == stream.to_be_bytes() {
                 return payload;
             }
-            assert!(header[3] != GOAWAY && !(header[3] == RST_STREAM && is_wanted), "{header:?} {payload:?}");
+            assert!(![GOAWAY, RST_STREAM].contains(&header[3]), "{header:?} {payload:?}");
         }
     }
 
@@ -176,6 +176,16 @@ fn http2_clients_are_told_to_continue() {
         client.send(&[head(5, "GET", "/version", &expect), head(7, "POST", MAPS, &[0x80 | 68])].concat());
         assert_eq!(client.next(HEADERS, 7), interim);
     }
+}
+
+#[test]
+fn a_refused_http2_client_may_end_its_stream() {
+    let server = Server::start();
+    let mut client = Http2::open(&server, &[]);
+    client.send(&head(1, "POST", "/apis/none/v1/things", &field("expect", "100-continue")));
+    assert!(client.text(1).contains("not f"));
+    client.send(&frame(PING, 0, 0, &[0; 8]));
+    client.next(PING, 0);
 }
 
 #[test]
