@@ -136,7 +136,12 @@ fn subresources_are_validated_after_mutation() {
     check(&scale(3, "/metadata/uid", json!("other")), 409, "deployments/scale.apps");
     check(&scale(3, "/metadata/resourceVersion", json!("1")), 409, "the object has been modified");
 
+    hooked.server.made("/api/v1/namespaces/default/serviceaccounts", named("", "default"));
     hooked.server.made("/api/v1/namespaces/default/pods", json!({"metadata": {"name": "p"}, "spec": spec}));
+    let token = ("POST", "/api/v1/namespaces/default/serviceaccounts/default/token");
+    let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u"});
+    let issued = hooked.send(token, &json!({"metadata": {}}), "/metadata/ownerReferences", json!([owner, owner]));
+    assert_eq!(issued.json()["metadata"]["ownerReferences"], json!([owner]), "{}", issued.text());
     let binding = |name: &str| json!({"metadata": {"name": name}, "target": {"name": "n"}});
     let below_pod = ("POST", "/api/v1/namespaces/default/pods/p/binding");
     check(&hooked.send(below_pod, &binding("p"), "/metadata/name", "q"), 400, "name in URL does not match");

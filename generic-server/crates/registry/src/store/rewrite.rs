@@ -29,7 +29,10 @@ impl Registry {
     /// Runs mutating admission on a document posted to a subresource of the object `name`.
     pub async fn mutate_posted(&self, write: &mut Write<'_>, name: &str, document: &mut Value) -> Result<(), Status> {
         let attributes = write.attributes(Operation::Create, name, None);
-        self.admission.mutate(&attributes, document, write.warnings).await
+        metadata::note_repeated_owners(document, "", write.warnings);
+        self.admit(&attributes, document, write.warnings).await?;
+        metadata::note_repeated_owners(document, metadata::AFTER_ADMISSION, write.warnings);
+        Ok(())
     }
 
     /// Runs validating admission on the final posted document.
