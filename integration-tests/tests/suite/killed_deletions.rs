@@ -41,6 +41,9 @@ fn condemned(server: &Server, name: &str) {
         (widget["apiVersion"], widget["kind"]) = (json!("example.com/v1"), json!("Widget"));
         server.made(&format!("/apis/example.com/v1/namespaces/{name}/widgets"), widget);
     }
+    // With the mark of an earlier pass, the controller starts without delay, so that the kills interrupt it.
+    let passed = json!({"status": {"conditions": [{"type": "NamespaceDeletionContentFailure", "status": "False"}]}});
+    assert_eq!(server.request("PATCH", &format!("{NAMESPACES}/{name}/status"), Some(&passed)).status, 200);
     assert_eq!(server.request("DELETE", &format!("{NAMESPACES}/{name}"), None).status, 200);
 }
 

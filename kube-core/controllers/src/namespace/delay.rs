@@ -18,8 +18,8 @@ use crate::{kinds::StoredKind, root_ca, service_accounts};
 
 /// How long the content must stay the same.
 const QUIET: Duration = Duration::from_secs(5);
-/// The longest delay, however steadily the content shrinks.
-const LONGEST: Duration = Duration::from_secs(60);
+/// The longest delay, however steadily the content shrinks. kubectl deletes about 3,000 objects in this time.
+const LONGEST: Duration = Duration::from_secs(600);
 /// How often the content is counted during the delay.
 pub(super) const POLL: Duration = Duration::from_millis(250);
 
@@ -101,7 +101,7 @@ mod tests {
     fn end(single: bool, count: impl Fn(usize) -> usize) -> Option<usize> {
         let (delays, name, start) = (Delays::new(single), Str::from("team"), Instant::now());
         let at = |second: usize| start + Duration::from_secs(second as u64);
-        (0..100).find(|&second| delays.observe((&name, "uid"), count(second), at(second)))
+        (0..1000).find(|&second| delays.observe((&name, "uid"), count(second), at(second)))
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(end(false, |_| 3), Some(5));
         assert_eq!(end(true, |second| 20_usize.saturating_sub(second)), Some(20));
         assert_eq!(end(true, |second| 20_usize.saturating_sub(second).max(10)), Some(15));
-        assert_eq!(end(true, |second| 1000 - second), Some(60));
+        assert_eq!(end(true, |second| 1000 - second), Some(600));
     }
 
     #[test]
