@@ -174,6 +174,7 @@ impl Pipeline {
         let origin = request.header(http::header::ORIGIN).map(str::to_owned);
         let compress = self.compress && compress::allowed(&request);
         let extra_space = authenticate::has_extra_space(&request);
+        let is_withheld = waits_to_send(&request.headers);
         // Pin here and pass by reference, as below: a future passed by value is stored twice in its caller, and these
         // futures hold all of a request's state.
         let seen = Seen { trace: trace::Trace::begin(self.tracer.as_ref(), &mut request, received), ..Seen::default() };
