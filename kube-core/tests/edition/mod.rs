@@ -99,9 +99,19 @@ fn normalize(row: &Resource, object: Value) -> Vec<u8> {
 fn the_edition_changes_with_types_defaults_and_conversions() {
     let samples = Samples::new();
     let mut digest = hash(0, builtin::facts().as_bytes());
-    for row in &kube_core::resources() {
+    let rows = kube_core::resources();
+    for row in &rows {
+        let stored = rows.iter().find(|it| it.kind == row.kind && it.group == row.group && it.conversion.is_none());
         for (seed, eighths) in (1..=EACH).zip([2, 4, 5, 6, 7, 7].into_iter().cycle()) {
-            let object = samples.make(samples.of_kind(row), hash(seed, row.kind.as_bytes()), eighths);
+            let make = |row: &Resource| samples.make(samples.of_kind(row), hash(seed, row.kind.as_bytes()), eighths);
+            let object = match (&row.conversion, stored) {
+                // These have the annotations in which a version keeps the fields that it lacks.
+                (Some(Converter::Rule(conversion)), Some(stored)) if seed > EACH / 2 => {
+                    let (object, _) = schema::decode(super::served_schema(stored), make(stored)).expect("of its type");
+                    conversion.from_storage(object)
+                }
+                _ => make(row),
+            };
             // A sum does not depend on the order of the rows.
             digest = digest.wrapping_add(hash(seed, &normalize(row, object)));
         }
