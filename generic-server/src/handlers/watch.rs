@@ -157,6 +157,9 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
     // An event cannot be rendered as a list of partial objects, so the first one ends the watch, as upstream.
     let shows = !matches!(state.1.view.accepted().form, Form::MetadataList { .. });
     Body::stream(stream::unfold(state, move |(mut watcher, mut frames, mut server_ends, mut counted)| async move {
+        if frames.failed {
+            return None;
+        }
         let (frame, ends_list) = loop {
             let next = tokio::select! {
                 biased;
@@ -164,9 +167,6 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
                 // Polled only when there is nothing to send, not for every event in a burst.
                 () = &mut server_ends => None,
             };
-            if frames.failed {
-                return None;
-            }
             // The initial state is sent whole, since a client cannot resume within it.
             let is_initial =
                 matches!(next, Some(Ok(WatchEvent::Object { change: None, .. } | WatchEvent::Bookmark { .. })));

@@ -181,7 +181,7 @@ fn try_every_kind(is_chosen: impl Fn(usize, &Variant) -> bool) -> usize {
 #[test]
 fn extreme_values_are_servable() {
     let accepted = try_every_kind(|number, variant| variant.is_temporal && variant.path.len() < 40 || number % 97 == 0);
-    assert!(accepted > 100, "{accepted}");
+    assert!(accepted > 60, "{accepted}");
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn config_map(_cx: &WriteContext<'_>, map: &Field<'_>, errors: &mut Errors) {
         if binary.key(key).is_set() {
             data.key(key).invalid_as(key, "duplicate of key present in binaryData", errors);
         }
-        size += value.text().len();
+        size += apimachinery::go_text::counted_len(value.text());
     });
     binary.each_key(|key, value| {
         data_key(&binary, key, errors);

@@ -65,7 +65,7 @@ fn unservable_object_is_named_and_deleted() {
     let client = on(&etcd, &["--storage-media-type=application/vnd.kubernetes.protobuf"]);
     for path in [format!("{PODS}/slow"), PODS.to_owned()] {
         etcd.put("/registry/pods/default/slow", pod("long".into()).to_string().as_bytes());
-        for read in [PODS.to_owned(), format!("{PODS}/slow"), format!("{PODS}?watch=1&timeoutSeconds=60")] {
+        for read in [PODS.to_owned(), format!("{PODS}/slow"), format!("{PODS}?watch=1")] {
             let text = client.ask("GET", &read, PROTOBUF, JSON, b"").text();
             assert!(text.contains(r#"object "slow" in namespace "default" cannot be encoded"#), "{read}: {text}");
         }
