@@ -194,7 +194,7 @@ const STOPS: [bool; 256] = {
 /// Encodes a value as a string like Go's json.Marshal: compact, keys sorted, with `<`, `>`, `&`, U+2028 and U+2029
 /// escaped.
 pub fn encode_text(value: &Value) -> String {
-    String::from_utf8(encode(value)).expect("JSON text is UTF-8")
+    super::verbatim::without_trailers(String::from_utf8(encode(value)).expect("JSON text is UTF-8"))
 }
 
 #[cfg(test)]

@@ -161,6 +161,14 @@ fn take_number(bits: &mut &[u8]) -> Option<usize> {
     Some(bits.split_off(..=2 * highest)?.iter().fold(0, |number, bit| number << 1 | usize::from(*bit == b'\t')))
 }
 
+/// Removes the trailers from the encoder's output, which has no other tabs.
+pub(super) fn without_trailers(json: String) -> String {
+    if !json.contains('\t') {
+        return json;
+    }
+    characters(&json).filter(|(c, is_quoted)| *is_quoted || !matches!(c, ' ' | '\t')).map(|(c, _)| c).collect()
+}
+
 /// Appends compact JSON with indentation, starting at nesting depth `level`.
 pub(super) fn indent(out: &mut Vec<u8>, compact: &str, mut level: usize) {
     let mut is_first = false;
@@ -186,7 +194,11 @@ mod tests {
     use proptest::{collection::vec, prelude::*, sample::select};
 
     use super::*;
-    use crate::json::{encode_pretty, encode_text};
+    use crate::json::{encode, encode_pretty, encode_text};
+
+    fn stored(value: &Value) -> String {
+        String::from_utf8(encode(value)).expect("UTF-8")
+    }
 
     fn kept(text: &str) -> Value {
         let value = decode(text.as_bytes()).expect(text);
@@ -196,14 +208,14 @@ mod tests {
     #[test]
     fn json_is_compact_and_in_order() {
         let value = kept(r#"{"b": 1.0, "a": ["< \" ", 18446744073709551615]}"#);
-        assert_eq!(encode_text(&value).trim_end(), r#"{"b":1.0,"a":["\u003c \" ",18446744073709551615]}"#);
+        assert_eq!(encode_text(&value), r#"{"b":1.0,"a":["\u003c \" ",18446744073709551615]}"#);
         let pretty = "{\n  \"b\": {},\n  \"a\": [\n    \"{,:\",\n    1e3\n  ]\n}";
         assert_eq!(encode_pretty(&kept(pretty)), pretty.as_bytes());
     }
 
     #[test]
     fn the_trailer_format_is_fixed() {
-        let bits = encode_text(&kept("{\"a\": 1}\n")).replace(' ', "0").replace('\t', "1");
+        let bits = stored(&kept("{\"a\": 1}\n")).replace(' ', "0").replace('\t', "1");
         assert_eq!(bits, concat!(r#"{"a":1}"#, "10110", "00110", "1", "011", "010"));
     }
 
@@ -221,7 +233,7 @@ mod tests {
             let string = format!("\"{}\"", parts.concat());
             let tokens = ["{", &string, ":", "[1.50", "]", "}", ""];
             let sent: String = gaps.iter().zip(tokens).map(|(gap, token)| format!("{gap}{token}")).collect();
-            let stored = encode_text(&kept(&sent)) + ",";
+            let stored = stored(&kept(&sent)) + ",";
             prop_assert!(!stored.contains(['\n', '\r', '<']));
             let len = stored.rfind('}').expect("an object") + 1;
             let plain = decode(&stored.as_bytes()[..len]).expect("JSON");
@@ -234,7 +246,7 @@ mod tests {
             let text = r#"{"a b":"\u0022\u0041","c":10}"#;
             let (plain, document) = (decode(text.as_bytes()).expect("JSON"), [text.as_bytes(), MARK, bits.as_bytes()]);
             let read = keep_from(plain.as_object().expect("an object"), &document.concat(), text.len());
-            prop_assert_eq!(decode(encode_text(&read.expect("kept").into()).as_bytes()), Ok(plain));
+            prop_assert_eq!(decode(&encode(&read.expect("kept").into())), Ok(plain));
         }
     }
 }
