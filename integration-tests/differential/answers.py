@@ -23,7 +23,7 @@ VARYING = [
     ("continue", '"continue"', re.compile(r'"continue": ?"([\w=-]{9,})"')),
     ("token", "eyJhbGci", re.compile(r"(eyJhbGci[\w-]+\.[\w-]+\.[\w-]+)")),
     # Addresses and ports are allocated above the lowest ones of their ranges, which cases ask for.
-    ("ip", "10.96.", re.compile(r"(10\.96\.[1-9]\d*\.\d+)")),
+    ("ip", "10.96.", re.compile(r"(10\.96\.0\.(?:1[6-9]|[2-9]\d|\d{3}))\b")),
     ("ipv6x", "fd00:96::", re.compile(r"(fd00:96::[0-9a-f]{3,4})\b")),
     ("suffix", "kube-api-access-", re.compile(r"kube-api-access-([b-z2-9]{5})\b")),
     ("suffix", "gen-", re.compile(r"gen-([b-z2-9]{5})\b")),

@@ -15,7 +15,7 @@ def at(value: Any, path: Path) -> Any:
     """Returns the value at a path."""
     try:
         for key in path:
-            value = value[key] if isinstance(value, dict | list) else NOTHING
+            value = NOTHING if isinstance(value, str) else value[key]
     except (KeyError, IndexError, TypeError):
         return NOTHING
     return value

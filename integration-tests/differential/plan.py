@@ -67,7 +67,7 @@ def seeded_cases(seed: int, families: list[str], resources: list[Resource]) -> I
     rng.shuffle(sweep)
     weights = {str(resource): _weight(resource) for resource in resources}
     for number in itertools.count(1):
-        open_families = [name for name in SHARES if name in families and targets.get(name, sweep)]
+        open_families = [name for name in SHARES if name in families and (sweep if name == "fields" else targets[name])]
         if not open_families:
             return
         family = rng.choices(open_families, [SHARES[name] for name in open_families])[0]

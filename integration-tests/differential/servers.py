@@ -24,7 +24,8 @@ FLAGS = [
     "--service-account-issuer=https://issuer.test",
     "--service-account-key-file=tls.crt",
     "--service-account-signing-key-file=tls.key",
-    "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112",
+    # For a Service without a name, the Go server tries every address of the first range.
+    "--service-cluster-ip-range=10.96.0.0/24,fd00:96::/112",
     "--allow-privileged",
     "--enable-priority-and-fairness=false",
     "--profiling=false",

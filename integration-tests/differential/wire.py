@@ -26,7 +26,7 @@ class Connection:
 
     def __init__(self, port: int) -> None:
         self._port = port
-        self._open: tuple[socket.socket, io.BufferedReader] | None = None
+        self._open: tuple[socket.socket, io.BufferedIOBase] | None = None
 
     def send(self, request: bytes) -> None:
         """Sends a request. A failure shows in `receive`."""
@@ -35,7 +35,7 @@ class Connection:
                 plain = socket.create_connection((HOST, self._port), TIMEOUT)
                 plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 secure = TLS.wrap_socket(plain)
-                self._open = secure, secure.makefile("rb", 65536)
+                self._open = secure, secure.makefile("rb")
             self._open[0].sendall(request)
 
     def receive(self, last_line: bytes = b"") -> Reply:
@@ -52,7 +52,7 @@ class Connection:
             part.close()
         self._open = None
 
-    def _read(self, reader: io.BufferedReader, last_line: bytes) -> Reply:
+    def _read(self, reader: io.BufferedIOBase, last_line: bytes) -> Reply:
         reply, headers = Reply(int(reader.readline()[9:12])), {}
         while line := reader.readline().rstrip():
             name, _, value = line.partition(b": ")

@@ -126,7 +126,7 @@ class Sequence:
         identity = {"apiVersion": resource.api_version, "kind": resource.kind}
         return dict(put(whole | identity, ("metadata", "name"), self._sample["metadata"]["name"]))
 
-    def _operation(self, base: Json, path: edits.Path, source: edits.Path) -> Json:
+    def _operation(self, base: Json, path: shapes.Path, source: shapes.Path) -> Json:
         pointer = edits.json_pointer(path) + self._rng.choice(
             ["", "", "", "", "/-", "/0", "/-1", "/01", "/9", "/a/b", "/"]
         )
@@ -189,7 +189,7 @@ class Sequence:
                 )
         if rng.random() < 0.2:
             options = self._case.variations(options, DELETE_OPTIONS).next()
-        path, query = self._path, dict(self._query)
+        path, query = self._path, dict[str, Any](self._query)
         if rng.random() < 0.2 and "deletecollection" in self._resource.verbs:
             path, query = self._resource.path, query | {"labelSelector": "case=$name"}
         headers = self._case.accept(0.2)
