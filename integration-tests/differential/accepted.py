@@ -22,6 +22,8 @@ class Line:
     go: re.Pattern[str]
     # The servers' states may differ afterward, so the case ends if the request stored something.
     ends_case: bool
+    # The patterns match the only parts of the texts that may differ.
+    is_mask: bool
     reason: str
 
 
@@ -31,11 +33,12 @@ def parse(name: str, text: str) -> list[Line]:
     for number, row in enumerate(text.splitlines(), 1):
         if row and not row.startswith("#"):
             columns = row.split("\t")
-            if len(columns) != 6 or columns[4] not in ("end", "continue") or not columns[5]:
-                raise ValueError(f"{name}:{number}: expected request, place, ours, Go, end or continue, and a reason")
+            if len(columns) != 6 or columns[4] not in ("end", "continue", "mask") or not columns[5]:
+                raise ValueError(f"{name}:{number}: expected request, place, ours, Go, what follows, and a reason")
             special = {"*": ".*", "-": f"^{re.escape(ABSENT)}$"}
             request, place, ours, go = (re.compile(special.get(it, it), re.DOTALL) for it in columns[:4])
-            lines.append(Line(f"{name}:{number}", request, place, ours, go, columns[4] == "end", columns[5]))
+            then, reason = columns[4:]
+            lines.append(Line(f"{name}:{number}", request, place, ours, go, then == "end", then == "mask", reason))
     return lines
 
 
@@ -52,7 +55,8 @@ class Accepted:
         return cls([line for file in sorted(DIRECTORY.glob("*.tsv")) for line in parse(file.name, file.read_text())])
 
     def find(self, difference: Difference, request: Callable[[], str]) -> Line | None:
-        """Returns the first line that covers a difference."""
+        """Returns the first line that covers a difference, or the last of the masks that cover it together."""
+        ours, go, masks = difference.ours, difference.go, []
         for line in self.lines:
             if (
                 line.place.fullmatch(difference.place)
@@ -60,6 +64,12 @@ class Accepted:
                 and line.go.search(difference.go)
                 and line.request.search(request())
             ):
-                self.uses[line.origin] += 1
-                return line
+                if not line.is_mask:
+                    self.uses[line.origin] += 1
+                    return line
+                ours, go = line.ours.sub("_", ours), line.go.sub("_", go)
+                masks.append(line.origin)
+                if ours == go:
+                    self.uses.update(masks)
+                    return line
         return None

@@ -76,6 +76,8 @@ class Variations:
             case "sibling":
                 alike = [it for it in self._present if it.name == site.name and it.path != site.path]
                 alike = alike or [it for it in self._present if type(at(self._base, it.path)) is type(current)]
+                # Each server has its own version, which is recognized only in its place.
+                alike = [it for it in alike if it.name != "resourceVersion"]
                 new = at(self._base, rng.choice(alike or [site]).path)
             case _:
                 new = self._values.likely(rng, site) if site.shape else self._values.odd(rng, site, current)

@@ -83,6 +83,12 @@ class Tables(unittest.TestCase):
         self.assertIsNone(table.find(found[0], lambda: "POST /b"))
         self.assertIsNone(table.find(Difference("cause", "a: x", "a: z"), lambda: "POST /a"))
 
+    def test_masks_leave_the_rest_compared(self):
+        table = accepted.Accepted(accepted.parse("t", "*\t*\tx\ty\tmask\tnewer\n*\t*\t1\t2\tmask\tnewer"))
+        pairs = [("a x", "a y"), ("x 1", "y 2"), ("a x", "b y"), ("a y", "a x")]
+        found = [bool(table.find(Difference("cause", *pair), str)) for pair in pairs]
+        self.assertEqual(found, [True, True, False, False])
+
     def test_reason_is_required(self):
         self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
         self.assertTrue(accepted.Accepted.load().lines)
