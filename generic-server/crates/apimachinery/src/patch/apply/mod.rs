@@ -228,7 +228,7 @@ impl Apply<'_> {
         }
         .map_err(|failure| match failure {
             Failure::Conflicts(conflicts) => conflict(&conflicts),
-            Failure::Other(text) => ApplyError::Internal(text),
+            Failure::Mismatch(text) | Failure::Other(text) => ApplyError::Internal(text),
         })?;
         let object = if kubectl { client_side::synced(object, self.config) } else { object };
         Ok((object, managers))
@@ -341,6 +341,8 @@ fn track(
             managers.cap();
             set_managers(new, managers);
         }
+        // This does not pass by itself, and the other version's entries would make later applies fail too.
+        Err(Failure::Mismatch(_)) => drop(take_managers(new)),
         // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36.2 drops all managers.
         Err(_) => keep(new),
     }

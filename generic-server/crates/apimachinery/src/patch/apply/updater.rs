@@ -32,6 +32,8 @@ pub(super) struct Conflict {
 #[derive(Debug)]
 pub(super) enum Failure {
     Conflicts(Vec<Conflict>),
+    /// The object was converted to another manager's version, but does not fit that version's type.
+    Mismatch(String),
     Other(String),
 }
 
@@ -92,17 +94,14 @@ impl<'a> Updater<'a> {
             return Ok(Some(object.clone()));
         }
         let Some(ty) = self.at(version) else { return Ok(None) };
-        let value = self.converted(&object.value, &object.version, version, ty)?;
+        let value = self.versions.convert(&object.value, &object.version, version).map_err(|why| why.to_string())?;
+        self.check_converted(&value, ty)?;
         Ok(Some(Versioned { value, version: version.into() }))
     }
 
-    /// Converts an object to another version, failing on fields that version does not declare.
-    fn converted(&self, object: &Value, from: &str, to: &str, ty: Type<'_>) -> Result<Value, String> {
-        let value = self.versions.convert(object, from, to).map_err(|why| why.to_string())?;
-        if super::is_custom(self.schema) {
-            validate(&value, ty, true)?; // built-in conversions always yield valid objects
-        }
-        Ok(value)
+    /// Fails on fields that an object's new version does not declare. Built-in conversions always yield valid objects.
+    fn check_converted(&self, value: &Value, ty: Type<'_>) -> Result<(), String> {
+        if super::is_custom(self.schema) { validate(value, ty, true) } else { Ok(()) }
     }
 
     fn here(&self, value: &Value) -> Versioned {
@@ -185,10 +184,13 @@ impl<'a> Updater<'a> {
         Ok(gained)
     }
 
-    fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Comparison>, String> {
+    fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Comparison>, Failure> {
         let Some(ty) = self.at(version) else { return Ok(None) };
-        let convert = |v: &Value, which: &str| {
-            self.converted(v, self.version, version, ty).map_err(|e| format!("failed to convert {which} object: {e}"))
+        let convert = |v: &Value, which: &str| -> Result<Value, Failure> {
+            let failed = |why: String| format!("failed to convert {which} object: {why}");
+            let value = self.versions.convert(v, self.version, version).map_err(|why| failed(why.to_string()))?;
+            self.check_converted(&value, ty).map_err(|why| Failure::Mismatch(failed(why)))?;
+            Ok(value)
         };
         let (old, new) = (convert(old, "old")?, convert(new, "new")?);
         let found = compare(&old, &new, ty).map_err(|e| format!("failed to compare objects: {e}"))?;
