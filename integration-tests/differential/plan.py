@@ -11,16 +11,17 @@ from chaos.seeds import TESTS
 
 from . import scenarios, shapes
 from .case import Case
-from .families import custom, objects, sequences
+from .families import custom, edges, objects, sequences
 from .material import Resource
 from .steps import Step
 
 # The families that are mixed, with their shares of the cases. `fields` is left out once it has tried every field.
-SHARES = {"creates": 24, "updates": 18, "fields": 10, "sequences": 44, "definitions": 3, "custom": 1}
+SHARES = {"creates": 24, "updates": 18, "fields": 10, "edges": 12, "sequences": 44, "definitions": 3, "custom": 1}
 FAMILIES = ["scenarios", "samples", *SHARES]
 RANDOM: dict[str, Callable[[Case, Resource], None]] = {
     "creates": objects.creates,
     "updates": objects.updates,
+    "edges": edges.varied,
     "sequences": sequences.sequence,
     "definitions": custom.definitions,
     "custom": custom.custom,
@@ -51,9 +52,14 @@ def fixed_cases(families: list[str], resources: list[Resource]) -> Iterator[Plan
     """Yields the cases that no seed changes."""
     if "scenarios" in families:
         yield from scenario_cases(sorted((TESTS / "scenarios").glob("*.http")))
+    run: Callable[[Case], None]
     for resource in resources if "samples" in families else ():
         run = functools.partial(objects.samples, resource=resource)
         yield Planned(f"samples {resource}", resource.group, resource.plural, run)
+    for resource in resources if "edges" in families else ():
+        for number, edge in enumerate(edges.of(resource), 1):
+            run = functools.partial(edges.play, resource=resource, edge=edge)
+            yield Planned(f"edge {number} of {resource}", resource.group, resource.plural, run)
 
 
 def seeded_cases(seed: int, families: list[str], resources: list[Resource]) -> Iterator[Planned]:
@@ -63,6 +69,7 @@ def seeded_cases(seed: int, families: list[str], resources: list[Resource]) -> I
     stored = [resource for resource in resources if "update" in resource.verbs]
     crds = [resource for resource in resources if resource.kind == "CustomResourceDefinition"]
     targets = {"creates": resources, "updates": stored, "sequences": stored, "definitions": crds, "custom": crds}
+    targets["edges"] = [resource for resource in resources if edges.of(resource)]
     sweep = [(it, paths) for it in resources for paths in objects.field_groups(it)] if "fields" in families else []
     rng.shuffle(sweep)
     weights = {str(resource): _weight(resource) for resource in resources}
