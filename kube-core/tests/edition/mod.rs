@@ -6,7 +6,8 @@ use apimachinery::{Value, codec::json, schema, schema::builtin};
 use registry::resource::{Converter, Resource};
 
 /// Each `EDITION`, with the digest of its behavior. Add entries; never change one.
-const EDITIONS: &[(u8, u64)] = &[(2, 0)];
+#[allow(clippy::unreadable_literal, reason = "pasted from the test's message")]
+const EDITIONS: &[(u8, u64)] = &[(2, 3327249569907451594)];
 
 const SEAL: &str = include_str!("../../../generic-server/crates/registry/src/store/codec/seal.rs");
 
