@@ -13,8 +13,8 @@ Pod:
 - spec:
     containers:
     - {name: a, image: {$times: [64, a]}}
-    - {name: b, image: {$times: [247, a]}}
-    - {name: c, image: {$times: [248, a]}}
+    - {name: b, image: {$times: [247, x]}}
+    - {name: c, image: {$times: [248, x]}}
     - {name: d, image: "a:latest@sha256:0123456789abcdef0123456789abcdef"}
     - {name: e, image: "a:latest@md5:0123456789abcdef0123456789abcdef"}
     - {name: f, image: "[::1]:80/a"}

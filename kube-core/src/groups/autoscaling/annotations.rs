@@ -1,13 +1,28 @@
 //! The JSON that `autoscaling/v1` keeps in annotations. It follows Go's struct field order because clients compare the
 //! strings.
 
-use apimachinery::{Value, codec::json};
+use std::sync::LazyLock;
+
+use apimachinery::{
+    Value,
+    codec::json,
+    config::{self, built_in, pointer},
+    schema::{Field, Schema},
+};
 
 pub(super) const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 pub(super) const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 pub(super) const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
 pub(super) const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
-pub(super) const ALL: [&str; 4] = [METRICS, CURRENT_METRICS, CONDITIONS, BEHAVIOR];
+/// The last two are dropped without being read.
+pub(super) const ALL: [&str; 6] = [
+    METRICS,
+    CURRENT_METRICS,
+    CONDITIONS,
+    BEHAVIOR,
+    "autoscaling.alpha.kubernetes.io/scale-down-tolerance",
+    "autoscaling.alpha.kubernetes.io/scale-up-tolerance",
+];
 
 /// Returns the serialization order of an object's members, most specific location first. `parent` is the member that
 /// holds the object.
@@ -85,9 +100,47 @@ fn leaf(value: &Value) -> String {
     String::from_utf8_lossy(&json::encode(value)).into_owned()
 }
 
-/// Parses an annotation. Returns `None` if it is absent or not JSON.
+/// The type of each annotation's JSON.
+static SCHEMAS: LazyLock<[(&str, Schema); 4]> = LazyLock::new(|| {
+    let list = |items| config::list("", items).schema;
+    let numbers = |value, average, utilization| [quantity(value), quantity(average), integer(utilization)];
+    [
+        (METRICS, list(metric(&numbers("targetValue", "targetAverageValue", "targetAverageUtilization")))),
+        (CURRENT_METRICS, list(metric(&numbers("currentValue", "currentAverageValue", "currentAverageUtilization")))),
+        (CONDITIONS, list(built_in("io.k8s.api.autoscaling.v2.HorizontalPodAutoscalerCondition"))),
+        (BEHAVIOR, built_in("io.k8s.api.autoscaling.v2.HorizontalPodAutoscalerBehavior")),
+    ]
+});
+
+fn quantity(name: &'static str) -> Field {
+    pointer(name, built_in("io.k8s.apimachinery.pkg.api.resource.Quantity"))
+}
+
+fn integer(name: &'static str) -> Field {
+    pointer(name, config::int32(name).schema)
+}
+
+/// Returns the type of a v1 metric, which the OpenAPI documents lack.
+fn metric([value, average, utilization]: &[Field; 3]) -> Schema {
+    let selector = |name| pointer(name, built_in("io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector"));
+    let target = config::field("target", built_in("io.k8s.api.autoscaling.v1.CrossVersionObjectReference"));
+    let source = |name, fields: &[Field]| pointer(name, config::object(name, fields.to_vec()));
+    let (name, metric_name) = (config::text("name"), config::text("metricName"));
+    let sources = [
+        source("object", &[target, metric_name.clone(), selector("selector"), value.clone(), quantity("averageValue")]),
+        source("pods", &[metric_name.clone(), selector("selector"), average.clone()]),
+        source("resource", &[name.clone(), average.clone(), utilization.clone()]),
+        source("containerResource", &[name, config::text("container"), average.clone(), utilization.clone()]),
+        source("external", &[metric_name, selector("metricSelector"), value.clone(), average.clone()]),
+    ];
+    config::object("metric", sources.into_iter().chain([config::text("type")]))
+}
+
+/// Decodes an annotation. Annotations are free text, and one that does not fit its type is ignored, as upstream does.
 pub(super) fn parse(object: &Value, annotation: &str) -> Option<Value> {
-    json::decode(object.str_at(&["metadata", "annotations", annotation])?.as_bytes()).ok()
+    let text = object.str_at(&["metadata", "annotations", annotation])?;
+    let (_, schema) = SCHEMAS.iter().find(|(name, _)| *name == annotation)?;
+    config::unmarshal(schema, text.as_bytes()).ok().map(|(value, _)| value)
 }
 
 #[cfg(test)]

@@ -84,7 +84,7 @@ fn status_to_v1(object: &mut Value) {
     object.remove_at(&["status", "currentMetrics"]);
     let conditions = items(object, &["status", "conditions"]);
     object.remove_at(&["status", "conditions"]);
-    if let Some(percent) = current.iter().find_map(|m| cpu_utilization(m, "current")) {
+    if let Some(percent) = current.iter().rev().find_map(|m| cpu_utilization(m, "current")) {
         object.set(&["status", "currentCPUUtilizationPercentage"], percent.clone());
     }
     for name in ["currentReplicas", "desiredReplicas"] {
@@ -101,7 +101,7 @@ fn status_to_v1(object: &mut Value) {
     }
 }
 
-/// Decodes a value as a type of v2. Annotations are free text, and one that does not fit is ignored, as upstream does.
+/// Decodes a value as a type of v2.
 fn typed(name: &str, value: Value) -> Option<Value> {
     let id = builtin::by_name(&format!("io.k8s.api.autoscaling.v2.{name}"))?;
     schema::decode(builtin::schema(id), value).ok().map(|(value, _)| value)
@@ -109,8 +109,8 @@ fn typed(name: &str, value: Value) -> Option<Value> {
 
 /// Decodes the list in an annotation, whose items `convert` turns into the type `name`.
 fn list_in(object: &Value, annotation: &str, name: &str, convert: impl Fn(&Value) -> Value) -> Option<Vec<Value>> {
-    let item = |item: &Value| matches!(item, Value::Object(_) | Value::Null).then(|| typed(name, convert(item)))?;
-    annotations::parse(object, annotation)?.as_array()?.iter().map(item).collect()
+    let list = annotations::parse(object, annotation)?;
+    list.as_array().unwrap_or_default().iter().map(|item| typed(name, convert(item))).collect()
 }
 
 /// Drops what earlier releases took from annotations although it does not fit its type. Returns whether there was any.
@@ -141,8 +141,7 @@ fn spec_to_v2(object: &mut Value) {
     if !metrics.is_empty() {
         object.set(&["spec", "metrics"], metrics);
     }
-    let behavior = annotations::parse(object, BEHAVIOR).and_then(|b| typed(BEHAVIOR_TYPE, behavior_from_go(&b)?));
-    if let Some(behavior) = behavior {
+    if let Some(behavior) = annotations::parse(object, BEHAVIOR).and_then(without_defaults) {
         object.set(&["spec", "behavior"], behavior);
     }
 }
@@ -150,7 +149,6 @@ fn spec_to_v2(object: &mut Value) {
 fn status_to_v2(object: &mut Value) {
     let percent = object.remove_at(&["status", "currentCPUUtilizationPercentage"]).filter(|p| !p.is_null());
     let current = list_in(object, CURRENT_METRICS, "MetricStatus", |metric| nest(metric, Side::Status))
-        .filter(|current| !current.is_empty())
         .or_else(|| {
             let current = object! { "averageUtilization" => percent? };
             Some(vec![
@@ -159,7 +157,7 @@ fn status_to_v2(object: &mut Value) {
         });
     let conditions = list_in(object, CONDITIONS, CONDITION_TYPE, Value::clone).filter(|c| !c.is_empty());
     // The list is written even if empty.
-    object.set(&["status", "currentMetrics"], current);
+    object.set(&["status", "currentMetrics"], current.filter(|current| !current.is_empty()));
     if let Some(conditions) = conditions {
         object.set(&["status", "conditions"], conditions);
     }
@@ -189,33 +187,16 @@ fn behavior_to_go(behavior: &Value) -> Value {
     object! { "ScaleUp" => rules("scaleUp"), "ScaleDown" => rules("scaleDown") }
 }
 
-/// Parses the output of [`behavior_to_go`] case-insensitively, as Go does. Returns `None` if nothing is set.
-fn behavior_from_go(behavior: &Value) -> Option<Value> {
-    let member = |v: &Value, name: &str| -> Option<Value> {
-        let (_, value) = v.as_object()?.iter().find(|(k, _)| k.eq_ignore_ascii_case(name))?;
-        (!value.is_null()).then(|| value.clone())
-    };
-    let pick = |v: &Value, names: &[&'static str]| -> Value {
-        names.iter().filter_map(|name| Some(((*name).into(), member(v, name)?))).collect::<Map>().into()
-    };
-    let mut out = pick(behavior, &["scaleUp", "scaleDown"]);
-    let map = out.make_object();
-    if map.is_empty() {
-        return None;
-    }
-    for (_, rules) in map.iter_mut() {
-        let mut read = pick(rules, &["stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance"]);
-        // Missing policies are not defaulted here, so v2 validation reports them.
-        let policies = read.make_object().entry("policies");
+/// Keeps missing policies from being defaulted, so that validation reports them. Returns `None` if nothing is set.
+fn without_defaults(mut behavior: Value) -> Option<Value> {
+    let directions = behavior.make_object();
+    for (_, rules) in directions.iter_mut() {
+        let policies = rules.make_object().entry("policies");
         if policies.is_null() {
             *policies = Vec::<Value>::new().into();
         }
-        for policy in policies.as_array_mut().into_iter().flatten() {
-            *policy = pick(policy, &["type", "value", "periodSeconds"]);
-        }
-        *rules = read;
     }
-    Some(out)
+    (!directions.is_empty()).then_some(behavior)
 }
 
 #[cfg(test)]
@@ -251,6 +232,15 @@ mod tests {
             )
         );
         assert_eq!(V1.to_storage(served), stored);
+    }
+
+    #[test]
+    fn object_average_gains_no_value() {
+        let stored = parse(
+            r#"{"metadata":{},"spec":{"maxReplicas":9,"metrics":[{"type":"Object","object":{"metric":{"name":"a"},
+            "describedObject":{"kind":"a","name":"a"},"target":{"type":"AverageValue","averageValue":"2"}}}]}}"#,
+        );
+        assert_eq!(V1.to_storage(V1.from_storage(stored.clone())).get("spec"), stored.get("spec"));
     }
 
     #[test]

@@ -105,7 +105,7 @@ fn nested_source(source: &str, from: &Value, side: Side) -> Value {
             let utilization = flat("AverageUtilization");
             let kind = if utilization.is_some() { "Utilization" } else { "AverageValue" };
             put("averageUtilization", utilization);
-            put("averageValue", flat("AverageValue"));
+            put("averageValue", flat("AverageValue").or_else(|| zero().filter(|_| side == Side::Status)));
             kind
         }
         "pods" => {
@@ -115,7 +115,9 @@ fn nested_source(source: &str, from: &Value, side: Side) -> Value {
         "object" => {
             let average = from.get("averageValue").filter(|v| !v.is_null()).cloned();
             let kind = if average.is_some() { "AverageValue" } else { "Value" };
-            put("value", flat("Value").or_else(zero));
+            // v1 writes a zero where an average has no value, and that would be an invalid target.
+            let is_filler = |value: &Value| side == Side::Spec && average.is_some() && value.as_str() == Some("0");
+            put("value", flat("Value").or_else(zero).filter(|value| !is_filler(value)));
             put("averageValue", average);
             kind
         }

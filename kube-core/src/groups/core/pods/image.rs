@@ -19,7 +19,8 @@ fn is_latest(image: &str) -> Option<bool> {
     };
     let tag_is_fine = tag.is_none_or(is_tag);
     let digest_is_fine = digest.is_none_or(is_digest);
-    if !is_name(name) || !tag_is_fine || !digest_is_fine {
+    let is_id = is_hex(image, 64);
+    if is_id || !is_name(name) || !tag_is_fine || !digest_is_fine {
         return None;
     }
     Some(match (tag, digest) {
@@ -34,38 +35,41 @@ fn is_tag(tag: &str) -> bool {
     (1..=128).contains(&tag.len()) && tag.starts_with(word) && tag.chars().all(|c| word(c) || c == '.' || c == '-')
 }
 
-/// Returns whether this is `algorithm:hex` with at least 32 digits.
 fn is_digest(digest: &str) -> bool {
-    let Some((algorithm, hex)) = digest.split_once(':') else { return false };
-    let part =
-        |p: &str| p.starts_with(|c: char| c.is_ascii_alphabetic()) && p.chars().all(|c| c.is_ascii_alphanumeric());
-    algorithm.split(['+', '.', '_', '-']).all(part) && hex.len() >= 32 && hex.chars().all(|c| c.is_ascii_hexdigit())
+    match digest.split_once(':') {
+        Some(("sha256", hex)) => is_hex(hex, 64),
+        Some(("sha384", hex)) => is_hex(hex, 96),
+        Some(("sha512", hex)) => is_hex(hex, 128),
+        _ => false,
+    }
+}
+
+fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// Returns whether this is an optional registry host followed by lowercase path components.
 fn is_name(name: &str) -> bool {
-    if name.len() > 255 {
-        return false;
-    }
-    let mut components: Vec<&str> = name.split('/').collect();
-    let first = components[0];
-    let is_host = first.contains('.') || first.contains(':') || first == "localhost" || first != first.to_lowercase();
-    if components.len() > 1 && is_host {
-        if !is_domain(first) {
-            return false;
-        }
-        components.remove(0);
-    }
-    components.into_iter().all(is_component)
+    let is_host = |first: &str| first == "localhost" || first.contains(|c: char| ".:".contains(c) || c.is_uppercase());
+    let (host, path) = match name.split_once('/') {
+        Some((first, rest)) if is_host(first) && is_domain(first) => (first, rest),
+        _ => ("docker.io", name),
+    };
+    let is_official = matches!(host, "docker.io" | "index.docker.io") && !path.contains('/');
+    let implied = if is_official { "library/".len() } else { 0 };
+    implied + path.len() <= 255 && path.split('/').all(is_component)
 }
 
 fn is_domain(host: &str) -> bool {
-    let (host, port) = host.split_once(':').map_or((host, None), |(h, p)| (h, Some(p)));
+    let with_port = host.rsplit_once(':').filter(|_| !host.ends_with(']'));
+    let (host, port) = with_port.map_or((host, None), |(h, p)| (h, Some(p)));
+    let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let is_ipv6 = bracketed.is_some_and(|a| !a.is_empty() && a.chars().all(|c| c == ':' || c.is_ascii_hexdigit()));
     let label = |l: &str| {
         let ends = |c: char| c.is_ascii_alphanumeric();
         l.starts_with(ends) && l.ends_with(ends) && l.chars().all(|c| ends(c) || c == '-')
     };
-    host.split('.').all(label) && port.is_none_or(|p| !p.is_empty() && p.chars().all(|c| c.is_ascii_digit()))
+    (is_ipv6 || host.split('.').all(label)) && port.is_none_or(|p| !p.is_empty() && p.chars().all(|c| c.is_ascii_digit()))
 }
 
 /// Returns whether this is lowercase letters and digits, separated by one dot, one or two underscores, or dashes.
@@ -96,6 +100,12 @@ mod tests {
         check(&format!("example.test/app@{digest}"), "IfNotPresent");
         check(&format!("example.test/app:latest@{digest}"), "Always");
         check("Not//Valid::Ref", "IfNotPresent");
+        check("[::1]:5000/app", "Always");
+        check("a_b.c/app", "Always");
+        check(&"x".repeat(247), "Always");
+        check(&"x".repeat(248), "IfNotPresent");
+        check(&"a".repeat(64), "IfNotPresent");
+        check(&format!("app:latest@{}", &digest[..39]), "IfNotPresent");
         check("UPPER", "IfNotPresent");
         check("", "IfNotPresent");
     }

@@ -1,6 +1,6 @@
 //! Validates legacy pod annotations that predate the corresponding fields.
 
-use apimachinery::{Value, meta::field_error::FieldError};
+use apimachinery::{Value, config, meta::field_error::FieldError};
 
 use super::{
     paths, scheduling,
@@ -48,12 +48,13 @@ fn tolerations(annotations: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) 
     if given.text().is_empty() {
         return;
     }
-    match apimachinery::codec::json::decode(given.text().as_bytes()) {
-        Ok(value) => {
+    let shape = config::list("", config::built_in("io.k8s.api.core.v1.Toleration")).schema;
+    match config::unmarshal(&shape, given.text().as_bytes()) {
+        Ok((value, _)) => {
             let compares = scheduling::may_compare(scope, errors);
             scheduling::tolerations(&annotations.at(TOLERATIONS).with(&value), compares, errors);
         }
-        Err(error) => annotations.invalid_as(TOLERATIONS, error.to_string(), errors),
+        Err(error) => annotations.invalid_as(TOLERATIONS, error.0, errors),
     }
 }
 
