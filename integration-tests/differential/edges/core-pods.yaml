@@ -306,6 +306,9 @@ PodTemplate:
 - template: {metadata: {annotations: {container.apparmor.security.beta.kubernetes.io/a: unconfined}}, spec: *dubious}
 - template: {spec: {containers: [*a], ephemeralContainers: [{name: b, image: b}], volumes: [{name: a, image: {}}]}}
 ReplicationController:
+- - metadata: {annotations: {non-convertible.kubernetes.io/selector: a, non-convertible.kubernetes.io/other: b}}
+    spec: {template: {metadata: {labels: {a: b, c: d}}, spec: *plain}}
+  - spec: {selector: {c: null}}
 - spec: {replicas: -1, minReadySeconds: -1}
 - spec: {selector: {a: b}, template: {spec: {containers: [*a], restartPolicy: Never, activeDeadlineSeconds: 1}}}
 - - {metadata: {name: a.b}, spec: {template: {metadata: {labels: {a: b}}, spec: *plain}}}

@@ -113,7 +113,9 @@ pub(crate) fn amount(entry: &Field<'_>, name: &str, amount: &Quantity, errors: &
     if amount.sign() < 0 {
         entry.invalid_as(amount.text(), "must be greater than or equal to 0", errors);
     }
-    if (OBJECTS.contains(&name) || is_extended_resource(name)) && amount.scaled(MILLI) % 1000 != 0 {
+    // A huge amount is clamped, which says nothing about its fraction.
+    let is_fraction = |milli: i64| milli % 1000 != 0 && !matches!(milli, i64::MIN | i64::MAX);
+    if (OBJECTS.contains(&name) || is_extended_resource(name)) && is_fraction(amount.scaled(MILLI)) {
         entry.invalid_as(amount.text(), "must be an integer", errors);
     }
 }
@@ -175,6 +177,7 @@ mod tests {
     fn amounts_are_not_negative_and_things_are_whole() {
         check(resource_amount, "cpu", "1500m", &[]);
         check(resource_amount, "cpu", "-1", &[r#"Invalid value: "-1": must be greater than or equal to 0"#]);
+        check(resource_amount, "pods", "1E", &[]);
         check(resource_amount, "pods", "1500m", &[r#"Invalid value: "1500m": must be an integer"#]);
         check(resource_amount, "example.test/gpu", "500m", &[r#"Invalid value: "500m": must be an integer"#]);
     }

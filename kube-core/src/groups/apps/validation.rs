@@ -1,6 +1,6 @@
 //! Validates apps/v1 DaemonSets, Deployments, ReplicaSets, StatefulSets and ControllerRevisions.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, num::IntErrorKind};
 
 use apimachinery::{
     Value,
@@ -96,7 +96,11 @@ fn amount(field: &Field<'_>) -> i64 {
     field.int().unwrap_or_else(|| {
         let text = field.text();
         let digits = if names::percent(text).is_empty() { text.trim_end_matches('%') } else { text };
-        digits.parse().unwrap_or(0)
+        match digits.parse::<i64>() {
+            Ok(number) => number,
+            Err(error) if matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow) => i64::MAX,
+            Err(_) => 0,
+        }
     })
 }
 
@@ -424,8 +428,8 @@ pub(super) fn controller_revision(_cx: &Cx<'_>, revision: &Field<'_>, errors: &m
 }
 
 /// Differs: upstream compares the data byte by byte, so it rejects data that a patch merely reserialized.
-pub(super) fn controller_revision_update(cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    controller_revision(cx, new, errors);
+pub(super) fn controller_revision_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    new.at("revision").non_negative(errors);
     new.at("data").immutable(&old.at("data"), errors);
 }
 

@@ -148,13 +148,10 @@ fn spec_to_v2(object: &mut Value) {
 
 fn status_to_v2(object: &mut Value) {
     let percent = object.remove_at(&["status", "currentCPUUtilizationPercentage"]).filter(|p| !p.is_null());
-    let current = list_in(object, CURRENT_METRICS, "MetricStatus", |metric| nest(metric, Side::Status))
-        .or_else(|| {
-            let current = object! { "averageUtilization" => percent? };
-            Some(vec![
-                object! { "type" => "Resource", "resource" => object! { "name" => "cpu", "current" => current } },
-            ])
-        });
+    let current = list_in(object, CURRENT_METRICS, "MetricStatus", |metric| nest(metric, Side::Status)).or_else(|| {
+        let current = object! { "averageUtilization" => percent? };
+        Some(vec![object! { "type" => "Resource", "resource" => object! { "name" => "cpu", "current" => current } }])
+    });
     let conditions = list_in(object, CONDITIONS, CONDITION_TYPE, Value::clone).filter(|c| !c.is_empty());
     // The list is written even if empty.
     object.set(&["status", "currentMetrics"], current.filter(|current| !current.is_empty()));

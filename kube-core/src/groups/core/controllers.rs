@@ -1,6 +1,9 @@
 //! Replication controllers and pod templates.
 
-use apimachinery::{Value, meta::names};
+use apimachinery::{
+    Value,
+    meta::{FieldError, names},
+};
 use registry::resource::WriteContext;
 
 use super::{
@@ -20,7 +23,10 @@ pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .features(&[pods::image_volumes::OF_CONTROLLERS])
     .names(names::name_is_declared_subdomain)
     .validate(|_, controller, errors| check_controller(controller, None, errors))
-    .validate_update(|_, new, old, errors| check_controller(new, Some(old), errors))
+    .validate_update(|_, new, old, errors| {
+        check_controller(new, Some(old), errors);
+        non_convertible(new, old, errors);
+    })
     .status_update(|_, new, _| labels(new))
     .validate_status(check_status)
     .warn(warnings);
@@ -78,6 +84,25 @@ fn check_controller(controller: &Field<'_>, old: Option<&Field<'_>>, errors: &mu
     let old_spec = old.map(|old| old.at("spec"));
     let old_pods = old_spec.as_ref().map(|spec| spec.at("template"));
     lasting_template(&pods, old_pods.as_ref(), "ReplicationController", errors);
+}
+
+/// Rejects changes to the fields that annotations mark as lost in a conversion from another kind.
+fn non_convertible(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    let (spec, old_spec, metadata) = (new.at("spec"), old.at("spec"), old.at("metadata"));
+    let selector = spec.at("selector");
+    metadata.at("annotations").each_key(|key, annotation| {
+        let Some((_, field)) = key.strip_prefix("non-convertible.kubernetes.io").and_then(|rest| rest.split_once('/'))
+        else {
+            return;
+        };
+        if !field.contains("selector") {
+            let mut error = FieldError::not_found(field, annotation.text());
+            "unknown non-convertible field".clone_into(&mut error.detail);
+            errors.push(error);
+        } else if !selector.same(&old_spec.at("selector")) {
+            selector.invalid("cannot update non-convertible selector", errors);
+        }
+    });
 }
 
 fn check_status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {

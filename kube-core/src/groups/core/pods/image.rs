@@ -69,7 +69,8 @@ fn is_domain(host: &str) -> bool {
         let ends = |c: char| c.is_ascii_alphanumeric();
         l.starts_with(ends) && l.ends_with(ends) && l.chars().all(|c| ends(c) || c == '-')
     };
-    (is_ipv6 || host.split('.').all(label)) && port.is_none_or(|p| !p.is_empty() && p.chars().all(|c| c.is_ascii_digit()))
+    (is_ipv6 || host.split('.').all(label))
+        && port.is_none_or(|p| !p.is_empty() && p.chars().all(|c| c.is_ascii_digit()))
 }
 
 /// Returns whether this is lowercase letters and digits, separated by one dot, one or two underscores, or dashes.
