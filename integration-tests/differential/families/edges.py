@@ -13,6 +13,7 @@ from .. import shapes
 from ..case import DRY_RUN, Case
 from ..material import Resource
 from ..steps import STRATEGIC
+from .objects import SETTLED
 
 DIRECTORY = Path(__file__).parent.parent / "edges"
 VARIATIONS = 24
@@ -40,6 +41,8 @@ def play(case: Case, resource: Resource, edge: list[Json], variations: int = 0) 
         _vary(case, resource, ("POST", resource.path, ""), value, variations)
     if not case.write(resource, "POST", resource.path, value, DRY_RUN if is_dry else {}).ok:
         return
+    if changes and resource.plural in SETTLED:
+        case.send("GET", f"{resource.path}/{name}", until=SETTLED[resource.plural], is_setup=True)
     for change in changes:
         target = next((it for it in resource.subresources if it.plural == change.get("$on")), resource)
         path = f"{resource.path}/{name}" + f"/{target.plural}" * (target is not resource)

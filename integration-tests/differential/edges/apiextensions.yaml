@@ -1,0 +1,83 @@
+anchors:
+- &named {name: things.$name.example.com}
+- &text {type: string}
+- &schema {openAPIV3Schema: {type: object, properties: {metadata: {type: object, properties: {name: *text}}, spec: {type: object, properties: {a: *text}}}}}
+- &v1 {name: v1, served: true, storage: true, schema: *schema}
+- &v2 {name: v2, served: true, storage: false, schema: *schema}
+- &spec {group: $name.example.com, scope: Cluster, names: {plural: things, kind: Thing}, versions: [*v1]}
+- &service {service: {namespace: a, name: a}}
+- &protected {<<: *spec, group: $name.k8s.io}
+CustomResourceDefinition:
+- spec: {<<: *spec, group: a, names: {plural: A, kind: a_b, listKind: a_b, shortNames: [""], categories: [A]}, versions: [*v1, *v1]}
+- {metadata: *named, spec: {<<: *spec, versions: []}}
+- {metadata: {name: things.$name.k8s.io}, spec: *protected}
+- {metadata: {name: things.$name.k8s.io, annotations: {api-approved.kubernetes.io: "https://a b"}}, spec: *protected}
+- {metadata: {name: things.$name.k8s.io, annotations: {api-approved.kubernetes.io: "https://a.invalid:b/%"}}, spec: *protected}
+- {metadata: {name: things.$name.k8s.io, annotations: {api-approved.kubernetes.io: "https://a.invalid/1"}}, spec: *protected}
+- metadata: *named
+  spec:
+    <<: *spec
+    preserveUnknownFields: true
+    conversion: {strategy: Webhook}
+    versions: [{<<: *v1, schema: {openAPIV3Schema: {type: object, properties: {a: {type: string, format: a, default: a}}}}}]
+- {metadata: *named, spec: {<<: *spec, conversion: {strategy: None, webhook: {clientConfig: *service, conversionReviewVersions: [v1]}}}}
+- {metadata: *named, spec: {<<: *spec, conversion: {strategy: Webhook, webhook: {clientConfig: {service: {name: a}}, conversionReviewVersions: [a, a, A]}}}}
+- {metadata: *named, spec: {<<: *spec, conversion: {strategy: Webhook, webhook: {clientConfig: {url: "https://a.invalid", caBundle: YQ==}, conversionReviewVersions: [v1]}}}}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - {<<: *v1, deprecationWarning: a}
+    - {<<: *v2, deprecated: true, deprecationWarning: ""}
+    - {<<: *v2, name: v3, deprecated: true, deprecationWarning: {$times: [129, "a\n"]}}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      subresources: {scale: {specReplicasPath: .a, statusReplicasPath: a, labelSelectorPath: .a}}
+      additionalPrinterColumns: [{}, {name: a, type: a, format: a, jsonPath: a}]
+      selectableFields: [{}, {jsonPath: .a}, {jsonPath: .metadata.name}, {jsonPath: .spec}, {jsonPath: .spec.a}, {jsonPath: .spec.a}]
+- {metadata: *named, spec: {<<: *spec, versions: [{<<: *v1, selectableFields: [{jsonPath: .spec.a}]}, *v2]}}
+- {metadata: *named, spec: {<<: *spec, versions: [{<<: *v1, schema: null, selectableFields: [{jsonPath: .spec.a}]}]}}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      additionalPrinterColumns: [{name: a, type: string, format: byte, description: a, priority: 1, jsonPath: .a}]
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            a: {type: string, title: a, description: a, example: a, externalDocs: {url: a, description: a}}
+            b: {x-kubernetes-int-or-string: true, allOf: [{anyOf: [{type: integer}, *text]}, {pattern: a}]}
+            c:
+              type: object
+              x-kubernetes-embedded-resource: true
+              properties:
+                kind: {type: string, default: A}
+                metadata: {type: object, default: {name: a}, properties: {labels: {type: object, additionalProperties: *text, default: {a: b}}}}
+            d: {type: object, additionalProperties: {type: integer, maximum: 1, default: 2}}
+            e: {type: object, additionalProperties: true, properties: {a: {type: integer, maximum: 1, default: 1}}}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            a:
+              type: array
+              items:
+                type: string
+                x-kubernetes-validations: [{rule: self == oldSelf}, {rule: "self.matches(self)", messageExpression: self + self, optionalOldSelf: false}]
+              x-kubernetes-validations: [{rule: "self.all(a, self.all(b, a == b))"}, {rule: "1", messageExpression: "1"}]
+- - {metadata: *named, spec: *spec}
+  - {spec: {versions: [{<<: *v2, storage: true}], scope: Namespaced, names: {kind: Other}}}
+  - {spec: {conversion: {strategy: Webhook, webhook: {clientConfig: {<<: *service, caBundle: YQ==}, conversionReviewVersions: [v1]}}}}
+  - {spec: {versions: [{<<: *v1, schema: {openAPIV3Schema: {type: object, properties: {a: {type: integer, format: a}, b: {type: object, format: a}}}}}]}}
+  - {$on: status, status: {storedVersions: [v2], acceptedNames: {plural: A}}}
+  - {$on: status, status: {storedVersions: [v2], observedGeneration: 1}}
