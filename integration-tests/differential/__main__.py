@@ -1,12 +1,15 @@
 """Compares this server with the Go server on generated requests. README.md explains the options and the output."""
 
 import argparse
+import contextlib
 import io
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from chaos.seeds import ISOLATE, TESTS, seed_list
@@ -68,28 +71,58 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     servers = Servers(directory, ours, go)
     servers.start()
     run = Run(arguments, servers, Webhook(directory), f"go={release} emulated={version} profile={arguments.profile}")
-    agree = run.replay() if arguments.replay else run.generate()
-    print(", ".join(f"{count:,} {name}" for name, count in run.counts.items()) + ".")
-    print("CPU seconds: " + ", ".join(f"{name} {seconds:.1f}" for name, seconds in servers.stop().items()) + ".")
-    return agree
+    try:
+        return run.replay() if arguments.replay else run.generate()
+    finally:
+        servers.stop()
+        print("CPU seconds: " + ", ".join(f"{name} {time:.1f}" for name, time in servers.cpu_seconds().items()) + ".")
+
+
+def run_isolated(go: Path) -> int:
+    """Runs this program again in namespaces of its own, and passes interruptions on to it."""
+    # A store in memory needs no time to sync.
+    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
+        command = [*ISOLATE, sys.executable, "-B", "-m", "differential", f"--go={go}", "--isolated", *sys.argv[1:]]
+        child = subprocess.Popen(command, env=os.environ | {"TMPDIR": directory})
+
+        def pass_on(*_: object) -> None:
+            # `unshare` ignores these signals.
+            with contextlib.suppress(OSError):
+                for pid in Path(f"/proc/{child.pid}/task/{child.pid}/children").read_text().split():
+                    os.kill(int(pid), signal.SIGINT)
+
+        on_interruption(pass_on)
+        return child.wait()
+
+
+def on_interruption(handler: Callable[..., None] | signal.Handlers) -> None:
+    """Sets the handler of the signals that end a run."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, handler)
+
+
+def interrupt(*_: object) -> None:
+    """Ends the run, and lets it write its report."""
+    on_interruption(signal.SIG_IGN)
+    raise SystemExit("interrupted")
 
 
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
+    if not arguments.go:
+        peers = subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
+        arguments.go = Path(peers) / "kube-apiserver"
     if arguments.merge:
         reach = Reach()
         for file in arguments.merge:
             reach.merge(file)
+        reach.set_apart(arguments.go)
         print(*reach.missing(), reach.summary(), sep="\n")
         return 0
     if not arguments.isolated:
-        peers = arguments.go or Path(subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip())
-        go = arguments.go or peers / "kube-apiserver"
-        # A store in memory needs no time to sync.
-        with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
-            command = [*ISOLATE, sys.executable, "-B", "-m", "differential", f"--go={go}", "--isolated", *sys.argv[1:]]
-            return subprocess.run(command, env=os.environ | {"TMPDIR": directory}, check=False).returncode
+        return run_isolated(arguments.go)
+    on_interruption(interrupt)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)
     return 0 if compare(arguments, Path(tempfile.mkdtemp())) else 1

@@ -15,8 +15,9 @@ from .wire import Reply
 
 # A value is named after the step that first returned it, so the comparison sees whether it changed, and when.
 # Each row has the variable's name, a text that saves the search where it is absent, and the value as group 1.
+# A pattern that starts with a literal is found much faster.
 VARYING = [
-    ("uid", "-4", re.compile(r"([0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12})")),
+    ("uid", "-4", re.compile(r"-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}(?<=([0-9a-f]{8}-[0-9a-f]{4}.{23}))")),
     ("rv", "resourceVersion", re.compile(r'resourceVersion(?:\\*": ?\\*"|:)(\d{2,9})\b')),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in (?:object meta: |precondition: |record \()(\d{2,9})\b")),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in the precondition \((\d{2,9})\b")),

@@ -8,7 +8,6 @@ from urllib.parse import quote
 
 from chaos.client import Json
 
-from . import shapes
 from .answers import Answer
 from .edits import NOTHING, at, json_patch, put
 from .findings import Findings
@@ -81,8 +80,8 @@ class Case:
             headers[WEBHOOK_PATCH] = json.dumps(json_patch(base, _with_generated_name(varied)))
         answer = self.send(method, path, _with_generated_name(body), query, headers=headers)
         if answer.ok and isinstance(answer.body, dict) and answer.body.get("kind") == resource.kind:
-            shapes.collect(body, resource.shape, self.reach.sent)
-            shapes.collect(answer.body, resource.shape, self.reach.returned)
+            self.reach.sent.collect(body, resource.shape)
+            self.reach.returned.collect(answer.body, resource.shape)
         return answer
 
     def accept(self, chance: float) -> dict[str, str]:
@@ -112,7 +111,7 @@ class Case:
         """Adds an accepted object to the corpus if it reached a field that none of its resource had."""
         if answer.ok and not answer.warnings and not self.has_webhook and len(resource.corpus) < MAX_CORPUS:
             known = len(resource.reached)
-            shapes.collect(answer.body, resource.shape, resource.reached)
+            resource.reached.collect(answer.body, resource.shape)
             is_plain = any(at(sent, ("metadata", "name")) == at(it, ("metadata", "name")) for it in resource.samples)
             if len(resource.reached) > known and is_plain and len(json.dumps(sent)) < 8000:
                 resource.corpus.append(sent)

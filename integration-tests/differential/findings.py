@@ -1,8 +1,9 @@
 """Groups the unexplained differences by signature, and turns each group into a minimal scenario."""
 
+import contextlib
 import time
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from . import scenarios
 from .session import Exchange, Pair, Session
@@ -11,6 +12,9 @@ from .steps import Step
 
 # The runs that the shrinking of one finding may take.
 MAX_ATTEMPTS = 250
+# Further signatures are only counted.
+MAX_FINDINGS = 1000
+REPEATS = 3
 
 
 @dataclass
@@ -24,6 +28,7 @@ class Finding:
     size: int
     # How often it was seen in each API group.
     groups: Counter[str] = field(default_factory=Counter)
+    # Later `unstable`, or `repeated` and then `shrunk`.
     state: str = "not repeated"
 
     @property
@@ -50,12 +55,24 @@ class Finding:
             self.exchanges = session.exchanges
         return shows
 
-    def confirm(self, pair: Pair) -> bool:
-        """Returns whether the difference shows twice more. One that does not came from timing or Go's map order."""
+    def confirm(self, pair: Pair) -> None:
+        """Notes whether the difference shows again each time. One that does not came from timing or Go's map order."""
         steps = [exchange.step for exchange in self.exchanges]
-        if self.repeat(pair, steps) and self.repeat(pair, steps):
-            self.state = "repeated"
-        return self.state == "repeated"
+        if self.group == "scenarios":
+            is_stable = not self._passes_slowly(pair)
+        else:
+            is_stable = all(self.repeat(pair, steps) for _ in range(REPEATS))
+        self.state = "repeated" if is_stable else "unstable"
+
+    def _passes_slowly(self, pair: Pair) -> bool:
+        """Returns whether a scenario takes its course without the difference if Go's informers get more time."""
+        with contextlib.closing(Session(pair, self.title, f"{self.purpose} again {self.signature}")) as session:
+            again = [
+                session.send(replace(it.step, pause=it.step.pause and it.step.pause + 0.3)) for it in self.exchanges
+            ]
+        return [it.ours.status for it in again] == [it.ours.status for it in self.exchanges] and not again[
+            -1
+        ].unexplained
 
     def minimize(self, pair: Pair, deadline: float) -> None:
         """Shrinks the example, until the deadline at most."""
@@ -84,9 +101,12 @@ class Findings(dict[str, Finding]):
         # Requests that changed nothing matter only if they bound a variable.
         text = str(last.step)
         kept = [it for it in earlier if it.step.is_setup or (it.step.is_stored and it.go.ok) or _binds(it, text)]
+        kept = earlier if group == "scenarios" else kept
         size = len(text) + sum(200 + len(it.step.body_text()) for it in kept)
         signature = last.unexplained[0].signature
         finding = self.get(signature)
+        if finding is None and len(self) == MAX_FINDINGS:
+            return
         if finding is None or size < finding.size:
             groups = finding.groups if finding else Counter()
             finding = self[signature] = Finding(signature, session.title, session.purpose, [*kept, last], size, groups)

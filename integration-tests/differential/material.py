@@ -13,7 +13,7 @@ from lifecycle.protobuf import type_name
 from . import shapes
 from .edits import put
 from .servers import Server
-from .shapes import Shape
+from .shapes import Fields, Shape
 
 DIRECTORY = Path(__file__).parent / "samples"
 # Stored objects of these resources change how the server treats others, so their variations are only dry runs.
@@ -47,7 +47,7 @@ class Resource:
     subresources: list["Resource"] = field(default_factory=list)
     # Accepted variations that reached new fields.
     corpus: list[Json] = field(default_factory=list)
-    reached: set[str] = field(default_factory=set)
+    reached: Fields = field(default_factory=Fields)
 
     @property
     def group(self) -> str:

@@ -4,24 +4,24 @@ import argparse
 import contextlib
 import json
 import random
-import re
 import time
 import traceback
-from collections import Counter
 from collections.abc import Iterable
 
 from . import plan, shapes
 from .accepted import Accepted
 from .case import Case, Ended
-from .findings import Finding, Findings
 from .material import Material, Resource
-from .reach import Reach
+from .report import Report
 from .servers import Servers
 from .session import Pair, Session
 from .values import Values
 from .webhook import LABEL, Webhook
 
 WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
+# After this many requests the servers start again with empty stores, which bounds their memory and files.
+ROUND = 100_000
+PROGRESS_SECONDS = 60
 
 
 class Run:
@@ -30,9 +30,10 @@ class Run:
     def __init__(self, arguments: argparse.Namespace, servers: Servers, webhook: Webhook, setting: str) -> None:
         self._arguments, self._servers = arguments, servers
         self._pair = Pair((servers.ours, servers.go), webhook, Accepted.load(), setting)
-        self._material, self._findings, self._reach = Material(), Findings(), Reach()
+        self._material, self._report = Material(), Report(self._pair.accepted, arguments.only)
         self._values = Values(self._material.values)
-        self.counts = Counter[str]()
+        self._findings, self._reach, self._counts = self._report.findings, self._report.reach, self._report.counts
+        self._next_round, self._next_progress = ROUND, time.monotonic() + PROGRESS_SECONDS
 
     def replay(self) -> bool:
         """Runs scenario files, prints both servers' answers, and returns whether they agree."""
@@ -48,21 +49,30 @@ class Run:
                 for difference in exchange.unexplained:
                     print(f"  DIFFERS {difference.place}\n    ours: {difference.ours}\n    Go:   {difference.go}")
                 print()
-        return not self._findings and not self.counts["errors"]
+        return not self._findings and not self._counts["errors"]
 
     def generate(self) -> bool:
-        """Runs the selected cases, prints the findings, and returns whether there were none."""
+        """Runs the selected cases, and returns whether there were no findings. Reports also if it is interrupted."""
+        try:
+            self._run_seeds()
+            self._confirm_and_shrink()
+        finally:
+            if self._arguments.out:
+                self._report.save(self._arguments.out)
+            self._report.show(in_full=not self._arguments.out)
+        return not self._report.selected() and not self._counts["errors"]
+
+    def _run_seeds(self) -> None:
         arguments, resources = self._arguments, self._resources()
         self._run_cases(plan.fixed_cases([it for it in arguments.families if it == "scenarios"], resources))
         self._install()
         self._run_cases(plan.fixed_cases([it for it in arguments.families if it != "scenarios"], resources))
         for seed in arguments.seeds:
             for resource in resources:
-                resource.corpus, resource.reached = [], set()
+                resource.corpus, resource.reached = [], shapes.Fields()
             share = len(arguments.seeds)
             cases = plan.seeded_cases(seed, arguments.families, resources)
             self._run_cases(cases, arguments.requests / share, arguments.seconds / share)
-        return self._report()
 
     def _resources(self) -> list[Resource]:
         shapes.restrict(self._servers.go.get("/openapi/v2")["definitions"])
@@ -82,6 +92,8 @@ class Run:
     def _install(self) -> None:
         """Creates the fixtures and the webhook's configuration, and waits until the webhook is called."""
         webhook, probe = self._pair.webhook, {"metadata": {"name": "probe", "labels": {LABEL: "on"}}}
+        webhook.reviews.clear()
+        webhook.patch = ""
         for side, server in enumerate(self._pair.servers):
             for fixture in [*self._material.fixtures, {"path": WEBHOOKS, "body": webhook.configuration(side)}]:
                 if (reply := server.call("POST", fixture["path"], fixture["body"])).status != 201:
@@ -95,24 +107,42 @@ class Run:
                 raise SystemExit(f"{server.name} does not call the webhook: {reply.content.decode()}")
 
     def _run_cases(self, cases: Iterable[plan.Planned], requests: float = 1e18, seconds: float = 1e18) -> None:
-        limit, deadline = self.counts["requests"] + requests, time.monotonic() + seconds
+        limit, deadline = self._counts["requests"] + requests, time.monotonic() + seconds
         for planned in cases:
-            if self.counts["requests"] >= limit or time.monotonic() > deadline:
+            if self._counts["requests"] >= limit or time.monotonic() > deadline:
                 return
             self._run_case(planned)
+            if time.monotonic() > self._next_progress:
+                self._note_progress()
+            if self._next_round <= self._counts["requests"] < limit:
+                self._begin_round()
+
+    def _note_progress(self) -> None:
+        print(f"{time.strftime('%H:%M:%S')} {self._report.totals()}")
+        if self._arguments.out:
+            self._report.save(self._arguments.out)
+        self._next_progress = time.monotonic() + PROGRESS_SECONDS
+
+    def _begin_round(self) -> None:
+        self._next_round += ROUND
+        self._servers.stop()
+        self._servers.start()
+        self._pair.forget_namespaces()
+        self._install()
 
     def _run_case(self, planned: plan.Planned) -> Session:
         session, rng = Session(self._pair, planned.title, planned.purpose), random.Random(planned.title)
         case = Case(rng, session, planned.group, self._values, self._findings, self._reach, planned.has_webhook)
         try:
-            with contextlib.closing(session), contextlib.suppress(Ended):
+            with contextlib.suppress(Ended):
                 planned.run(case)
         except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError):
             # A fault of the generator fails the run, but does not cost its findings.
-            self.counts["errors"] += 1
-            if self.counts["errors"] <= 3:
+            self._counts["errors"] += 1
+            if self._counts["errors"] <= 3:
                 print(f"The generator failed in {planned.title}:\n{traceback.format_exc(-4)}")
-        self.counts.update(
+        session.close()
+        self._counts.update(
             cases=1,
             requests=sum(not it.step.is_setup for it in session.exchanges),
             successes=sum(it.go.ok and not it.step.is_setup for it in session.exchanges),
@@ -120,41 +150,13 @@ class Run:
         )
         return session
 
-    def _confirmed(self) -> tuple[list[Finding], list[Finding]]:
-        """Returns the findings that can be repeated, the most frequent first and shrunk, and the others."""
-        deadline = time.monotonic() + self._arguments.shrink_seconds
-        findings = sorted(self._findings.values(), key=lambda it: -it.groups.total())
-        findings = [it for it in findings if re.search(self._arguments.only, it.signature)]
-        generated = [it for it in findings if it.group != "scenarios"]
-        unstable = []
-        for finding in sorted(generated, key=lambda it: it.size):
-            if time.monotonic() < deadline and not finding.confirm(self._pair):
-                unstable.append(finding)
-        for finding in generated:
-            if finding not in unstable:
-                finding.minimize(self._pair, min(deadline, time.monotonic() + self._arguments.shrink_seconds / 4))
-        return [it for it in findings if it not in unstable], unstable
-
-    def _report(self) -> bool:
-        out, accepted = self._arguments.out, self._pair.accepted
-        unused = [line for line in accepted.lines if not accepted.uses[line.origin]]
-        self.counts["accepted"] = accepted.uses.total()
-        findings, unstable = self._confirmed()
-        if out:
-            out.mkdir(parents=True, exist_ok=True)
-            for file in out.glob("*.http"):
-                file.unlink()
-            self._reach.save(out / "reach.json")
-            (out / "missing.txt").write_text("".join(f"{line}\n" for line in self._reach.missing()))
-            (out / "unused.txt").write_text("".join(f"{line.origin}: {line.reason}\n" for line in unused))
-            (out / "unstable.http").write_text("".join(f"{it.scenario()}\n" for it in unstable))
-        for finding in sorted(findings, key=lambda it: it.group):
-            if out:
-                with (out / f"{finding.group}.http").open("a") as text:
-                    print(finding.scenario(), file=text)
-            print(f"{finding.groups.total():>6} {finding.group}: {finding.signature}" if out else finding.scenario())
-        print(self._reach.summary())
-        print(f"{len(unused)} of {len(accepted.lines)} lines of accepted differences were not used.")
-        by_group = ", ".join(f"{count} {group}" for group, count in Counter(it.group for it in findings).most_common())
-        print(f"{len(findings)} signatures ({by_group or 'none'}), and {len(unstable)} that did not repeat.")
-        return not findings and not self.counts["errors"]
+    def _confirm_and_shrink(self) -> None:
+        """Repeats the findings, the smallest first, and then shrinks them, the most frequent first."""
+        seconds = self._arguments.shrink_seconds
+        deadline = time.monotonic() + seconds
+        for finding in sorted(self._report.selected(), key=lambda it: it.size):
+            if time.monotonic() < deadline:
+                finding.confirm(self._pair)
+        for finding in self._report.selected():
+            if finding.group != "scenarios":
+                finding.minimize(self._pair, min(deadline, time.monotonic() + seconds / 4))

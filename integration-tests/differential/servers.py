@@ -3,6 +3,9 @@
 import json
 import os
 import resource
+import shutil
+import time
+from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
@@ -73,10 +76,12 @@ class Servers:
     def __init__(self, directory: Path, ours: list[str] | None, go: list[str]) -> None:
         write_server_files(directory)
         # Go programs spend less CPU time with fewer collections and no idle threads.
-        os.environ.update(GOGC="400", GOMAXPROCS="1")
+        os.environ.update(GOGC="600", GOMEMLIMIT="1500MiB", GOMAXPROCS="1", GODEBUG="madvdontneed=0")
+        self._directory, self._seconds = directory, defaultdict[str, float](float)
         self._etcd = Process("etcd", directory)
         self._etcd.arguments = [os.environ.get("ETCD", "etcd"), "--data-dir=etcd", "--unsafe-no-fsync"]
         self._etcd.arguments += [f"--listen-client-urls={ETCD_URL}", f"--advertise-client-urls={ETCD_URL}"]
+        self._etcd.arguments += ["--snapshot-count=5000", "--backend-batch-interval=2s"]
         go = [*go, f"--etcd-servers={ETCD_URL}"]
         first = [*ours, "--data-dir=data"] if ours else [*go, "--etcd-prefix=/second"]
         self.ours, self.go = Server("ours", directory, 20001, first), Server("Go", directory, 20002, go)
@@ -88,11 +93,18 @@ class Servers:
         self.ours.wait_until_ready()
         self.go.wait_until_ready()
 
-    def stop(self) -> dict[str, float]:
-        """Kills all, and returns the CPU seconds of each party."""
-        seconds = {"generator": sum(resource.getrusage(resource.RUSAGE_SELF)[:2])}
+    def stop(self) -> None:
+        """Kills all, and removes their stores and logs."""
         for process in (self.ours, self.go, self._etcd):
             before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
             process.end()
-            seconds[process.name] = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
-        return seconds
+            self._seconds[process.name] += sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+            (self._directory / f"{process.name}.log").unlink(missing_ok=True)
+        for server in (self.ours, self.go):
+            server.connection.close()
+        for store in ("data", "etcd"):
+            shutil.rmtree(self._directory / store, ignore_errors=True)
+
+    def cpu_seconds(self) -> dict[str, float]:
+        """Returns the time of this program, and of the others up to the last stop."""
+        return {"generator": time.process_time()} | self._seconds

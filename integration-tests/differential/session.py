@@ -48,6 +48,10 @@ class Pair:
                 server.call("POST", f"/api/v1/namespaces/{name}/serviceaccounts", {"metadata": {"name": "default"}})
         return self._namespaces[purpose]
 
+    def forget_namespaces(self) -> None:
+        """Has the namespaces made again, on servers with empty stores."""
+        self._namespaces.clear()
+
 
 class Session:
     """One run of a case, under a name that no other run has."""
@@ -96,6 +100,8 @@ class Session:
             if "uid" in metadata and "resourceVersion" in metadata:
                 name = quote(variables.fill(metadata.get("name", "")), safe="")
                 self._created[side][f"{path}/{name}" if step.method == "POST" else path] = None
+        elif answer.status == 404 and step.method == "GET":
+            self._created[side].pop(variables.fill(step.path), None)
         return answer
 
     def _judge(self, exchange: Exchange) -> None:

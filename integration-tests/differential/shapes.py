@@ -29,6 +29,7 @@ def restrict(definitions: Json) -> None:
     for name, definition in definitions.items():
         _served[name.removeprefix("io.k8s.").removeprefix("api.")] = set(definition.get("properties", ()))
     _fields.cache_clear()
+    _children.cache_clear()
 
 
 def declare(name: str, members: dict[str, Shape]) -> Shape:
@@ -66,18 +67,24 @@ def element(shape: Shape) -> Shape:
 
 def sites(value: Any, site: Site, present: list[Site], absent: list[Site]) -> None:
     """Collects the places below a value that it has, and the fields that it lacks."""
-    members = fields(site.shape)
-    if isinstance(value, dict) and members:
-        for name, shape in members.items():
-            child = Site((*site.path, name), shape, site.shape["ref"], name)
-            (present if name in value else absent).append(child)
-            if name in value:
+    if isinstance(value, dict) and "ref" in site.shape and (children := _children(site.path, site.shape["ref"])):
+        for name, child in children:
+            if name not in value:
+                absent.append(child)
+                continue
+            present.append(child)
+            if isinstance(value[name], (dict, list)):
                 sites(value[name], child, present, absent)
-    elif isinstance(value, dict | list):
+    elif isinstance(value, (dict, list)):
         shape = element(site.shape)
         for key in list(value if isinstance(value, dict) else range(len(value)))[:12]:
             present.append(child := Site((*site.path, key), shape, site.owner, site.name if site.shape else str(key)))
             sites(value[key], child, present, absent)
+
+
+@functools.lru_cache(20_000)
+def _children(path: Path, owner: str) -> list[tuple[str, Site]]:
+    return [(name, Site((*path, name), shape, owner, name)) for name, shape in _fields(owner).items()]
 
 
 def struct(shape: Shape) -> Shape:
@@ -97,21 +104,33 @@ def field_paths(shape: Shape, above: tuple[str, ...] = ()) -> Iterator[tuple[str
             yield from ((field, *rest) for rest in field_paths(member, (*above, name)))
 
 
-def collect(value: Any, shape: Shape, found: set[str]) -> None:
-    """Adds `TYPE.FIELD` for each field that a value has."""
-    if isinstance(value, list):
-        for item in value if "list" in shape else ():
-            collect(item, shape["list"], found)
-    elif "map" in shape and isinstance(value, dict):
-        for item in value.values():
-            collect(item, shape["map"], found)
-    elif isinstance(value, dict) and (members := fields(shape)):
-        owner = SCHEMA if shape["ref"].startswith(SCHEMA) else shape["ref"]
-        for name, member in value.items():
-            if name in members:
-                found.add(f"{owner}.{name}")
-                if isinstance(member, dict | list):
-                    collect(member, members[name], found)
+class Fields(set[str]):
+    """A set of `TYPE.FIELD`."""
+
+    _last: tuple[Shape, Any] = ({}, None)
+
+    def collect(self, value: Any, shape: Shape) -> None:
+        """Adds each field that a value has. It is mostly like the last one, whose parts need no second visit."""
+        self._visit(value, shape, self._last[1] if self._last[0] == shape else None)
+        self._last = shape, value
+
+    def _visit(self, value: Any, shape: Shape, known: Any) -> None:
+        if isinstance(value, list):
+            known = known if isinstance(known, list) else []
+            for item, other in zip(value if "list" in shape else (), known + [None] * len(value), strict=False):
+                if item != other:
+                    self._visit(item, shape["list"], other)
+        elif "map" in shape and isinstance(value, dict):
+            for item in value.values():
+                self._visit(item, shape["map"], None)
+        elif isinstance(value, dict) and (members := fields(shape)):
+            owner = SCHEMA if shape["ref"].startswith(SCHEMA) else shape["ref"]
+            known = known if isinstance(known, dict) else {}
+            for name, member in value.items():
+                if name in members and (other := known.get(name, ...)) != member:
+                    self.add(f"{owner}.{name}")
+                    if isinstance(member, (dict, list)):
+                        self._visit(member, members[name], other)
 
 
 def all_fields(shape: Shape, found: set[str]) -> None:

@@ -1,5 +1,6 @@
 """A request, before one server's own values are put in, and its encodings."""
 
+import functools
 import json
 import re
 from collections.abc import Callable
@@ -70,7 +71,7 @@ class Step:
         headers |= {"Content-Type": JSON} if body else {}
         headers |= self.headers
         if body and headers["Content-Type"] == PROTOBUF and body[0] == "{":
-            content = protobuf.encode_body(json.loads(fill(body)))
+            content = _as_protobuf(fill(body))
         else:
             content = fill(body).encode(errors="surrogatepass")
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if name != WEBHOOK_PATCH)
@@ -82,6 +83,12 @@ class Step:
         if body := self.body_text():
             lines += [body] if body[0] in "{[" else ["|", body]
         return "\n".join(lines)
+
+
+@functools.lru_cache(1)
+def _as_protobuf(text: str) -> bytes:
+    """Both servers often get the same text."""
+    return protobuf.encode_body(json.loads(text))
 
 
 def _yaml(value: Any, indent: str) -> str:

@@ -25,9 +25,9 @@ class Variations:
         present: list[Site] = []
         absent: list[Site] = []
         shapes.sites(base, Site((), shape, "", ""), present, absent)
-        self._present = [site for site in present if site.path[0] == below] or present
-        self._present = self._present or absent
-        self._absent = [site for site in absent if site.path[0] == below] or absent
+        if below:
+            present, absent = ([it for it in sites if it.path[0] == below] or sites for sites in (present, absent))
+        self._present, self._absent = present or absent, absent
 
     def next(self) -> Any:
         """Returns a varied copy. Several variations are mostly close together, since rules relate neighbors."""

@@ -43,9 +43,9 @@ def samples(case: Case, resource: Resource) -> None:
         print(f"No sample for {resource}")
     for number, sample in enumerate(resource.samples, 1):
         answer = case.send("POST", resource.path, sample, DRY_RUN if "list" in resource.verbs else {})
-        shapes.collect(sample, resource.shape, case.reach.sent)
+        case.reach.sent.collect(sample, resource.shape)
         if answer.ok:
-            shapes.collect(answer.body, resource.shape, resource.reached)
+            resource.reached.collect(answer.body, resource.shape)
             case.reach.returned |= resource.reached
         elif resource.kind != "Binding":
             print(f"The Go server refuses sample {number} of {resource}: {str(at(answer.body, ('message',)))[:400]}")
@@ -87,7 +87,7 @@ def fields(case: Case, resource: Resource, paths: list[tuple[str, ...]]) -> None
     query = DRY_RUN if "list" in resource.verbs else {}
     for names in paths:
         changed = _with_field(case, sample, resource.shape, names)
-        shapes.collect(changed, resource.shape, case.reach.sent)
+        case.reach.sent.collect(changed, resource.shape)
         case.keep(resource, changed, case.write(resource, "POST", resource.path, changed, query))
     if "update" in resource.verbs:
         stored = store(case, resource, sample)
