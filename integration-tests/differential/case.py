@@ -24,6 +24,8 @@ DRY_RUN = {"dryRun": "All"}
 MANAGERS = ["alice", "bob", "kubectl"]
 TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
 MAX_CORPUS = 100
+ODD_OPTIONS = [("dryRun", "all"), ("dryRun", ""), ("fieldValidation", "strict"), ("force", "true"), ("force", "False")]
+ODD_OPTIONS += [("fieldManager", name) for name in ("", "a" * 128, "a" * 129, "a\n", "é\u200b", "a b")]
 
 
 class Ended(Exception):
@@ -74,6 +76,8 @@ class Case:
             query = query | {"fieldValidation": rng.choice(["Strict", "Strict", "Ignore", "Warn"])}
         if rng.random() < 0.3:
             query = {"fieldManager": rng.choice(MANAGERS)} | query
+        if rng.random() < 0.01:
+            query = query | dict([rng.choice(ODD_OPTIONS)])
         if self.has_webhook and isinstance(body, dict) and body and rng.random() < 0.7:
             base = _unnamed(body if method != "PATCH" else rng.choice(resource.samples or [body]))
             varied = self.variations(base, resource.shape).next()

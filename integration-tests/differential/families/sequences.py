@@ -22,6 +22,7 @@ SELECTORS = [
     "app in (one,two)",
     "app notin (one)",
     "a>1",
+    "a<b",
     "app in ()",
     "a b",
     "=",
