@@ -66,7 +66,7 @@ fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
     let api_version = registry::decode::type_text(&value, "apiVersion", text).map_err(|e| e.to_string())?;
     let kind = registry::decode::type_text(&value, "kind", text).map_err(|e| e.to_string())?;
     check_kind(&GroupVersion::parse(&api_version).map_err(|e| e.to_string())?, &kind)?;
-    schema::decode(options_schema(), value).map(|(value, _)| value).map_err(|e| e.to_string())
+    schema::decode_text(options_schema(), value, text).map(|(value, _)| value).map_err(|e| e.to_string())
 }
 
 fn options_schema() -> &'static Schema {

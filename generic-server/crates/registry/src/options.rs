@@ -276,17 +276,16 @@ impl DeleteOptions {
         if let Some(text) = query.get("gracePeriodSeconds") {
             object.insert("gracePeriodSeconds", parse_int(text)?);
         }
-        if let Some(text) = query.get("orphanDependents") {
-            object.insert("orphanDependents", !(text.eq_ignore_ascii_case("false") || text == "0"));
+        for name in ["orphanDependents", IGNORE_READ_ERROR] {
+            if let Some(text) = query.get(name) {
+                object.insert(name, !(text.eq_ignore_ascii_case("false") || text == "0"));
+            }
         }
         if let Some(policy) = query.get("propagationPolicy") {
             object.insert("propagationPolicy", policy);
         }
         if query.has("dryRun") {
             object.insert("dryRun", query.all("dryRun").map(Value::from).collect::<Value>());
-        }
-        if let Some(text) = query.get(IGNORE_READ_ERROR) {
-            object.insert(IGNORE_READ_ERROR, !matches!(text, "false" | "0"));
         }
         Ok(body)
     }

@@ -25,7 +25,7 @@ use crate::{
 /// The outcome of a delete.
 #[derive(Clone, Debug)]
 pub enum Deleted {
-    /// The object was removed. Holds its last state, in the storage version.
+    /// The object was removed. Holds its last state, in the storage version, with the revision of the removal.
     Gone(Bytes),
     /// The object remains until its finalizers or grace period finish. Holds its current state.
     Marked(Bytes),
@@ -163,11 +163,17 @@ impl Registry {
         old: &Value,
         options: &DeleteOptions,
     ) -> Result<(), Status> {
-        // For a delete by name, admission sees the effective grace period.
+        // For a delete by name, admission sees the effective grace period, and the uid of an object that marks itself.
         let mut shown = options.clone();
         if !asked_name.is_empty() {
-            let grace = (self.row.strategy.traits().grace_period)(old, options.grace_period_seconds);
-            shown.grace_period_seconds = grace.or(shown.grace_period_seconds);
+            let traits = self.row.strategy.traits();
+            if traits.marks_deletion {
+                shown.uid = Some(Str::from(metadata::text(old, "uid")));
+            }
+            if !traits.marks_deletion || metadata::is_deleting(old) {
+                let grace = (traits.grace_period)(old, options.grace_period_seconds);
+                shown.grace_period_seconds = grace.or(asked_grace(options));
+            }
         }
         let attributes = Attributes {
             dry_run: options.dry_run,
@@ -283,7 +289,10 @@ impl Registry {
             }
         }
         match self.store.delete(key, revision).await {
-            Ok(_) => self.release(object).await,
+            Ok(removed) => {
+                revision = removed;
+                self.release(object).await;
+            }
             // Once the object is marked, the component responsible for it may remove it first.
             Err(StoreError::Conflict { current: None }) if !is_marked => {}
             Err(StoreError::Conflict { current }) => return Ok(Attempt::Conflict(current.map(|kv| *kv))),

@@ -9,8 +9,6 @@ use crate::{
 };
 
 /// Converts the parts that differ from `before`; shared parts already conform. Errors use upstream's messages.
-///
-/// Strings that are parsed (times, quantities) are left to decoding.
 pub(in crate::patch) fn to_type(value: &mut Value, before: Option<&Value>, schema: &Schema) -> Result<(), String> {
     if before.is_some_and(|b| same(value, b)) {
         return Ok(());
@@ -18,7 +16,11 @@ pub(in crate::patch) fn to_type(value: &mut Value, before: Option<&Value>, schem
     let schema = schema.resolve();
     match (&schema.shape, &mut *value) {
         (_, Value::Null) => Ok(()),
-        (Shape::Any | Shape::Quantity | Shape::IntOrString | Shape::SchemaOr(_) | Shape::Ref(_), _) => Ok(()),
+        (Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_), _) => Ok(()),
+        // These types read their own JSON.
+        (Shape::Quantity | Shape::IntOrString | Shape::String(StringFormat::Time | StringFormat::MicroTime), own) => {
+            crate::schema::decode(schema, own.clone()).map(drop).map_err(|error| error.0)
+        }
         (Shape::Object(object), Value::Object(members)) => {
             for (key, member) in members.iter_mut() {
                 if let Some(field) = object.field(key) {

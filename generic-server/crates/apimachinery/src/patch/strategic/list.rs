@@ -184,13 +184,11 @@ impl OrderedList<'_> {
             return Err(bad_argument("map[string]interface {}", odd));
         }
         let mut order = self.order.iter();
-        for item in patch.iter().filter(|v| v.get(DIRECTIVE).is_none()) {
-            let mut found = false;
-            for other in order.by_ref() {
-                if Key::of_item(item, key)? == Key::of_item(other, key)? {
-                    found = true;
-                    break;
-                }
+        for item in patch.iter().filter(|v| key.is_none() || v.str_at(&[DIRECTIVE]) != Some("delete")) {
+            // Another directive has no place in the order, but must not come after its end.
+            let mut found = item.get(DIRECTIVE).is_some() && !order.as_slice().is_empty();
+            while !found && let Some(other) = order.next() {
+                found = Key::of_item(item, key)? == Key::of_item(other, key)?;
             }
             if !found {
                 let list = |items: &[Value]| go_format(&Value::from(items.to_vec()));
