@@ -67,7 +67,7 @@ class Accepted:
                 if not line.is_mask:
                     self.uses[line.origin] += 1
                     return line
-                ours, go = line.ours.sub("_", ours), line.go.sub("_", go)
+                ours, go = line.ours.sub("", ours), line.go.sub("", go)
                 masks.append(line.origin)
                 if ours == go:
                     self.uses.update(masks)

@@ -34,7 +34,8 @@ _PARTICULARS = [
 class Difference:
     """A place, and each server's text there, or `ABSENT`.
 
-    The place is `status`, `cause`, `warning`, `type`, or a path in the `body` or the webhook's `review`.
+    The place is `status`, `cause`, `warning`, `type`, or a path in the `body` or the webhook's `review`. A
+    `repeated cause` is one that the Go server gives more often than ours.
     """
 
     place: str
@@ -44,8 +45,9 @@ class Difference:
     @property
     def signature(self) -> str:
         """The difference without names, numbers and values."""
-        if self.place in ("status", "cause", "warning", "type") or self.place.endswith(".message"):
-            ours, go = (_general(self.place, text) for text in (self.ours, self.go))
+        part = self.place.removeprefix("repeated ")
+        if part in ("status", "cause", "warning", "type") or part.endswith(".message"):
+            ours, go = (_general(part, text) for text in (self.ours, self.go))
             return f"{self.place}: ours {ours} | Go {go}"
         place = re.sub(r"[kv]:(\{.*?\}|\".*?\")", "ITEM", self.place)
         place = re.sub(r"(abels|nnotations|\bdata|Selector|limits|requests)\.(?!match).*", r"\1.KEY", place)
@@ -104,12 +106,14 @@ def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Differenc
     only_go = list((Counter(go) - Counter(ours)).elements())
     for text in (Counter(ours) - Counter(go)).elements():
         subject = text.partition(": ")[0]
-        rivals = [other for other in only_go if other.partition(": ")[0] == subject]
+        rivals = [other for other in only_go if other.partition(": ")[0] == subject and other not in ours]
         other = max(rivals, key=lambda it: len(set(_words(it)) & set(_words(text))), default=ABSENT)
         if rivals:
             only_go.remove(other)
         yield Difference(place, text, other)
-    yield from (Difference(place, ABSENT, text) for text in only_go)
+    for text in only_go:
+        is_repeated = go.count(text) > only_go.count(text)
+        yield Difference(f"repeated {place}" if is_repeated else place, ABSENT, text)
 
 
 def _walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:

@@ -111,7 +111,8 @@ class Session:
             if line is None:
                 exchange.unexplained.append(difference)
             changes_state = line.ends_case if line else difference.place.startswith("body")
-            exchange.diverged |= step.is_stored and (ours.ok != go.ok or (go.ok and changes_state))
+            exchange.diverged |= step.is_stored and ours.ok != go.ok
+            exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
 
 
 def _await(server: Server, step: Step, request: bytes) -> Reply:

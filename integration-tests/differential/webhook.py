@@ -55,8 +55,11 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         review = self.rfile.read(int(self.headers["Content-Length"]))
-        self.server.reviews[int(self.path[1])] = review
-        response = {"uid": json.loads(review)["request"]["uid"], "allowed": True}
+        request, side = json.loads(review)["request"], int(self.path[1])
+        # The Go server asks again between marking an object and removing it.
+        if request["operation"] != "DELETE" or side not in self.server.reviews:
+            self.server.reviews[side] = review
+        response = {"uid": request["uid"], "allowed": True}
         if self.server.patch:
             response |= {"patchType": "JSONPatch", "patch": base64.b64encode(self.server.patch.encode()).decode()}
         body = json.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})

@@ -50,6 +50,7 @@ class Comparison(unittest.TestCase):
         first, second = ("a", "x"), ("b", "y")
         self.assertEqual(places(invalid(first, second), invalid(second, first)), [])
         self.assertEqual(places(invalid(first, first), invalid(first)), ["cause"])
+        self.assertEqual(places(invalid(first), invalid(first, first, second)), ["repeated cause", "cause"])
         self.assertEqual(differences(invalid(first), Answer(201)), [Difference("cause", "a: x (R)", ABSENT)])
 
     def test_changed_version_is_seen(self):
