@@ -40,8 +40,10 @@ HorizontalPodAutoscaler:
     - {type: ContainerResource, containerResource: {name: a, container: "-", target: {}}}
 - spec: {<<: *small, metrics: [{type: External, external: {metric: *metric, target: {type: Value}}}, {type: Resource, resource: {target: {}}}]}
 - spec: {<<: *small, minReplicas: 0}
-- - spec: *small
+- - spec: {<<: *small, metrics: [{type: Pods, pods: {metric: *metric, target: {type: AverageValue, averageValue: "1"}}}]}
+  - {$on: status, $keep: true, status: {currentMetrics: [{type: Pods, pods: {metric: *metric, current: {}}}]}}
   - $on: status
+    $keep: true
     status:
       lastScaleTime: "2020-01-01T00:00:00Z"
       observedGeneration: 1

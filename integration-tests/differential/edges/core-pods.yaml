@@ -302,6 +302,15 @@ Pod:
   - {$on: status, $keep: true, status: {containerStatuses: [*ended], nodeAllocatableResourceClaimStatuses: [{resourceClaimName: a, containers: [a], resources: {cpu: "1"}}]}}
   - {$on: status, status: {containerStatuses: [{name: a, state: {running: {}}}]}}
   - *resized
+# The summary in a table.
+- - spec: {containers: [*a, {name: b, image: b}], initContainers: [{name: c, image: c, restartPolicy: Always}], readinessGates: [{conditionType: a}]}
+  - {$on: status, $keep: true, status: {initContainerStatuses: [{name: c, restartCount: 1, state: {terminated: {exitCode: 1, signal: 9}}}]}}
+  - $on: status
+    $keep: true
+    status:
+      conditions: [{type: a, status: "True"}]
+      initContainerStatuses: [{name: c, started: true, ready: true}]
+      containerStatuses: [{name: a, state: {terminated: {exitCode: 0, reason: Completed}}}, {name: b, state: {terminated: {exitCode: 1}}}]
 PodTemplate:
 - template: {metadata: {annotations: {container.apparmor.security.beta.kubernetes.io/a: unconfined}}, spec: *dubious}
 - template: {spec: {containers: [*a], ephemeralContainers: [{name: b, image: b}], volumes: [{name: a, image: {}}]}}

@@ -10,7 +10,7 @@ import yaml  # type: ignore[import-untyped]
 from chaos.client import Json
 
 from .. import shapes
-from ..case import DRY_RUN, Case
+from ..case import DRY_RUN, TABLE, Case
 from ..material import Resource
 from ..steps import STRATEGIC
 from .objects import SETTLED
@@ -53,6 +53,8 @@ def play(case: Case, resource: Resource, edge: list[Json], variations: int = 0) 
             method, media_type, body = "POST", "", _whole(target, body, name)
         _vary(case, target, (method, path, media_type), body, variations)
         case.write(target, method, path, body, {} if change.get("$keep") else DRY_RUN, media_type)
+        if change.get("$keep"):
+            case.send("GET", f"{resource.path}/{name}", headers={"Accept": TABLE})
 
 
 def _vary(case: Case, resource: Resource, request: tuple[str, str, str], body: Json, count: int) -> None:

@@ -64,7 +64,10 @@ fn metric(metric: &Value, status: Option<&Value>) -> String {
     let wanted = |number: &str| metric.at(&[source, "target", number]).filter(|v| !v.is_null());
     let current = |number: &str, unit: &str| {
         let held = status.and_then(|s| scalar(s.at(&[source, "current", number])));
-        held.map_or_else(|| "<unknown>".to_owned(), |text| text + unit)
+        // Upstream checks only some numbers for their absence.
+        let is_checked = !unit.is_empty() || (number == "averageValue" && matches!(source, "external" | "object"));
+        let missing = if is_checked || status.and_then(|s| s.get(source)).is_none() { "<unknown>" } else { "<nil>" };
+        held.map_or_else(|| missing.to_owned(), |text| text + unit)
     };
     let average = wanted("averageValue").is_some();
     let target = |number: &str| amount(metric, &[source, "target", number]);

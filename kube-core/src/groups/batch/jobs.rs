@@ -130,7 +130,9 @@ fn create_job(_cx: &WriteContext<'_>, job: &mut Value) {
     if job.at(&["spec", "manualSelector"]).and_then(Value::as_bool) == Some(true) {
         return;
     }
-    let shares = is_empty(job.at(&LABELS)) || job.at(&LABELS) == job.at(&TEMPLATE_LABELS);
+    // As upstream, the default is the template's map itself. Equal labels that the client sent are the job's own.
+    let maps = job.at(&LABELS).and_then(Value::as_object).zip(job.at(&TEMPLATE_LABELS).and_then(Value::as_object));
+    let shares = is_empty(job.at(&LABELS)) || maps.is_some_and(|(own, of_pods)| own.shares(of_pods));
     let own = |name: &str| job.str_at(&["metadata", name]).map(Str::from).unwrap_or_default();
     let (uid, name) = (own("uid"), own("name"));
     let labels = job.at_mut(&TEMPLATE_LABELS).make_object();

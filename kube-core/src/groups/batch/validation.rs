@@ -8,6 +8,7 @@ use registry::resource::WriteContext;
 
 use super::{failure_policy, indexes, schedule};
 use crate::{
+    defaults::is_empty,
     groups::core::pods::{
         template::template,
         validation::internal::{shown_spec, shown_template},
@@ -316,6 +317,11 @@ fn template_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
         let others =
             [vec!["spec", "affinity", "nodeAffinity"], vec!["metadata", "labels"], vec!["metadata", "annotations"]];
         members.chain(others).for_each(|path| crate::strategy::restore(&mut template, pods.value(), &path));
+        // What is left of the affinity may be empty or absent.
+        let is_bare = |pods: &Value| is_empty(pods.at(&["spec", "affinity"]));
+        if is_bare(&template) && is_bare(pods.value()) {
+            crate::strategy::restore(&mut template, pods.value(), &["spec", "affinity"]);
+        }
     }
     if !(idle && errors.has("MutablePodResourcesForSuspendedJobs")) {
         if !pods.same(&pods.with(&template)) {

@@ -264,11 +264,8 @@ fn still_processed(budget: &str) -> Status {
 fn take_disruption(budget: &mut Value, pod: &str) -> Result<(), Status> {
     let meta = Meta::of(budget);
     let (name, generation) = (Str::from(meta.name()), meta.generation());
-    let forbidden = |why: &str| {
-        let status = Status::forbidden(&GroupResource::new("policy", "poddisruptionbudget"), &name, why);
-        let cause = format!("The disruption budget {name} does not allow evicting pods currently: {why}");
-        Err(status.with_cause(Cause::new("DisruptionBudget", cause)))
-    };
+    let resource = GroupResource::new("policy", "poddisruptionbudget");
+    let forbidden = |why: &str| Err(Status::forbidden(&resource, &name, why));
     let allowed = number(budget, "disruptionsAllowed");
     let disrupted = budget.at(&["status", "disruptedPods"]).and_then(Value::as_object).map_or(0, |map| map.len());
     if number(budget, "observedGeneration") < generation {

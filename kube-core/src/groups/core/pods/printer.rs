@@ -153,7 +153,7 @@ fn initialize<'a>(pod: &'a Value, state: &mut State<'a>, of_sidecars: &mut Resta
 
 /// Processes regular containers in reverse, so that the first one's reason wins.
 fn run<'a>(pod: &'a Value, state: &mut State<'a>) {
-    let mut is_running = false;
+    let (mut is_running, mut failure) = (false, None);
     for container in items(pod, &["status", "containerStatuses"]).iter().rev() {
         state.restarts.add(container);
         let end = container.at(&["state", "terminated"]).filter(|t| !t.is_null());
@@ -162,13 +162,23 @@ fn run<'a>(pod: &'a Value, state: &mut State<'a>) {
             state.reason = waiting.to_owned();
         } else if let Some(end) = end {
             state.reason = ended(end);
+            if int(end, &["exitCode"]) != 0 {
+                failure = Some(end);
+            }
         } else if flag(container, &["ready"]) && container.at(&["state", "running"]).is_some_and(|r| !r.is_null()) {
             is_running = true;
             state.ready += 1;
         }
     }
-    if state.reason == "Completed" && is_running {
-        state.reason = if holds(pod, "Ready") { "Running" } else { "NotReady" }.to_owned();
+    if state.reason != "Completed" {
+        return;
+    }
+    if is_running && holds(pod, "Ready") {
+        "Running".clone_into(&mut state.reason);
+    } else if let Some(end) = failure {
+        state.reason = ended(end);
+    } else if is_running {
+        "NotReady".clone_into(&mut state.reason);
     }
 }
 
