@@ -26,7 +26,18 @@ pub(crate) fn pod(pod: &mut Value) {
     if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0) {
         spec.set(&["terminationGracePeriodSeconds"], 1);
     }
-    addresses(part(pod, "status"), "podIP", "podIPs");
+    let status = part(pod, "status");
+    addresses(status, "podIP", "podIPs");
+    allocated(status);
+    for list in ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"] {
+        each_written(status, list, allocated);
+    }
+}
+
+/// Rounds the amounts in the status of a pod or container.
+fn allocated(status: &mut Value) {
+    round(status, "allocatedResources");
+    within(status, "resources", amounts);
 }
 
 /// Applies defaults to the pod template of any kind.
