@@ -9,7 +9,7 @@ use apimachinery::{
         names,
         selector::LabelSelector,
         status::Status,
-        validation::validate_object_meta,
+        validation::{validate_kube_finalizers, validate_object_meta},
     },
     object,
     request::Verb,
@@ -223,6 +223,10 @@ fn without_zero(mut scale: Value) -> Value {
     scale
 }
 
+fn negative(replicas: i64) -> Option<FieldError> {
+    (replicas < 0).then(|| FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0"))
+}
+
 /// Writes the scale's replicas into the object.
 struct SetReplicas<'a> {
     paths: &'a Paths,
@@ -252,7 +256,12 @@ impl Change for SetReplicas<'_> {
         if self.row.built_in {
             scale.set(&["metadata", "namespace"], self.namespace);
             let at = Path::ROOT.field("metadata");
-            self.refuse(validate_object_meta(Meta::of(&scale), true, names::name_is_dns_subdomain, &at))?;
+            let mut errors = validate_object_meta(Meta::of(&scale), true, names::name_is_dns_subdomain, &at);
+            errors.extend(validate_kube_finalizers(Meta::of(&scale), &at));
+            if !errors.is_empty() {
+                errors.extend(negative(scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0)));
+            }
+            self.refuse(errors)?;
         }
         let mut object = current.clone();
         self.paths.rescale(&scale, &mut object);
@@ -280,9 +289,7 @@ impl Change for SetReplicas<'_> {
             new.set(&["metadata", "uid"], old.uid());
             return Ok(());
         }
-        if replicas < 0 {
-            self.refuse(vec![FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0")])?;
-        }
+        self.refuse(negative(replicas).into_iter().collect())?;
         if !meta.uid().is_empty() && meta.uid() != old.uid() {
             let resource = GroupResource::new(self.row.group.clone(), format!("{}/scale", self.row.plural));
             let why =

@@ -84,6 +84,9 @@ fn keep_type(row: &Resource, kind: &GroupVersionKind, patched: &mut Value) -> Re
     if api_version == own_version && found_kind == kind.kind.as_str() {
         return Ok(());
     }
+    if let Err(why) = GroupVersion::parse(api_version) {
+        return Err(Status::internal_error(why.to_string()));
+    }
     if !row.built_in {
         return Err(match (api_version, found_kind) {
             (_, "") => Status::internal_error(format!("Object 'Kind' is missing in '{}'", json::encode_text(patched))),

@@ -2,7 +2,13 @@
 
 use apimachinery::{
     Str, Value,
-    meta::{field_error::FieldError, gvk::GroupKind, status::Status},
+    meta::{
+        field_error::FieldError,
+        go_text::is_print,
+        gvk::GroupKind,
+        status::Status,
+        validation::{validate_dry_run, validate_field_manager},
+    },
     request::Query,
 };
 
@@ -70,9 +76,9 @@ impl WriteOptions {
         if kind == WriteKind::Patch && force.is_some() {
             errors.push(FieldError::forbidden("force", "may not be specified for non-apply patch"));
         }
-        validate_field_manager(manager, &mut errors);
+        errors.extend(validate_field_manager(manager, "fieldManager"));
         let dry_run: Vec<&str> = query.all("dryRun").collect();
-        validate_dry_run(&dry_run, &mut errors);
+        errors.extend(validate_dry_run(&dry_run));
         let field_validation = match query.get("fieldValidation").unwrap_or("") {
             "" | "Warn" => FieldValidation::Warn,
             "Ignore" => FieldValidation::Ignore,
@@ -119,26 +125,9 @@ impl WriteOptions {
 /// Returns the default field manager: the User-Agent up to its first slash, without unprintable characters, truncated
 /// to 128 bytes.
 fn manager_of_agent(agent: &str) -> Str {
-    let name: String = agent.split('/').next().unwrap_or("").chars().filter(|c| !c.is_control()).collect();
+    let name: String = agent.split('/').next().unwrap_or("").chars().filter(|c| is_print(*c)).collect();
     let end = (0..=name.len().min(128)).rev().find(|i| name.is_char_boundary(*i)).unwrap_or(0);
     if name[..end].is_empty() { "unknown".into() } else { name[..end].into() }
-}
-
-fn validate_field_manager(manager: &str, errors: &mut Vec<FieldError>) {
-    if manager.len() > 128 {
-        errors.push(FieldError::too_long("fieldManager", 128));
-    }
-    if let Some((i, c)) = manager.chars().enumerate().find(|(_, c)| c.is_control()) {
-        let detail = format!("invalid character U+{:04X} (at position {i})", u32::from(c));
-        errors.push(FieldError::invalid("fieldManager", manager, detail));
-    }
-}
-
-fn validate_dry_run(dry_run: &[&str], errors: &mut Vec<FieldError>) {
-    if dry_run.iter().any(|v| *v != "All") {
-        let all: Value = dry_run.iter().map(|v| Value::from(*v)).collect();
-        errors.push(FieldError::not_supported("dryRun", all, ["All"]));
-    }
 }
 
 /// Returns a 422 if the options have validation errors.
@@ -225,7 +214,7 @@ impl DeleteOptions {
         };
         let dry_run: Vec<&str> =
             body.get("dryRun").and_then(Value::as_array).unwrap_or(&[]).iter().filter_map(Value::as_str).collect();
-        validate_dry_run(&dry_run, &mut errors);
+        errors.extend(validate_dry_run(&dry_run));
         let ignore_store_read_error =
             deletes_unreadable && body.get(IGNORE_READ_ERROR).and_then(Value::as_bool) == Some(true);
         if ignore_store_read_error {

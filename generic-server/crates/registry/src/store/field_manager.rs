@@ -231,10 +231,13 @@ fn parse_applied(
         }
     };
     if let (Some(repeated), FieldValidation::Strict) = (&repeated, validation) {
-        let text = format!("error strict decoding YAML: error converting YAML to JSON: {repeated}");
-        return Err(Status::bad_request(text));
+        return Err(refuse_repeated(repeated));
     }
     Ok((config, repeated))
+}
+
+fn refuse_repeated(report: &str) -> Status {
+    Status::bad_request(format!("error strict decoding YAML: error converting YAML to JSON: {report}"))
 }
 
 /// A server-side apply.
@@ -248,6 +251,8 @@ pub struct Apply<'a> {
     config: Value,
     /// The warnings from reading the document.
     warnings: Vec<String>,
+    /// The report of duplicate keys. It counts only once the merge has succeeded.
+    repeated: Option<String>,
 }
 
 impl<'a> Apply<'a> {
@@ -259,13 +264,14 @@ impl<'a> Apply<'a> {
         (bytes, media): (&Bytes, Media),
         options: &'a WriteOptions,
     ) -> Result<Self, Status> {
-        let (config, warnings) = read_applied_with_warnings(bytes, media, options.field_validation)?;
+        let mut warnings = Vec::new();
+        let (config, repeated) = parse_applied(bytes, media, FieldValidation::Warn, &mut warnings)?;
         // Merging copies the configuration several times, and puts the defaults of list keys into field sets.
         Size::of(&config).map_err(Status::request_entity_too_large)?;
         if !row.built_in {
             schema::try_apply_defaults(&row.schema, &mut config.clone()).map_err(Status::request_entity_too_large)?;
         }
-        Ok(Apply { row, registry, namespace, name, subresource, options, config, warnings })
+        Ok(Apply { row, registry, namespace, name, subresource, options, config, warnings, repeated })
     }
 
     async fn merged(&self, current: Option<&Value>) -> Result<Value, Status> {
@@ -287,6 +293,11 @@ impl Change for Apply<'_> {
         }
         warnings.extend_from_slice(&self.warnings);
         let object = self.merged(current).await?;
+        match (&self.repeated, self.options.field_validation) {
+            (Some(report), FieldValidation::Strict) => return Err(refuse_repeated(report)),
+            (Some(report), FieldValidation::Warn) => warnings.extend(decode::repeated_keys(report)),
+            _ => {}
+        }
         let uid = self.config.str_at(&["metadata", "uid"]).unwrap_or("");
         if current.is_none() && !uid.is_empty() {
             let resource = GroupResource::new(self.row.group.clone(), self.row.plural.clone());

@@ -326,7 +326,9 @@ fn track(
             new.set(&["metadata", "managedFields"], live.clone());
         }
     };
-    if as_stored && old.is_some() && updater.is_same(&bare, new) {
+    // A write of the scale can leave two entries for one manager, which any later write reduces to one.
+    let has_repeats = live.and_then(Value::as_array).is_some_and(|entries| entries.len() != managers.0.len());
+    if as_stored && old.is_some() && !has_repeats && updater.is_same(&bare, new) {
         return keep(new);
     }
     let fits = !is_custom(schema)
