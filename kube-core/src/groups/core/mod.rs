@@ -11,6 +11,7 @@ mod limits;
 mod limits_validation;
 mod namespaces;
 mod nodes;
+mod nodes_annotations;
 mod nodes_validation;
 pub(crate) mod pods;
 pub(crate) mod printers;

@@ -4,16 +4,15 @@ use std::{cmp::Ordering, collections::HashSet};
 
 use apimachinery::{
     Value,
-    codec::json,
     meta::{
-        FieldError, go_text,
+        BadValue, FieldError, go_text,
         ip::{Cidr, family},
         names,
     },
 };
 use registry::resource::WriteContext;
 
-use super::pods::validation::internal;
+use super::{nodes_annotations, pods::validation::internal};
 use crate::validation::{Errors, Field, Seen, resource_amount};
 
 const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";
@@ -56,9 +55,42 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
     if !old_provider.is_empty() && provider.text() != old_provider.text() {
         provider.forbidden(format!("node updates may not change providerID {ONLY_ONCE}"), errors);
     }
+    config_sources(new, errors);
     taints(new, errors);
     if spec.at("externalID").text() != before.at("externalID").text() {
         spec.at("externalID").forbidden("may not be updated", errors);
+    }
+}
+
+/// Validates the sources of the removed dynamic kubelet configuration. Only a node that already has them keeps them.
+fn config_sources(node: &Field<'_>, errors: &mut Errors) {
+    const PINS: [&str; 2] = ["uid", "resourceVersion"];
+    let unpinned = |map: &Field<'_>, errors: &mut Errors| {
+        for member in PINS.into_iter().filter(|member| !map.at(member).is_empty()) {
+            map.at(member).forbidden(format!("{member} must not be set in spec"), errors);
+        }
+    };
+    let pinned = |map: &Field<'_>, errors: &mut Errors| {
+        for member in PINS {
+            map.at(member).is_given(errors);
+        }
+    };
+    config_source(&node.at("spec").at("configSource"), unpinned, errors);
+    for member in ["assigned", "active", "lastKnownGood"] {
+        config_source(&node.at("status").at("config").at(member), pinned, errors);
+    }
+}
+
+fn config_source(source: &Field<'_>, pins: impl Fn(&Field<'_>, &mut Errors), errors: &mut Errors) {
+    let map = source.at("configMap");
+    if map.is_set() {
+        pins(&map, errors);
+        map.at("namespace").check_given(names::dns1123_label, errors);
+        map.at("name").check_given(names::dns1123_subdomain, errors);
+        map.at("kubeletConfigKey").check_given(names::config_map_key, errors);
+    } else if source.is_set() {
+        let shown = BadValue::verbatim(r#"{"ConfigMap":null}"#.to_owned());
+        source.invalid_as(shown, "exactly one reference subfield must be non-nil", errors);
     }
 }
 
@@ -66,13 +98,13 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
 fn annotations(node: &Field<'_>, errors: &mut Errors) {
     let metadata = node.at("metadata");
     let all = metadata.at("annotations");
-    let decoded = |key| Some(all.key(key).text().as_bytes()).filter(|text| !text.is_empty()).map(json::decode);
-    match decoded(TAINTS) {
+    let given = |key| Some(all.key(key).text()).filter(|text| !text.is_empty());
+    match given(TAINTS).map(nodes_annotations::taints) {
         Some(Ok(list)) => taint_list(&all.at(TAINTS).with(&list), errors),
         Some(Err(error)) => all.invalid_as(TAINTS, error.to_string(), errors),
         None => {}
     }
-    match decoded(AVOID) {
+    match given(AVOID).map(nodes_annotations::avoided_pods) {
         Some(Ok(avoided)) => all.at(AVOID).with(Field::root(&avoided).at("preferAvoidPods").value()).each(|entry| {
             match entry.value().at(&["podSignature", "podController"]).filter(|owner| !owner.is_null()) {
                 None => errors.push(FieldError::required(format!("{entry}.PodSignature"), "")),
@@ -211,6 +243,25 @@ mod tests {
             &[&wrong(0, "A/"), r#"status.declaredFeatures[1]: Duplicate value: "A/""#, &wrong(1, "A/")],
         );
         check(&["B", "A"], &[r#"status.declaredFeatures[1]: Invalid value: "A": list must be sorted alphabetically"#]);
+    }
+
+    #[test]
+    fn config_sources_name_a_config_map() {
+        let map = object! { "namespace" => "a", "name" => "a", "uid" => "a", "kubeletConfigKey" => "a" };
+        let source = object! { "configMap" => map };
+        let node = object! {
+            "spec" => object! { "configSource" => source.clone() },
+            "status" => object! { "config" => object! { "assigned" => object! {}, "active" => source } },
+        };
+        let mut errors = Errors::default();
+        config_sources(&Field::root(&node), &mut errors);
+        let texts: Vec<String> = errors.into_vec().iter().map(ToString::to_string).collect();
+        let expected = [
+            "spec.configSource.configMap.uid: Forbidden: uid must not be set in spec",
+            r#"status.config.assigned: Invalid value: {"ConfigMap":null}: exactly one reference subfield must be non-nil"#,
+            "status.config.active.configMap.resourceVersion: Required value",
+        ];
+        assert_eq!(texts, expected);
     }
 
     #[test]

@@ -75,6 +75,7 @@ fn spec(spec: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     if backend_field.is_set() {
         backend(&backend_field, service_name, errors);
     }
+    let any_wildcard_rule = old.is_some_and(has_invalid_wildcard_rule);
     rules.each(|rule| {
         let host = rule.at("host");
         if !host.is_empty() {
@@ -84,7 +85,7 @@ fn spec(spec: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
             host_name(&host, errors);
         }
         let http = rule.at("http");
-        if http.is_set() {
+        if http.is_set() && !(any_wildcard_rule && host.text().contains('*')) {
             paths(&http.at("paths"), service_name, errors);
         }
     });
@@ -112,6 +113,18 @@ fn host_name(host: &Field<'_>, errors: &mut Errors) {
     } else {
         host.check(names::dns1123_subdomain, errors);
     }
+}
+
+/// Returns whether an ingress has invalid paths for a wildcard host, which old servers did not validate.
+fn has_invalid_wildcard_rule(ingress: &Value) -> bool {
+    let mut errors = Errors::default();
+    Field::root(ingress).at("spec").at("rules").each(|rule| {
+        let http = rule.at("http");
+        if http.is_set() && rule.at("host").text().contains('*') {
+            paths(&http.at("paths"), names::dns1035_label, &mut errors);
+        }
+    });
+    errors.len() > 0
 }
 
 /// Returns whether an ingress has a backend name that only the relaxed rule allows.
@@ -273,6 +286,20 @@ mod tests {
         spec(&root.at("spec"), None, &mut errors);
         let texts: Vec<String> = errors.into_vec().iter().map(ToString::to_string).collect();
         assert_eq!(texts, expect);
+    }
+
+    #[test]
+    fn invalid_wildcard_rules_may_stay() {
+        let with_rule = |rule: Value| object! { "spec" => object! { "rules" => array![rule] } };
+        let invalid = |host: &str| with_rule(object! { "host" => host, "http" => object! {} });
+        let count = |new: &Value, old: &Value| {
+            let mut errors = Errors::default();
+            spec(&Field::root(new).at("spec"), Some(old), &mut errors);
+            errors.len()
+        };
+        assert_eq!(count(&invalid("*.b"), &invalid("*.a")), 0);
+        assert_eq!(count(&invalid("b"), &invalid("*.a")), 1);
+        assert_eq!(count(&invalid("*.b"), &with_rule(object! { "host" => "*.a" })), 1);
     }
 
     #[test]
