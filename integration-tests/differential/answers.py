@@ -126,7 +126,9 @@ class Variables:
 
     def _port(self, found: re.Match[str], step: int) -> str:
         quote = '"' if found[1].startswith("odePort") else ""
-        return f"{found[1]}{quote}${self._name('port', found[2], step)}{quote}"
+        # The servers write the two sorts of ports in different orders.
+        kind = "health" if found.string.endswith("healthCheckN", 0, found.start()) else "port"
+        return f"{found[1]}{quote}${self._name(kind, found[2], step)}{quote}"
 
 
 def _now(text: str, now: str) -> str:
