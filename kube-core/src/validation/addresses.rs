@@ -9,14 +9,17 @@ use super::{Errors, Field};
 const STRICT: IpRules = IpRules { sloppy: false, canonical: false, family: None };
 const SLOPPY: IpRules = IpRules { sloppy: true, ..STRICT };
 
-fn rules(old: &HashSet<&str>, text: &str, errors: &Errors) -> IpRules {
-    if old.contains(text) || !errors.has("StrictIPCIDRValidation") { SLOPPY } else { STRICT }
+fn rules(errors: &Errors) -> IpRules {
+    if errors.has("StrictIPCIDRValidation") { STRICT } else { SLOPPY }
 }
 
 impl Field<'_> {
     /// Checks that the string is an IP address or one of the old object's values. Returns whether it is.
     pub(crate) fn address_or_old(&self, old: &HashSet<&str>, errors: &mut Errors) -> bool {
-        let rules = rules(old, self.text(), errors);
+        if old.contains(self.text()) {
+            return true;
+        }
+        let rules = rules(errors);
         let before = errors.len();
         self.check(|text| ip::ip(text, rules), errors);
         errors.len() == before
@@ -25,8 +28,10 @@ impl Field<'_> {
     /// Checks that the trimmed string is a CIDR or one of the old object's values.
     pub(crate) fn network_or_old(&self, old: &HashSet<&str>, errors: &mut Errors) {
         let text = self.text();
-        let rules = rules(old, text, errors);
-        for message in ip::cidr(text, rules) {
+        if old.contains(text) {
+            return;
+        }
+        for message in ip::cidr(text, rules(errors)) {
             self.invalid_as(text, message, errors);
         }
     }

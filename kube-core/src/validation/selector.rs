@@ -35,7 +35,7 @@ impl Field<'_> {
 
     /// Checks that the label selector is unchanged.
     pub(crate) fn immutable_selector(&self, old: &Field<'_>, errors: &mut Errors) {
-        if !self.same(old) {
+        if !self.same(old) || self.is_set() != old.is_set() {
             self.invalid_selector("field is immutable", errors);
         }
     }

@@ -23,7 +23,9 @@ pub(super) const RULES: Rules = Rules::PLAIN
     .validate_update(|_, new, old, errors| {
         let (spec, before) = (new.at("spec"), old.at("spec"));
         validate(new, !spec.at("trustBundle").same(&before.at("trustBundle")), errors);
-        spec.at("signerName").immutable(&before.at("signerName"), errors);
+        if spec.at("signerName").text() != before.at("signerName").text() {
+            spec.at("signerName").invalid_text("field is immutable", errors);
+        }
     });
 
 /// Validates a bundle. Unchanged certificates are not revalidated.
@@ -31,9 +33,8 @@ fn validate(bundle: &Field<'_>, parse: bool, errors: &mut Errors) {
     let spec = bundle.at("spec");
     let signer = spec.at("signerName");
     let metadata = bundle.at("metadata");
-    for message in named(signer.text(), metadata.at("name").text()) {
-        metadata.at("name").invalid_text(message, errors);
-    }
+    metadata.at("generateName").check_some(|prefix| named(signer.text(), prefix, true), errors);
+    metadata.at("name").check_some(|name| named(signer.text(), name, false), errors);
     if !signer.is_empty() {
         signer_name(&signer, errors);
     }
@@ -43,16 +44,16 @@ fn validate(bundle: &Field<'_>, parse: bool, errors: &mut Errors) {
 }
 
 /// Validates a bundle's name, which must be prefixed with its signer's name.
-fn named(signer: &str, name: &str) -> Vec<String> {
+fn named(signer: &str, name: &str, is_prefix: bool) -> Vec<String> {
     if signer.is_empty() {
         if name.contains(':') {
             return vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()];
         }
-        return names::name_is_dns_subdomain(name, false);
+        return names::name_is_dns_subdomain(name, is_prefix);
     }
     let prefix = format!("{}:", signer.replace('/', ":"));
     match name.strip_prefix(&prefix) {
-        Some(rest) => names::name_is_dns_subdomain(rest, false),
+        Some(rest) => names::name_is_dns_subdomain(rest, is_prefix),
         None => vec![format!("ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}")],
     }
 }

@@ -149,7 +149,7 @@ pub(super) fn event_update(cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors
     }
     for member in FIXED {
         let value = new.at(member);
-        if value.same(&old.at(member)) {
+        if value.same(&old.at(member)) && (*member != "related" || value.is_set() == old.at(member).is_set()) {
             continue;
         }
         let at = if *member == "reportingComponent" { new.at("reportingController") } else { value };

@@ -28,14 +28,14 @@ pub(super) const WORKLOADS: Rules = Rules::PLAIN
     .validate(|cx, new, errors| declared::check(cx, &WORKLOAD, new, None, errors))
     .validate_update(|cx, new, old, errors| declared::check(cx, &WORKLOAD, new, Some(old), errors));
 
-/// Rules for pod groups.
-pub(super) const GROUPS: Rules = Rules::STATUS
-    .defaults(|group| within(group, "spec", |spec| pointer(spec, "disruptionMode", "Pod")))
-    .status_alone()
-    .status_update(|_, new, old| restore_metadata(new, old))
-    .validate(|cx, new, errors| declared::check(cx, &GROUP, new, None, errors))
-    .validate_update(|cx, new, old, errors| declared::check(cx, &GROUP, new, Some(old), errors))
-    .validate_status(status);
+/// Rules for pod groups. As upstream, a manager owns the status that it sends to the main resource, which ignores it.
+pub(super) const GROUPS: Rules =
+    Rules { resets: &[("", &[]), ("status", &[&["metadata"], &["spec"]])], ..Rules::STATUS }
+        .defaults(|group| within(group, "spec", |spec| pointer(spec, "disruptionMode", "Pod")))
+        .status_update(|_, new, old| restore_metadata(new, old))
+        .validate(|cx, new, errors| declared::check(cx, &GROUP, new, None, errors))
+        .validate_update(|cx, new, old, errors| declared::check(cx, &GROUP, new, Some(old), errors))
+        .validate_status(status);
 
 fn status(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");

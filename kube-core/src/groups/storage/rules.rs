@@ -97,7 +97,7 @@ pub(super) const ATTACHMENTS: Rules = Rules::STATUS
     .status_alone()
     .validate(validation::attachment)
     .validate_update(validation::attachment_update)
-    .validate_status(validation::attachment_update);
+    .validate_status(validation::attachment_status);
 
 /// Rules for storage capacities.
 pub(super) const CAPACITIES: Rules = Rules::PLAIN

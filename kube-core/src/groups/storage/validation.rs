@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use apimachinery::{
     Value,
     go_text::counted_len,
-    meta::{FieldError, names},
+    meta::{FieldError, accessor::Meta, names, validation::validate_object_meta},
 };
 use registry::resource::WriteContext;
 
@@ -281,7 +281,14 @@ fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates an update to an attachment or its status.
+/// Validates an update to an attachment's status, with the whole metadata.
+pub(super) fn attachment_status(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    let metadata = new.at("metadata");
+    errors.extend(validate_object_meta(Meta::of(new.value()), false, names::name_is_dns_subdomain, metadata.path()));
+    attachment_update(cx, new, old, errors);
+}
+
+/// Validates an update to an attachment.
 pub(super) fn attachment_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     attachment(cx, new, errors);
     attachment_state(&new.at("status"), errors);
