@@ -18,9 +18,13 @@ const CLASSES: [Class; 4] = [
     ("api/alpha", |version| is_of(version, "alpha")),
 ];
 
-/// Groups with their own servers, in addition to kube-core's.
-const OTHERS: [(&str, &[&str]); 2] =
-    [("apiextensions.k8s.io", &["v1", "v1beta1"]), ("apiregistration.k8s.io", &["v1", "v1beta1"])];
+/// Groups with their own servers, in addition to kube-core's, and those that exist only for webhooks.
+const OTHERS: [(&str, &[&str]); 4] = [
+    ("admission.k8s.io", &["v1", "v1beta1"]),
+    ("apiextensions.k8s.io", &["v1", "v1beta1"]),
+    ("apiregistration.k8s.io", &["v1", "v1beta1"]),
+    ("imagepolicy.k8s.io", &["v1alpha1"]),
+];
 
 /// An invalid `--runtime-config` setting. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -238,6 +242,7 @@ mod tests {
         check("api/beta=true", rules, false);
         check("api/all=true,api/alpha=false", rules, false);
         check("resource.k8s.io/v1beta1=true", claims, true);
+        check("imagepolicy.k8s.io/v1alpha1=true,admission.k8s.io/v1beta1=true", claims, false);
         check("resource.k8s.io/v1beta1/resourceslices=true", claims, false);
     }
 
