@@ -198,6 +198,7 @@ fn outcome(port: u16, review: &Review, number: usize, script: &Mutex<Script>) ->
 }
 
 #[test]
+#[ignore = "takes minutes; run it with --ignored after changing how responses are decoded"]
 fn responses_are_read_as_go_reads_them() {
     let script = Arc::new(Mutex::new(Script::default()));
     let webhook = Webhook::serve(&["127.0.0.1"], {
