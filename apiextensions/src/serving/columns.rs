@@ -3,6 +3,7 @@
 use apimachinery::{
     Str, Value,
     codec::json,
+    jsonpath::JsonPath,
     meta::{TimeForm, Timestamp, go_text},
 };
 use registry::{
@@ -10,7 +11,6 @@ use registry::{
     resource::{Column, Printer},
 };
 
-use super::jsonpath::JsonPath;
 use crate::definition::Version;
 
 /// The columns of one version.
@@ -27,7 +27,7 @@ impl Columns {
         let mut columns = Columns { columns: vec![name], paths: Vec::new() };
         for wanted in version.list("additionalPrinterColumns") {
             let text = |key: &str| wanted.str_at(&[key]).unwrap_or_default();
-            let Some(path) = JsonPath::parse(text("jsonPath")) else { return columns };
+            let Ok(path) = JsonPath::parse(text("jsonPath")) else { return columns };
             let description = match text("description") {
                 "" => format!("Custom resource definition column (in JSONPath format): {}", text("jsonPath")),
                 own => own.to_owned(),

@@ -5,7 +5,6 @@ mod conversion;
 mod conversion_response;
 mod create_gate;
 mod inspect;
-mod jsonpath;
 mod metrics;
 mod rows;
 mod schemas;

@@ -73,6 +73,11 @@ pub fn float(f: f64) -> String {
     }
 }
 
+/// Lowers a string like Go's strings.ToLower, which maps each character to exactly one.
+pub fn to_lower(text: &str) -> String {
+    text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect()
+}
+
 /// Parses a boolean like Go's strconv.ParseBool.
 pub fn parse_bool(text: &str) -> Option<bool> {
     match text {

@@ -21,6 +21,7 @@ pub mod codec;
 pub mod config;
 pub mod go_text;
 pub mod json;
+pub mod jsonpath;
 pub mod meta;
 pub mod patch;
 pub mod request;

@@ -3,7 +3,11 @@
 use std::collections::HashSet;
 
 use admission::{Compiler, ExpectedType};
-use apimachinery::meta::{names, validation::validate_conditions};
+use apimachinery::{
+    go_text,
+    jsonpath::JsonPath,
+    meta::{names, validation::validate_conditions},
+};
 use registry::resource::WriteContext;
 
 use super::{
@@ -113,7 +117,7 @@ fn param_kind(param: &Field<'_>, errors: &mut Errors) {
         }
     }
     if kind.is_given(errors) {
-        let problems = names::dns1035_label(&kind.text().to_lowercase());
+        let problems = names::dns1035_label(&go_text::to_lower(kind.text()));
         if !problems.is_empty() {
             let detail = format!("may have mixed case, but should otherwise match: {}", problems.join(","));
             kind.invalid(detail, errors);
@@ -168,8 +172,11 @@ pub(super) fn validating_status(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>,
     checking.at("expressionWarnings").each(|warning| {
         warning.at("warning").is_given(errors);
         let reference = warning.at("fieldRef");
-        if reference.text().trim().is_empty() {
+        let text = reference.text().trim();
+        if text.is_empty() {
             reference.required("", errors);
+        } else if let Err(why) = JsonPath::parse(text) {
+            reference.invalid_as(text, format!("invalid JSONPath: {why}"), errors);
         }
     });
     let conditions = status.at("conditions");
