@@ -1,6 +1,6 @@
 //! The fields of a custom object that its scale subresource reads and writes.
 
-use apimachinery::{Str, Value, meta::field_error::FieldError};
+use apimachinery::{Str, Value, meta::field_error::FieldError, patch::go_format};
 use registry::resource::SubresourceKind;
 
 /// The paths of the fields, such as `.spec.replicas`.
@@ -46,12 +46,15 @@ impl ScalePaths {
     }
 }
 
-/// Returns the value at a path, or an error if an intermediate value is not an object.
+/// Returns the value at a path, or an error if an intermediate value is neither an object nor null.
 fn nested<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, String> {
     let (mut value, mut at) = (object, String::new());
     for key in split(path) {
         at.push('.');
         at.push_str(&key);
+        if value.is_null() {
+            return Ok(None);
+        }
         let Some(members) = value.as_object() else {
             return Err(accessor_error(&at, value, "map[string]interface{}"));
         };
@@ -64,8 +67,7 @@ fn nested<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, String
 }
 
 fn accessor_error(path: &str, value: &Value, expected: &str) -> String {
-    let shown = apimachinery::json::encode_text(value);
-    format!("{path} accessor error: {} is of the type {}, expected {expected}", shown.trim_matches('"'), go_type(value))
+    format!("{path} accessor error: {} is of the type {}, expected {expected}", go_format(value), go_type(value))
 }
 
 /// Returns the Go type that upstream decodes a value into.

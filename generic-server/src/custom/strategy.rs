@@ -10,6 +10,7 @@ use apimachinery::{
     meta::{
         GroupVersionKind, Meta,
         field_error::{FieldError, FieldErrorKind},
+        validation::validate_object_meta,
     },
     patch::apply::ResetFields,
     request::Verbs,
@@ -177,7 +178,10 @@ impl CustomVersion {
         let Some(tree) = self.rules.get_or_init(compile) else { return };
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
         let blocks = |e: &FieldError| matches!(e.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid);
-        if errors.iter().any(blocks) {
+        // The registry reports the errors in the metadata, but they block the rules too.
+        let meta = Meta::of(new);
+        let in_metadata = validate_object_meta(meta, !meta.namespace().is_empty(), |_, _| Vec::new(), &Path::ROOT);
+        if errors.iter().chain(&in_metadata).any(blocks) {
             let why = "some validation rules were not checked because the object was invalid; correct the existing errors to \
                        complete validation";
             errors.push(FieldError::invalid("", Value::Null, why));

@@ -69,12 +69,23 @@ pub struct ListMeta {
     pub shard: Option<String>,
 }
 
+/// The resources whose status subresource upstream does not serve as a table.
+const STATUS_WITHOUT_TABLE: [&str; 6] = [
+    "apiservices",
+    "customresourcedefinitions",
+    "devicetaintrules",
+    "podgroups",
+    "resourceclaims",
+    "resourcepoolstatusrequests",
+];
+
 impl View {
     /// Negotiates the view from the request's Accept header.
     pub fn of_request(request: &Request, entry: &Arc<TableEntry>) -> Result<Self, Status> {
         let offer = match request.info.subresource.as_str() {
             _ if !entry.row.built_in => &Offer::CUSTOM,
             "resize" | "ephemeralcontainers" | "approval" | "finalize" => &Offer::TABLELESS,
+            "status" if STATUS_WITHOUT_TABLE.contains(&entry.row.plural.as_str()) => &Offer::TABLELESS,
             _ => &Offer::OBJECTS,
         };
         Self::with_printer(request, entry, offer, entry.row.printer.clone())
