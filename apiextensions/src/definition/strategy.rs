@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use apimachinery::{
-    Str, Value,
+    Str, Value, go_text,
     meta::field_error::FieldError,
     object,
     patch::apply::ResetFields,
@@ -114,7 +114,7 @@ impl Strategy for DefinitionStrategy {
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let known: HashSet<Str> = old.into_iter().flat_map(unknown_formats).collect();
         let new = unknown_formats(new).into_iter().filter(|f| !known.contains(f));
-        new.map(|f| format!("unrecognized format {f:?}")).collect()
+        new.map(|f| format!("unrecognized format {}", go_text::quote(&f))).collect()
     }
 
     fn reset_fields(&self, _version: &str, subresource: &str) -> ResetFields {
@@ -139,7 +139,7 @@ fn default_names(definition: &mut Value) {
         return;
     }
     if singular {
-        definition.set(&["spec", "names", "singular"], kind.to_lowercase());
+        definition.set(&["spec", "names", "singular"], go_text::to_lower(&kind));
     }
     if list_kind {
         definition.set(&["spec", "names", "listKind"], format!("{kind}List"));

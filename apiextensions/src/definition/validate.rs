@@ -12,7 +12,7 @@ mod version;
 use std::collections::HashSet;
 
 use apimachinery::{
-    Value,
+    Value, go_text,
     meta::{
         field_error::{BadValue, FieldError, is_full},
         names, validation,
@@ -105,6 +105,14 @@ impl Rules<'_> {
         self.schemaless = Definition(old).versions().any(|version| version.schema().is_none());
         let needed = Definition(new).versions().filter_map(Version::schema).any(structural::needs_structure);
         self.tolerance.structure &= preserves_all(new) && !needed;
+    }
+
+    /// Returns whether the old CRD had the same selectable fields in a version of this name.
+    fn keeps_fields(&self, version: Version<'_>) -> bool {
+        let same = |old: Version<'_>| {
+            old.name() == version.name() && old.list("selectableFields") == version.list("selectableFields")
+        };
+        self.old.is_some_and(|old| Definition(old).versions().any(same))
     }
 
     /// Returns whether a version's schema is unchanged.
@@ -216,7 +224,8 @@ fn asked_names(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
 fn well_formed(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut label = |place: String, name: &str, mixed_case: bool| {
-        let problems = if mixed_case { names::dns1035_label(&name.to_lowercase()) } else { names::dns1035_label(name) };
+        let problems =
+            if mixed_case { names::dns1035_label(&go_text::to_lower(name)) } else { names::dns1035_label(name) };
         if !problems.is_empty() && !is_full(&errors) {
             let prefix = if mixed_case { "may have mixed case, but should otherwise match: " } else { "" };
             errors.push(FieldError::invalid(place, name, format!("{prefix}{}", problems.join(","))));

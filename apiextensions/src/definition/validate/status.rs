@@ -1,10 +1,13 @@
 //! Validates the status of a CRD and the approval annotation for protected groups.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use apimachinery::{
     Str, Value,
-    meta::field_error::{FieldError, collect},
+    meta::{
+        field_error::{FieldError, collect},
+        go_url::GoUrl,
+    },
     value::Path,
 };
 
@@ -31,14 +34,14 @@ pub(super) fn stored_versions(definition: &Value) -> Vec<FieldError> {
         return vec![FieldError::invalid(at, Value::Null, "must have at least one stored version")];
     }
     let shown: Value = stored.iter().map(Value::from).collect();
-    let known: HashSet<&Str> = stored.iter().collect();
-    let storage = Definition(definition).versions().filter(|v| v.is_storage()).map(|v| v.name());
-    let mut errors: Vec<FieldError> = storage
-        .filter(|version| !known.contains(version))
-        .map(|version| FieldError::invalid(at, &shown, format!("must have the storage version {version}")))
-        .collect();
-    let names: HashSet<Str> = Definition(definition).versions().map(|v| v.name()).collect();
-    let missing = stored.iter().enumerate().filter(|(_, v)| !names.contains(*v));
+    // Each name matches one version only, and a repeated name is reported at its last position.
+    let mut unmatched: HashMap<Str, usize> = stored.iter().cloned().zip(0..).collect();
+    let unlisted =
+        Definition(definition).versions().filter(|v| unmatched.remove(&v.name()).is_none() && v.is_storage());
+    let mut errors = collect(
+        unlisted.map(|v| FieldError::invalid(at, &shown, format!("must have the storage version {}", v.name()))),
+    );
+    let missing = stored.iter().enumerate().filter(|(i, v)| unmatched.get(*v) == Some(i));
     let why = |v: &str| {
         format!(
             "missing from spec.versions; {v} was previously a storage version, and must remain in spec.versions until a \
@@ -78,15 +81,8 @@ pub(crate) fn approval_of(definition: &Value) -> Option<Approval> {
     })
 }
 
-/// Returns whether Go's url.Parse finds a scheme and a host.
 fn is_url(text: &str) -> bool {
-    let Some((scheme, rest)) = text.split_once("://") else { return false };
-    let mut letters = scheme.bytes();
-    let good_scheme = letters.next().is_some_and(|b| b.is_ascii_alphabetic())
-        && letters.all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.'));
-    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let controls = text.bytes().any(|b| b < 0x20 || b == 0x7f);
-    good_scheme && !host.is_empty() && !host.contains(' ') && !controls
+    GoUrl::parse_request_uri(text).is_ok_and(|url| !url.scheme.is_empty() && !url.host.is_empty())
 }
 
 /// Returns upstream's message for a missing or invalid approval.

@@ -174,16 +174,14 @@ fn rules_are_looked_at_where_no_schema_in_them_is_wrong() {
     let schema = format!(
         r#"{{"type":"object",{},"properties":{{
             "right":{{"type":"object",{}}},
-            "wrong":{{"type":"object",{},"properties":{{"u":{{"type":"string","x-kubernetes-preserve-unknown-fields":false}}}}}}}}}}"#,
+            "wrong":{{"type":"object",{},"properties":{{"u":{{"type":"string","uniqueItems":true}}}}}}}}}}"#,
         rule("self.a"),
         rule("self.b"),
         rule("self.c")
     );
     let found = texts(create(&definition("", &schema)));
     let [unknown, undefined] = &found[..] else { panic!("{found:?}") };
-    assert!(unknown.starts_with(
-        "spec.validation.openAPIV3Schema.properties[wrong].properties[u].x-kubernetes-preserve-unknown-fields"
-    ));
+    assert!(unknown.starts_with("spec.validation.openAPIV3Schema.properties[wrong].properties[u].uniqueItems"));
     assert!(
         undefined.starts_with("spec.validation.openAPIV3Schema.properties[right].x-kubernetes-validations[0].rule")
     );

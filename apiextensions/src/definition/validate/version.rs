@@ -2,7 +2,10 @@
 
 use apimachinery::{
     Value,
-    meta::{field_error::FieldError, go_text},
+    meta::{
+        field_error::{FieldError, FieldErrorKind},
+        go_text,
+    },
     schema::{
         Schema, structural,
         structural::{CheckOptions, Checked},
@@ -52,8 +55,15 @@ pub(super) fn own_parts(version: Version<'_>, parts: &Parts<'_>, rules: &Rules<'
         errors.extend(columns::columns(columns, &at.field("additionalPrinterColumns")));
     }
     if let Some(fields) = own("selectableFields") {
+        let schema = own("schema").and(version.schema());
         let missing = "may only be set when `version.schema.openAPIV3Schema` is not included";
-        errors.extend(field_errors(fields, own("schema"), missing, &at.field("selectableFields")));
+        errors.extend(field_errors(
+            fields,
+            schema,
+            missing,
+            rules.keeps_fields(version),
+            &at.field("selectableFields"),
+        ));
     }
     errors
 }
@@ -75,7 +85,9 @@ pub(super) fn common_parts(definition: &Value, parts: &Parts<'_>, rules: &Rules<
     }
     if let Some(fields) = parts.fields {
         let missing = "may only be set when validations.schema is included";
-        errors.extend(field_errors(fields, parts.schema, missing, &at.field("selectableFields")));
+        let schema = parts.schema.map(|schema| schema.get("openAPIV3Schema").unwrap_or(&Value::Null));
+        let kept = Definition(definition).versions().all(|version| rules.keeps_fields(version));
+        errors.extend(field_errors(fields, schema, missing, kept, &at.field("selectableFields")));
     }
     errors
 }
@@ -91,14 +103,9 @@ struct Judged {
 fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let Some(props) = schema.get("openAPIV3Schema").filter(|s| s.as_object().is_some()) else { return Vec::new() };
     let at = at.field("openAPIV3Schema");
-    let default_rules = |schema: &Schema, default: &Value, at: &Path<'_>| {
-        RuleTree::of(schema, schema.embedded_resource)
-            .map(|tree| cel_rules::run(&tree, default, None, at))
-            .unwrap_or_default()
-    };
     let options = CheckOptions {
         status_subresource: judged.status_subresource,
-        default_rules: Some(&default_rules),
+        default_rules: Some(&default_errors),
         tolerance: rules.tolerance,
     };
     let Checked { mut errors, faulty, sound } = structural::check(props, &at, options);
@@ -108,9 +115,18 @@ fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_
     errors
 }
 
-/// Validates selectableFields against the schema they refer to.
-fn field_errors(fields: &Value, schema: Option<&Value>, missing: &str, at: &Path<'_>) -> Vec<FieldError> {
-    let Some(schema) = schema else { return vec![FieldError::invalid(at, "", missing)] };
-    let props = schema.get("openAPIV3Schema").unwrap_or(&Value::Null);
-    columns::selectable_fields(fields, &structural::parse(props), at)
+/// Evaluates the rules on a default: in an update that keeps it, and then in a create.
+fn default_errors(schema: &Schema, default: &Value, at: &Path<'_>) -> Vec<FieldError> {
+    let Some(tree) = RuleTree::of(schema, schema.embedded_resource) else { return Vec::new() };
+    let mut errors = cel_rules::run(&tree, default, Some(default), at);
+    errors.iter_mut().for_each(|error| error.tolerated = false);
+    if errors.is_empty() { cel_rules::run(&tree, default, None, at) } else { errors }
+}
+
+/// Validates selectableFields against the schema they refer to. If they are `kept`, there may be any number.
+fn field_errors(fields: &Value, props: Option<&Value>, missing: &str, kept: bool, at: &Path<'_>) -> Vec<FieldError> {
+    let Some(props) = props else { return vec![FieldError::invalid(at, "", missing)] };
+    let mut errors = columns::selectable_fields(fields, &structural::parse(props), at);
+    errors.retain(|error| !(kept && error.kind == FieldErrorKind::TooMany));
+    errors
 }

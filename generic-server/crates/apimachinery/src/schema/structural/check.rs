@@ -161,6 +161,7 @@ pub(super) fn unsupported(props: &Value) -> Option<&'static str> {
         ("additionalItems", "additionalItems"),
         ("dependencies", "dependencies"),
     ];
+    const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
     let keys = Keys::of(props);
     if keys.any(Keys::FOREIGN) {
         let is_used = |key: &str| match props.get(key) {
@@ -171,6 +172,9 @@ pub(super) fn unsupported(props: &Value) -> Option<&'static str> {
         if let Some((_, name)) = MEMBERS.iter().find(|(key, _)| is_used(key)) {
             return Some(name);
         }
+    }
+    if keys.any(Keys::EXTENSION) && props.get(PRESERVE) == Some(&Value::Bool(false)) {
+        return Some(PRESERVE);
     }
     let below = nodes_below(props, keys).find_map(unsupported);
     below.or_else(|| (!invariants::list(props, "items").is_empty()).then_some("items"))

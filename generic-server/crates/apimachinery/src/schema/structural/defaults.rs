@@ -86,7 +86,11 @@ impl Walk<'_> {
         if let Some(default) = &schema.default {
             let path = at.field("default");
             if surroundings.in_metadata {
-                errors.extend(in_metadata(schema, default, surroundings, &path));
+                let mut found = in_metadata(schema, default, surroundings, &path);
+                if let Some(rules) = self.rules.filter(|_| found.is_empty()) {
+                    found = rules(schema, default, &path);
+                }
+                errors.extend(found);
             } else {
                 self.plain(schema, default, embedded, &path, errors);
             }

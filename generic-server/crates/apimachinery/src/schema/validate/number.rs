@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     Value,
-    meta::{FieldErrorKind, go_text},
+    meta::{FieldError, FieldErrorKind, go_text},
     schema::Schema,
     value::Path,
 };
@@ -57,6 +57,13 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
     }
     if let Some(validation) = validation {
         let invalid = |what: String| walk.fault(FieldErrorKind::Invalid, path, value.clone(), &what);
+        if let Some(factor) = validation.multiple_of.filter(|factor| *factor <= 0.0) {
+            let message = format!("factor MultipleOf declared for {path} must be positive: {}", go_text::float(factor));
+            outcome.add(Fault {
+                error: FieldError::invalid(walk.field(path), Value::Float(factor), message.clone()),
+                message,
+            });
+        }
         // A limit that does not fit the type is itself an error, and is then compared as a float.
         let mut limited = |limit: Option<f64>, prefix: &str, broken: &dyn Fn(f64, bool) -> Option<String>| {
             let Some(limit) = limit else { return };
@@ -65,7 +72,8 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
             let faults: [Option<Fault>; 2] = [misfit, broken(limit, native).map(invalid)];
             faults.into_iter().flatten().for_each(|f| outcome.add(f));
         };
-        limited(validation.multiple_of, "MultipleOf", &|factor, native| multiple_of(value, factor, native));
+        let factor = validation.multiple_of.filter(|factor| *factor > 0.0);
+        limited(factor, "MultipleOf", &|factor, native| multiple_of(value, factor, native));
         limited(validation.minimum, "Minimum boundary", &|min, native| {
             let exclusive = validation.exclusive_minimum;
             let words = if exclusive { "greater than" } else { "greater than or equal to" };
