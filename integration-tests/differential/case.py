@@ -1,8 +1,10 @@
 """What a family of cases works with: a source of random choices, and a way to send requests."""
 
+import itertools
 import json
 import random
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
@@ -13,7 +15,7 @@ from .edits import NOTHING, at, json_patch, put
 from .findings import Findings
 from .material import Resource
 from .reach import Reach
-from .session import Session
+from .session import Exchange, Session
 from .shapes import Shape
 from .steps import JSON, PROTOBUF, WEBHOOK_PATCH, YAML, Step
 from .values import Values
@@ -44,30 +46,50 @@ class Case:
     reach: Reach
     # The case's objects have the label for which the mutating webhook is called.
     has_webhook: bool = False
+    _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
     def run(self, step: Step) -> Answer:
         """Runs a step, and returns the Go server's answer."""
-        exchange = self.session.send(step)
+        return self._note(self.session.send(step))
+
+    def send(self, method: str, path: str, body: Any = None, query: Json | None = None, **options: Any) -> Answer:
+        """Runs a request with the `options` of a `Step`. Ends the case if the servers' states may now differ."""
+        return self._send(Step(next(self._numbers), method, _with_query(path, query), body, **options))
+
+    def write(self, resource: Resource, method: str, path: str, body: Any, query: Json, media_type: str = "") -> Answer:
+        """Sends an object or a patch, with encodings and options chosen at random. Returns the Go server's answer."""
+        answer = self._send(self._write_step(resource, method, path, body, query, media_type))
+        self._collect(resource, body, answer)
+        return answer
+
+    def write_all(self, resource: Resource, method: str, writes: list[tuple[str, Any]], query: Json) -> list[Answer]:
+        """Sends objects to paths, like `write`. None may change a server's state."""
+        if self.has_webhook:
+            return [self.write(resource, method, path, body, query) for path, body in writes]
+        steps = [self._write_step(resource, method, path, body, query, "") for path, body in writes]
+        answers = [self._note(exchange) for exchange in self.session.send_together(steps)]
+        for (_, body), answer in zip(writes, answers, strict=True):
+            self._collect(resource, body, answer)
+        return answers
+
+    def _send(self, step: Step) -> Answer:
+        answer = self.run(step)
+        if self.session.exchanges[-1].diverged:
+            raise Ended
+        return answer
+
+    def _note(self, exchange: Exchange) -> Answer:
         self.reach.note(exchange.ours)
         if exchange.unexplained:
             self.findings.add(self.session, self.group)
         return exchange.go
 
-    def send(self, method: str, path: str, body: Any = None, query: Json | None = None, **options: Any) -> Answer:
-        """Runs a request with the `options` of a `Step`. Ends the case if the servers' states may now differ."""
-        if query:
-            path += "?" + "&".join(f"{name}={quote(str(value), safe='$=,!()/')}" for name, value in query.items())
-        step = Step(len(self.session.exchanges) + 1, method, path, body, **options)
-        try:
-            answer = self.run(step)
-        except ValueError:
-            answer = self.run(replace(step, headers=step.headers | {"Content-Type": JSON}))
-        if self.session.exchanges[-1].diverged:
-            raise Ended
-        return answer
+    def _collect(self, resource: Resource, body: Any, answer: Answer) -> None:
+        if answer.ok and isinstance(answer.body, dict) and answer.body.get("kind") == resource.kind:
+            self.reach.sent.collect(body, resource.shape)
+            self.reach.returned.collect(answer.body, resource.shape)
 
-    def write(self, resource: Resource, method: str, path: str, body: Any, query: Json, media_type: str = "") -> Answer:
-        """Sends an object or a patch, with encodings and options chosen at random. Returns the Go server's answer."""
+    def _write_step(self, resource: Resource, method: str, path: str, body: Any, query: Json, media_type: str) -> Step:
         rng, headers = self.rng, self.accept(0.1)
         media_type = media_type or rng.choices([JSON, PROTOBUF, YAML], [82, 12, 6])[0]
         if media_type != JSON:
@@ -82,11 +104,7 @@ class Case:
             base = _unnamed(body if method != "PATCH" else rng.choice(resource.samples or [body]))
             varied = self.variations(base, resource.shape).next()
             headers[WEBHOOK_PATCH] = json.dumps(json_patch(base, _with_generated_name(varied)))
-        answer = self.send(method, path, _with_generated_name(body), query, headers=headers)
-        if answer.ok and isinstance(answer.body, dict) and answer.body.get("kind") == resource.kind:
-            self.reach.sent.collect(body, resource.shape)
-            self.reach.returned.collect(answer.body, resource.shape)
-        return answer
+        return Step(next(self._numbers), method, _with_query(path, query), _with_generated_name(body), headers)
 
     def accept(self, chance: float) -> dict[str, str]:
         """Returns headers that may ask for another encoding."""
@@ -125,6 +143,11 @@ def editable(stored: Json) -> Json:
     """Returns an object as a client would send it back, without what the server maintains."""
     dropped = ("managedFields", "creationTimestamp", "deletionTimestamp")
     return stored | {"metadata": {name: it for name, it in stored.get("metadata", {}).items() if name not in dropped}}
+
+
+def _with_query(path: str, query: Json | None) -> str:
+    pairs = [f"{name}={quote(str(value), safe='$=,!()/')}" for name, value in (query or {}).items()]
+    return f"{path}?{'&'.join(pairs)}" if pairs else path
 
 
 def _unnamed(value: Json) -> Json:

@@ -46,8 +46,6 @@ class Finding:
                     exchange.diverged or (step.until and step.is_setup and not exchange.go.ok)
                 ):
                     return False
-        except ValueError:
-            return False
         finally:
             session.close()
         shows = any(difference.signature == self.signature for difference in exchange.unexplained)

@@ -3,14 +3,15 @@
 import itertools
 import json
 import time
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
 from .accepted import Accepted
 from .answers import Answer, Variables
 from .comparison import Difference, differences
 from .servers import Server
-from .steps import MERGE, WEBHOOK_PATCH, Step
+from .steps import JSON, MERGE, WEBHOOK_PATCH, Step
 from .webhook import Webhook
 from .wire import Reply
 
@@ -65,21 +66,28 @@ class Session:
         self._created: list[dict[str, None]] = [{} for _ in pair.servers]
 
     def send(self, step: Step) -> Exchange:
-        """Runs a step. Raises `ValueError`, and sends nothing, if it cannot be encoded."""
-        body, webhook = step.body_text(), self._pair.webhook
-        requests = [step.encode(body, variables.fill) for variables in self._variables]
+        """Runs a step."""
+        (step, requests), webhook = self._encode(step), self._pair.webhook
         webhook.patch = self._variables[1].fill(step.headers.get(WEBHOOK_PATCH, ""))
         webhook.reviews.clear()
-        for server, request in zip(self._pair.servers, requests, strict=True):
+        sides = list(zip(self._pair.servers, requests, strict=True))
+        for server, request in sides:
             server.connection.send(request)
-        ours, go = (self._receive(side, step, request) for side, request in enumerate(requests))
-        exchange = Exchange(step, ours, go)
-        if not step.is_setup:
-            self._judge(exchange)
-        self.exchanges.append(exchange)
-        if step.pause and go.ok:
+        exchange = self._record(step, [_await(server, step, request) for server, request in sides])
+        if step.pause and exchange.go.ok:
             time.sleep(step.pause)
         return exchange
+
+    def send_together(self, steps: list[Step]) -> Iterator[Exchange]:
+        """Runs steps that change nothing and call no webhook. All parties spend less time on requests in a row."""
+        encoded = [self._encode(step) for step in steps]
+        sides = [(it.connection, [pair[side] for _, pair in encoded]) for side, it in enumerate(self._pair.servers)]
+        for connection, requests in sides:
+            connection.send(b"".join(requests))
+        replies = [connection.receive_all(requests) for connection, requests in sides]
+        for (step, _), *both in zip(encoded, *replies, strict=True):
+            self._pair.webhook.reviews.clear()
+            yield self._record(step, both)
 
     def close(self) -> None:
         """Deletes the objects that the case made."""
@@ -87,9 +95,24 @@ class Session:
             for path in reversed(paths):
                 _remove(server, path)
 
-    def _receive(self, side: int, step: Step, request: bytes) -> Answer:
+    def _encode(self, step: Step) -> tuple[Step, list[bytes]]:
+        """Returns the step and each server's request. A body that has no protobuf form is sent as JSON."""
+        body = step.body_text()
+        try:
+            return step, [step.encode(body, variables.fill) for variables in self._variables]
+        except ValueError:
+            step = replace(step, headers=step.headers | {"Content-Type": JSON})
+            return step, [step.encode(body, variables.fill) for variables in self._variables]
+
+    def _record(self, step: Step, replies: list[Reply]) -> Exchange:
+        exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
+        if not step.is_setup:
+            self._judge(exchange)
+        self.exchanges.append(exchange)
+        return exchange
+
+    def _read(self, side: int, step: Step, reply: Reply) -> Answer:
         server, variables = self._pair.servers[side], self._variables[side]
-        reply = _await(server, step, request)
         if not reply.status and server.crashed():
             raise SystemExit(f"{server.name} exited in {self.title}:\n{step}\n{server.log()}")
         answer = variables.read(reply, self._pair.webhook.reviews.get(side, b""), step.number)

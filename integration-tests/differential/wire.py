@@ -46,6 +46,16 @@ class Connection:
             self.close()
             return Reply()
 
+    def receive_all(self, requests: list[bytes]) -> list[Reply]:
+        """Reads the responses to requests that were sent together. After a failure, sends the rest one by one."""
+        replies: list[Reply] = []
+        while len(replies) < len(requests) and self._open and (reply := self.receive()).status:
+            replies.append(reply)
+        for request in requests[len(replies) :]:
+            self.send(request)
+            replies.append(self.receive())
+        return replies
+
     def close(self) -> None:
         """Closes the connection."""
         for part in self._open or ():

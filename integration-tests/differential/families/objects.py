@@ -54,9 +54,7 @@ def samples(case: Case, resource: Resource) -> None:
 def creates(case: Case, resource: Resource) -> None:
     """Creates variations of one object, as dry runs."""
     variations = case.variations(put(case.start(resource), ("status",), NOTHING), resource.shape)
-    for _ in range(VARIATIONS):
-        varied = variations.next()
-        case.keep(resource, varied, case.write(resource, "POST", resource.path, varied, DRY_RUN))
+    _create_all(case, resource, [variations.next() for _ in range(VARIATIONS)], DRY_RUN)
 
 
 def updates(case: Case, resource: Resource) -> None:
@@ -68,9 +66,8 @@ def updates(case: Case, resource: Resource) -> None:
         below = "status" if name in ("status", "approval") else "spec"
         base = stored | {"status": sample["status"]} if below == "status" and "status" in sample else stored
         targets += [(f"/{name}", case.variations(base, resource.shape, below))] * (2 if name == "status" else 1)
-    for _ in range(VARIATIONS):
-        suffix, variations = case.rng.choice(targets)
-        case.write(resource, "PUT", path + suffix, variations.next(), DRY_RUN)
+    writes = [(path + suffix, variations.next()) for suffix, variations in case.rng.choices(targets, k=VARIATIONS)]
+    case.write_all(resource, "PUT", writes, DRY_RUN)
 
 
 def field_groups(resource: Resource) -> Iterator[list[tuple[str, ...]]]:
@@ -84,17 +81,21 @@ def fields(case: Case, resource: Resource, paths: list[tuple[str, ...]]) -> None
     # A sample that already has the fields' parents is the likeliest to stay valid.
     candidates = case.rng.sample(resource.samples, len(resource.samples))
     sample = max(candidates, key=lambda it: sum(_depth(it, path) for path in paths))
-    query = DRY_RUN if "list" in resource.verbs else {}
-    for names in paths:
-        changed = _with_field(case, sample, resource.shape, names)
-        case.reach.sent.collect(changed, resource.shape)
-        case.keep(resource, changed, case.write(resource, "POST", resource.path, changed, query))
+    changed = [_with_field(case, sample, resource.shape, names) for names in paths]
+    for body in changed:
+        case.reach.sent.collect(body, resource.shape)
+    _create_all(case, resource, changed, DRY_RUN if "list" in resource.verbs else {})
     if "update" in resource.verbs:
-        stored = store(case, resource, sample)
-        for names in paths:
-            changed = _with_field(case, stored, resource.shape, names)
-            for suffix in ["", *(f"/{name}" for name in _updatable(resource))]:
-                case.write(resource, "PUT", object_path(resource, sample) + suffix, changed, DRY_RUN)
+        stored, path = store(case, resource, sample), object_path(resource, sample)
+        changed = [_with_field(case, stored, resource.shape, names) for names in paths]
+        for target in [path, *(f"{path}/{name}" for name in _updatable(resource))]:
+            case.write_all(resource, "PUT", [(target, body) for body in changed], DRY_RUN)
+
+
+def _create_all(case: Case, resource: Resource, bodies: list[Json], query: Json) -> None:
+    answers = case.write_all(resource, "POST", [(resource.path, body) for body in bodies], query)
+    for body, answer in zip(bodies, answers, strict=True):
+        case.keep(resource, body, answer)
 
 
 def _updatable(resource: Resource) -> list[str]:
