@@ -18,7 +18,7 @@ from .wire import Reply
 # A pattern that starts with a literal is found much faster.
 VARYING = [
     ("uid", "-4", re.compile(r"-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}(?<=([0-9a-f]{8}-[0-9a-f]{4}.{23}))")),
-    ("rv", "resourceVersion", re.compile(r'resourceVersion(?:\\*": ?\\*"|:)(\d{2,9})\b')),
+    ("rv", "resourceVersion", re.compile(r'resourceVersion(?:\\*": ?\\*"|:)([2-9]|\d{2,9})\b')),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in (?:object meta: |precondition: |record \()(\d{2,9})\b")),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in the precondition \((\d{2,9})\b")),
     ("continue", '"continue"', re.compile(r'"continue": ?"([\w=-]{9,})"')),
@@ -127,7 +127,7 @@ class Variables:
     def _port(self, found: re.Match[str], step: int) -> str:
         quote = '"' if found[1].startswith("odePort") else ""
         # The servers write the two sorts of ports in different orders.
-        kind = "health" if found.string.endswith("healthCheckN", 0, found.start()) else "port"
+        kind = "portH" if found.string.endswith("healthCheckN", 0, found.start()) else "port"
         return f"{found[1]}{quote}${self._name(kind, found[2], step)}{quote}"
 
 

@@ -94,9 +94,11 @@ def _weight(resource: Resource) -> float:
     """Larger types get more cases. Pods get the most, since the kinds with a template share their rules."""
     found: set[str] = set()
     shapes.all_fields(resource.shape, found)
-    return float(max(len(found), 1) ** 0.5 * (4 if resource.kind == "Pod" else 1))
+    return float(max(len(found), 1) ** 0.4 * (4 if resource.kind == "Pod" else 1))
 
 
 def _play(case: Case, steps: list[Step]) -> None:
     for step in steps:
         case.run(step)
+        if case.session.exchanges[-1].diverged:
+            return

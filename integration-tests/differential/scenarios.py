@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from os.path import commonprefix
 from typing import Any
 
@@ -15,7 +16,7 @@ from .steps import Step, Text
 FIRST_NUMBER = 1000
 # The Go server applies a write to its own behavior only after a delay.
 SLOW_GROUPS = ("admissionregistration", "apiextensions")
-_VARIABLE = re.compile(r"\$(?:uid|rv|list|continue|token|ip|ipv6x|suffix|port)\d+x*")
+_VARIABLE = re.compile(r"\$(?:uid|rv|list|continue|token|ip|ipv6x|suffix|portH?)\d+x*")
 _VARYING = re.compile(r"\$(?:uid|rv|list|continue|token|ip|suffix|port|now|age|number)")
 
 
@@ -43,8 +44,8 @@ def _step(number: int, block: list[str]) -> Step:
         headers[header[1]], rest = header[2], rest[1:]
     body = Text("\n".join(rest[1:] if rest[:1] == ["|"] else rest))
     expected = json.loads("\n".join(block[arrow:])[7:] or "null")
-    pause = 0 if method == "GET" else 1 if any(group in path for group in SLOW_GROUPS) else 0.03
-    return Step(number, method, path, body, headers, expected=expected, pause=pause)
+    step = Step(number, method, path, body, headers, expected=expected)
+    return replace(step, pause=1 if any(group in path for group in SLOW_GROUPS) else 0.03) if step.is_stored else step
 
 
 def write(title: str, exchanges: list[Exchange]) -> str:
