@@ -62,7 +62,7 @@ impl TokenRequests {
         let (name, namespace) = (posted.request.info.name.clone(), posted.request.info.namespace.clone());
         pointer(part(&mut posted.document, "spec"), "expirationSeconds", DEFAULT_SECONDS);
         posted.request.audit.object(&posted.document);
-        posted.track();
+        posted.track()?;
         // Plugins see the audiences as requested: none if the server's defaults apply.
         posted.mutate(accounts, &accounts.row, &name).await?;
         check_place(&posted.document, &namespace, &name)?;

@@ -51,7 +51,6 @@ impl CreateOnlyRequest {
         let options = request.write_options(WriteKind::Create)?;
         let mut warnings = Vec::new();
         let document = read_object(&mut request, row, kind, options.field_validation, &mut warnings).await?;
-        check_namespace(&document, &request.info.namespace, true)?;
         Ok(CreateOnlyRequest { request, document, options, warnings, kind, accepted })
     }
 
@@ -60,11 +59,13 @@ impl CreateOnlyRequest {
         wipe_system_fields(&mut self.document);
     }
 
-    /// Sets the object's namespace from the request and records its managed fields.
-    pub(crate) fn track(&mut self) {
+    /// Checks the object's namespace, sets it from the request, and records the managed fields.
+    pub(crate) fn track(&mut self) -> Result<(), Status> {
         let info = &self.request.info;
+        check_namespace(&self.document, &info.namespace, true)?;
         self.document.set(&["metadata", "namespace"], &info.namespace);
         field_manager::track_posted(self.kind, &info.subresource, &self.options, &mut self.document);
+        Ok(())
     }
 
     /// Runs mutating admission on the body, as a create through `row` for the object `name` of `parent`.

@@ -313,7 +313,7 @@ impl Registry {
             return Err(Status::invalid(&self.group_kind(), metadata::text(new, "name"), errors));
         }
         match write.subresource {
-            "" => write.warnings.extend(strategy.warnings(new, Some(old))),
+            "" | "scale" => write.warnings.extend(strategy.warnings(new, Some(old))),
             "status" => write.warnings.extend((strategy.traits().warnings_on_status_update)(new)),
             _ => {}
         }

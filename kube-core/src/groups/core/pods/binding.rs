@@ -42,7 +42,7 @@ impl Binding {
         if !below_pod {
             posted.wipe();
         }
-        posted.track();
+        posted.track()?;
         posted.mutate(&self.pods, &self.row, &asked).await?;
         let name = Str::from(Meta::of(&posted.document).name());
         if below_pod && name != asked {

@@ -47,7 +47,7 @@ impl Eviction {
     async fn evict_posted(&self, posted: &mut CreateOnlyRequest) -> Result<(), Status> {
         let name = posted.request.info.name.clone();
         posted.wipe();
-        posted.track();
+        posted.track()?;
         posted.mutate(&self.pods, &self.pods.row, &name).await?;
         if Meta::of(&posted.document).name() != name {
             return Err(Status::bad_request("name in URL does not match name in Eviction object"));

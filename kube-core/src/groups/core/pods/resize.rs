@@ -19,7 +19,7 @@ pub(super) const RESIZE: SubresourceRules = SubresourceRules { name: "resize", u
 /// The path of the pod-level resources.
 const POD_LEVEL: [&str; 2] = ["spec", "resources"];
 
-/// The members of a container that a resize may change.
+/// The members of a container that a resize takes from the request.
 const RESIZED: [&str; 2] = ["resources", "resizePolicy"];
 
 /// The gate that allows resizing non-sidecar init containers.
@@ -27,6 +27,7 @@ const INIT_CONTAINERS: &str = "InPlacePodVerticalScalingInitContainers";
 
 const NO_POD_LEVEL: &str = "resize of pods with pod-level resources is forbidden when \
                             InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
+const ONLY_CPU_AND_MEMORY: &str = "only cpu and memory resources are mutable";
 const RESTARTING_INIT: &str = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
 
 /// Keeps only changes to container and pod-level resources. If the containers differ, leaves the object for validation
@@ -98,11 +99,13 @@ fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &m
     }
     let old_spec = old.at("spec");
     let asks = |spec: &Value| ["requests", "limits"].iter().any(|list| !is_empty(spec.at(&["resources", list])));
-    if !errors.has("InPlacePodLevelResourcesVerticalScaling") && (asks(spec.value()) || asks(old_spec.value())) {
-        errors.push(FieldError::forbidden("[]", NO_POD_LEVEL));
-        return;
+    let has_pod_level = asks(spec.value()) || asks(old_spec.value());
+    if has_pod_level {
+        if !errors.has("InPlacePodLevelResourcesVerticalScaling") {
+            return errors.push(FieldError::forbidden("[]", NO_POD_LEVEL));
+        }
+        pod_level(&spec, &old_spec, errors);
     }
-    pod_level(&spec, &old_spec, errors);
     if !is_empty(old.value().at(&["status", "nodeAllocatableResourceClaimStatuses"])) {
         spec.forbidden("pods with node allocatable resource claims cannot be resized", errors);
     }
@@ -116,6 +119,9 @@ fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &m
         nothing_removed(&spec.at(list), &old_spec.at(list), sidecars_only && list == "initContainers", errors);
     }
     only_cpu_and_memory(&spec, &old_spec, errors);
+    if errors.len() == 0 && !has_pod_level && spec.at("resources").is_set() != old_spec.at("resources").is_set() {
+        spec.forbidden(ONLY_CPU_AND_MEMORY, errors);
+    }
 }
 
 /// Returns whether the kubelet supports resizing, which it shows by reporting running containers' resources.
@@ -184,7 +190,7 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let pairs = |list: &'static str| spec.at(list).items().iter().zip(old.at(list).items());
     for (new, old) in pairs("containers") {
         if changes_more(new, old) {
-            spec.forbidden("only cpu and memory resources are mutable", errors);
+            spec.forbidden(ONLY_CPU_AND_MEMORY, errors);
         }
     }
     let resizable = errors.has(INIT_CONTAINERS);
@@ -209,14 +215,14 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns whether a container changes in more than its CPU, memory and resize policy.
+/// Returns whether a container changes in more than its CPU and memory. As upstream, one with claims always does.
 fn changes_more(new: &Value, old: &Value) -> bool {
     let mut rest = new.clone();
-    for path in [&["resources", "requests"][..], &["resources", "limits"], &["resizePolicy"]] {
-        restore(&mut rest, old, path);
+    for path in [["resources", "requests"], ["resources", "limits"]] {
+        restore(&mut rest, old, &path);
     }
     let [now, before] = [new, old].map(|container| container.get("resources").unwrap_or(&Value::Null));
-    changes_other_amounts(now, before) || !rest.semantic_eq(old)
+    !is_empty(before.get("claims")) || changes_other_amounts(now, before) || !rest.semantic_eq(old)
 }
 
 /// Returns whether requests or limits differ in a resource other than CPU and memory.

@@ -54,7 +54,16 @@ fn tolerations(annotations: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) 
             let compares = scheduling::may_compare(scope, errors);
             scheduling::tolerations(&annotations.at(TOLERATIONS).with(&value), compares, errors);
         }
-        Err(error) => annotations.invalid_as(TOLERATIONS, error.0, errors),
+        Err(error) => annotations.invalid_as(TOLERATIONS, with_internal_names(&error.0), errors),
+    }
+}
+
+/// Words a decoding error for upstream's internal type, whose fields have their Go names.
+fn with_internal_names(error: &str) -> String {
+    let error = error.replace("v1.T", "core.T");
+    match error.split_once("field Toleration.").and_then(|(start, rest)| Some((start, rest.split_at_checked(1)?))) {
+        Some((start, (initial, rest))) => format!("{start}field Toleration.{}{rest}", initial.to_uppercase()),
+        None => error,
     }
 }
 

@@ -253,6 +253,10 @@ fn addresses(new: &Field<'_>, old: &[Value], kind: &str, errors: &mut Errors) {
         return;
     }
     let family = |address: &Value| ip::parse_sloppy(text(address, "ip")).map(ip::family);
+    if let Some((i, address)) = new.items().iter().enumerate().find(|(_, address)| family(address).is_none()) {
+        let why = format!("failed to check for dual stack with error:invalid IP[{i}]: {}", text(address, "ip"));
+        errors.push(FieldError::internal(new, why));
+    }
     let families: Vec<Option<Family>> = new.items().iter().take(3).map(family).collect();
     let both = families.contains(&Some(Family::V4)) && families.contains(&Some(Family::V6));
     if !both || new.len() > 2 {
