@@ -7,9 +7,9 @@ from chaos.client import Json
 
 NAMES = ["a", "b", "c", "name", "x-y", "if", "x.y"]
 FORMATS: dict[str, list[str]] = {
-    "date-time": ["2020-01-01T00:00:00Z", "2020-01-01T00:00:00.5+01:00", "2020-01-01"],
+    "date-time": ["2020-01-01T00:00:00Z", "2020-01-01T00:00:00.5+01:00", "2020-01-01", "2020-01-01t23:59:60z"],
     "date": ["2020-01-01", "2020-02-30"],
-    "duration": ["1h", "1 day", "3w", "P1D"],
+    "duration": ["1h", "1 day", "3w", "P1D", "-1.5s", "0"],
     "byte": ["YQ==", "YQ", ""],
     "uuid": ["123e4567-e89b-12d3-a456-426614174000", "123E4567E89B12D3A456426614174000"],
     "ipv4": ["192.0.2.1", "192.0.2.01", "::ffff:192.0.2.1"],
@@ -24,6 +24,10 @@ FORMATS: dict[str, list[str]] = {
     "isbn": ["0321751043", "978-0321751041"],
     "k8s-short-name": ["a-b", "a.b"],
     "k8s-long-name": ["a.b", "A"],
+    "uuid4": ["123e4567-e89b-42d3-a456-426614174000", "123e4567-e89b-12d3-a456-426614174000"],
+    "bsonobjectid": ["507f1f77bcf86cd799439011", "507f"],
+    "creditcard": ["4111 1111 1111 1111", "4111111111111112"],
+    "ssn": ["111-11-1111", "111111111"],
     "password": ["a"],
     "unknown": ["a"],
 }
@@ -37,18 +41,27 @@ BOUNDS: dict[str, dict[str, list[Any]]] = {
     "object": {"minProperties": [0, 1, 2], "maxProperties": [1, 3, 8]},
 }
 RULES = {
-    "string": ["self.size() < 3", "self.startsWith('a')", "self.matches('^[a-c]+$')", "self.lowerAscii() == self"],
+    "string": ["self.size() < 3", "self.startsWith('a')", "self.matches('^[a-c]+$')", "self.lowerAscii() == self"]
+    + ["self in ['a', 'b']", "self.charAt(1) == 'b'", "int(self) > 0", "isQuantity(self)", "self.split('b').size() < 2"],
     "integer": ["self > 0", "self % 2 == 0", "10 / self > 1", "self + 1 > self", "self >= oldSelf"],
     "number": ["self > 0.5", "int(self) < 3", "self >= oldSelf"],
     "boolean": ["self", "self || !oldSelf"],
     "array": ["self.size() < 3", "self[0] == self[0]", "self.all(x, x in oldSelf)", "(self + self).size() < 4"],
-    "object": ["has(self.a)", "!has(self.a) || !has(self.b)", "self.a == self.a", "self.?a.hasValue()"],
+    "object": ["has(self.a)", "!has(self.a) || !has(self.b)", "self.a == self.a", "self.?a.hasValue()"]
+    + ["has(self.a) == has(oldSelf.a)", "self.a == oldSelf.a"],
     "map": ["'a' in self", "self.all(k, k.size() < 2)", "self['a'] == self['a']"],
+    "date-time": ["self > timestamp('2020-01-01T00:00:00Z')", "self.getHours() == 0", "self >= oldSelf"],
+    "date": ["self.getFullYear() == 2020"],
+    "duration": ["self > duration('1h')", "self + self < duration('3h')"],
+    "byte": ["self == b'a'", "size(self) > 0"],
+    "resource": ["self.kind == 'Thing'", "self.metadata.name.size() < 2", "has(self.metadata.generateName)"],
+    "any": ["self == self"],
+    "root": ["self.metadata.name.size() > 3", "has(self.spec)", "has(self.status) || !has(oldSelf.status)"],
     "": ["type(self) == int ? self > 0 : self.endsWith('%')"],
 }
 RULE_OPTIONS: dict[str, list[Any]] = {
     "message": ["is wrong"],
-    "messageExpression": ["'is ' + 'wrong'", "''", "string(1 / 0)"],
+    "messageExpression": ["'is ' + 'wrong'", "''", "string(1 / 0)", "'is %s'.format([self == self])", "'a\\nb'"],
     "reason": ["FieldValueForbidden", "FieldValueRequired", "FieldValueDuplicate", "FieldValueInvalid"],
 }
 SCALARS: dict[str, list[Any]] = {
@@ -57,6 +70,7 @@ SCALARS: dict[str, list[Any]] = {
     "number": [0.5, 1, 1.5, 2.5],
     "boolean": [True, False],
 }
+STRUCTURE = ["type", *(f"x-kubernetes-{it}" for it in ("int-or-string", "preserve-unknown-fields", "embedded-resource"))]
 
 
 def schema(rng: random.Random, depth: int, sort: str = "", *, has_old_self: bool = True) -> Json:
@@ -83,9 +97,10 @@ def schema(rng: random.Random, depth: int, sort: str = "", *, has_old_self: bool
         node[operator] = parts[0] if operator == "not" else parts
     if rng.random() < 0.12:
         node["nullable"] = True
-    if rng.random() < 0.15 and sort not in ("any", "resource") and "format" not in node:
-        node["x-kubernetes-validations"] = [_rule(rng, node, sort, has_old_self)]
-    elif rng.random() < (0.2 if len(node) < 3 else 0.03) and sort != "resource":
+    if rng.random() < 0.2 and (sort != "any" or "type" in node):
+        sort = node["format"] if node.get("format") in RULES else sort
+        node["x-kubernetes-validations"] = [rule(rng, node, sort, has_old_self=has_old_self)]
+    if rng.random() < (0.2 if len(node) < 3 else 0.03) and sort != "resource":
         node["default"] = value(rng, node)
     return node
 
@@ -125,7 +140,8 @@ def _array(rng: random.Random, depth: int, has_old_self: bool) -> Json:
     list_type = rng.choice(["", "atomic", "set", "map", "map"])
     node: Json = {"type": "array", "maxItems": 8} | ({"x-kubernetes-list-type": list_type} if list_type else {})
     if list_type == "set":
-        return node | {"items": {"type": rng.choice(list(SCALARS))}}
+        atomic = {"type": "object", "x-kubernetes-map-type": "atomic", "properties": {"a": {"type": "number"}}}
+        return node | {"items": rng.choice([atomic, *({"type": sort} for sort in SCALARS)])}
     if list_type != "map":
         return node | {"items": schema(rng, depth - 1, has_old_self=False)}
     items = _bare(rng, depth - 1, "object", has_old_self)
@@ -134,18 +150,32 @@ def _array(rng: random.Random, depth: int, has_old_self: bool) -> Json:
     return node | {"items": items, "x-kubernetes-list-map-keys": list(keys)}
 
 
-def _rule(rng: random.Random, node: Json, sort: str, has_old_self: bool) -> Json:
+def rule(rng: random.Random, node: Json, sort: str, *, has_old_self: bool = True) -> Json:
+    """Returns a validation rule for a node of this sort or format."""
     rules = [*RULES.get(sort, RULES[""]), "self == oldSelf"]
-    rule: Json = {"rule": rng.choice([text for text in rules if has_old_self or "oldSelf" not in text])}
-    if rule["rule"] == "self == oldSelf" and rng.random() < 0.3:
-        rule = {"rule": "oldSelf.hasValue() && self == oldSelf.value()", "optionalOldSelf": True}
-    if "properties" in node and rng.random() < 0.3:
-        rule["fieldPath"] = ".a"
-    return rule | {name: rng.choice(choices) for name, choices in RULE_OPTIONS.items() if rng.random() < 0.25}
+    chosen: Json = {"rule": rng.choice([text for text in rules if has_old_self or "oldSelf" not in text])}
+    if chosen["rule"] == "self == oldSelf" and rng.random() < 0.3:
+        chosen = {"rule": "oldSelf.hasValue() && self == oldSelf.value()", "optionalOldSelf": True}
+    if ("a" in node.get("properties", ()) or "additionalProperties" in node) and rng.random() < 0.3:
+        chosen["fieldPath"] = rng.choice([".a", "['a']"])
+    return chosen | {name: rng.choice(choices) for name, choices in RULE_OPTIONS.items() if rng.random() < 0.25}
+
+
+def loosened(rng: random.Random, node: Json) -> Json:
+    """Returns an earlier form of a schema: without its constraints and defaults, and here and there of another type."""
+    if "properties" not in node and rng.random() < 0.05:
+        return {"type": rng.choice(list(SCALARS))}
+    result = {name: member for name, member in node.items() if name in STRUCTURE}
+    if "properties" in node:
+        result["properties"] = {name: loosened(rng, it) for name, it in node["properties"].items()}
+        result["properties"] |= {"old": {"type": "string"}} if rng.random() < 0.1 else {}
+    return result | {name: loosened(rng, node[name]) for name in ("items", "additionalProperties") if name in node}
 
 
 def value(rng: random.Random, node: Json) -> Any:
     """Returns a value of a schema's type. It may break the schema's bounds and rules."""
+    if node.get("nullable") and rng.random() < 0.2:
+        return None
     if "enum" in node:
         return rng.choice(node["enum"])
     if node.get("x-kubernetes-embedded-resource"):

@@ -81,3 +81,52 @@ CustomResourceDefinition:
   - {spec: {versions: [{<<: *v1, schema: {openAPIV3Schema: {type: object, properties: {a: {type: integer, format: a}, b: {type: object, format: a}}}}}]}}
   - {$on: status, status: {storedVersions: [v2], acceptedNames: {plural: A}}}
   - {$on: status, status: {storedVersions: [v2], observedGeneration: 1}}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      subresources: {status: {}}
+      schema:
+        openAPIV3Schema:
+          type: array
+          nullable: true
+          additionalProperties: *text
+          anyOf: [{properties: {z: {}, metadata: {}}, items: {}}]
+          properties:
+            kind: {type: integer, default: 1}
+            metadata: {type: object, properties: {labels: {type: object, x-kubernetes-embedded-resource: true, additionalProperties: {default: a}}}}
+            a: {type: "null", uniqueItems: true, pattern: "(", x-kubernetes-map-type: a, x-kubernetes-list-type: a}
+            b: {x-kubernetes-int-or-string: true, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}
+            c: {type: array, x-kubernetes-list-type: map}
+            d: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [a], items: {}}
+            e: {type: array, x-kubernetes-list-type: set, x-kubernetes-list-map-keys: [a], items: {type: object, nullable: true}}
+            f: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [a, a, b], items: {type: object, properties: {a: {type: object, nullable: true}}}}
+            g: {type: string, not: {type: string, nullable: true, default: a, additionalProperties: true}}
+            h:
+              type: object
+              x-kubernetes-validations:
+              - {rule: " ", messageExpression: " ", reason: A, fieldPath: " "}
+              - {rule: "true", message: " ", fieldPath: "\n"}
+              - {rule: "true", message: "a\nb"}
+              - {rule: "true &&\ntrue"}
+- {metadata: *named, spec: {<<: *spec, versions: [{<<: *v1, schema: {openAPIV3Schema: {type: array, x-kubernetes-list-type: map, items: [*text]}}}]}}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      selectableFields: [{jsonPath: .}, {jsonPath: "['a']"}, {jsonPath: a}]
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            a: {type: integer, default: 1, x-kubernetes-validations: [{rule: self > oldSelf}, {rule: self > 1}]}
+            b: {type: object, default: {a: b}}
+            c: {<<: &resource {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}, default: {kind: 1}}
+            d: {<<: *resource, default: {apiVersion: a/b/c, kind: a_b, metadata: {name: a/b}}}
+            e: {<<: *resource, default: {apiVersion: "", kind: ""}}
+            f: {<<: *resource, properties: {kind: {type: string, default: a_b}, metadata: {type: object, default: {name: 1}}}}
+            g: {type: number, multipleOf: -1, default: 1}
+            h: {type: array, x-kubernetes-list-type: set, items: *text, default: [a, a]}
+            i: {type: array, items: {type: integer, format: int32}, minItems: 3, default: [4294967296, 1.5]}

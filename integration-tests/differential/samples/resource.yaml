@@ -4,7 +4,8 @@ values:
   DeviceAttribute.version: [1.0.0, "1.0", 1.0.0-a+b]
 anchors:
 - &selectors [{cel: {expression: "device.driver == 'a'"}}]
-- &opaque {driver: a.example.com, parameters: {a: b}}
+# The Go server sees a change when a patch rewrites the notation of parameters, and `{}` has only one.
+- &opaque {driver: a.example.com, parameters: {}}
 - &exact {deviceClassName: a, selectors: *selectors, count: 2, tolerations: [{key: a, operator: Exists, effect: NoSchedule}], capacity: {requests: {a: "1"}}}
 - &first {name: b, firstAvailable: [{name: a, deviceClassName: a, allocationMode: All}]}
 - &devices
@@ -18,7 +19,7 @@ anchors:
     devices: {results: [{request: a, driver: a.example.com, pool: a, device: a}], config: [{source: FromClaim, opaque: *opaque}]}
     nodeSelector: *nodes
   reservedFor: [{resource: pods, name: a, uid: a}]
-  devices: [{driver: a.example.com, pool: a, device: a, data: {a: b}, networkData: {interfaceName: a, ips: [192.0.2.1/24]}}]
+  devices: [{driver: a.example.com, pool: a, device: a, data: {}, networkData: {interfaceName: a, ips: [192.0.2.1/24]}}]
 - &slice {driver: a.example.com, pool: {name: a, generation: 1, resourceSliceCount: 1}}
 - &device
   attributes: {a: {int: 1}, b: {bool: true}, c: {string: a}, example.com/d: {version: 1.0.0}}
