@@ -14,7 +14,10 @@ use super::{
     expressions::{compiler, expression, expression_as, variable},
     matching::{FAILURE_POLICIES, match_conditions, match_resources},
 };
-use crate::validation::{Errors, Field};
+use crate::{
+    groups::core::pods::validation::internal::shown,
+    validation::{Errors, Field},
+};
 
 type Cx<'a> = WriteContext<'a>;
 
@@ -47,7 +50,8 @@ fn validating_policy(policy: &Field<'_>, any_conditions: bool, errors: &mut Erro
     }
     validations.each(|item| validation(&item, compiler, errors));
     if annotations.len() > MAX_ANNOTATIONS {
-        annotations.invalid(format!("must not have more than {MAX_ANNOTATIONS} auditAnnotations"), errors);
+        let detail = format!("must not have more than {MAX_ANNOTATIONS} auditAnnotations");
+        annotations.invalid_as(shown("[]AuditAnnotation", annotations.value()), detail, errors);
     }
     let mut seen = HashSet::new();
     for (i, item) in annotations.items().iter().enumerate() {

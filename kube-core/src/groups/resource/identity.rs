@@ -1,7 +1,5 @@
 //! The identity of a device.
 
-use std::fmt;
-
 use apimachinery::{Value, meta::go_text};
 
 /// The identity of a device or device share in a claim.
@@ -30,12 +28,5 @@ impl<'a> DeviceId<'a> {
     pub(super) fn allocated(claim: &'a Value) -> impl Iterator<Item = Self> + use<'a> {
         let results = claim.at(&["status", "allocation", "devices", "results"]).and_then(Value::as_array);
         results.unwrap_or_default().iter().map(DeviceId::of)
-    }
-}
-
-impl fmt::Display for DeviceId<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.driver, self.pool, self.device)?;
-        if self.share.is_empty() { Ok(()) } else { write!(f, "/{}", self.share) }
     }
 }

@@ -113,7 +113,7 @@ fn reports(claim: &Field<'_>, errors: &mut Errors) {
     for (i, item) in reports.items().iter().enumerate() {
         let id = DeviceId::of(item);
         if !seen.insert(id) {
-            errors.push(FieldError::duplicate(reports.index(i), BadValue::verbatim(id.to_string())));
+            errors.push(FieldError::duplicate(reports.index(i), BadValue::verbatim(id.shown())));
         }
     }
 }

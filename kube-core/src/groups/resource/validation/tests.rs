@@ -161,7 +161,7 @@ fn reports_are_about_allocated_devices() {
         claim_status,
         &with(&format!("{},{}", report("d", ""), report("d", ""))),
         &old,
-        &["status.devices[1]: Duplicate value: d.test/p/d"],
+        &[r#"status.devices[1]: Duplicate value: {"Driver":"d.test","Pool":"p","Device":"d","ShareID":""}"#],
     );
     check_update(
         claim_status,
