@@ -16,7 +16,7 @@ use std::{
 
 use apimachinery::{
     Str, Value,
-    schema::{ListType, Schema, Shape, structural},
+    schema::{Schema, Shape, structural},
     value::Segment,
 };
 use cel::{Decl, Env, Program, Type};
@@ -47,8 +47,8 @@ pub struct RuleTree {
     fields: Vec<(Str, RuleTree)>,
     values: Option<Box<RuleTree>>,
     items: Option<Box<RuleTree>>,
-    /// How items are correlated with the old list.
-    list_type: ListType,
+    /// The shape and list type, by which values are correlated with old ones.
+    schema: Schema,
     /// The worst-case cost of all rules for an object handled on the reactor.
     cost: u64,
     /// Whether the rules have been slow for some object. The worst case is rarely near what real objects cost.
@@ -229,8 +229,9 @@ impl RuleTree {
         let below = fields.iter().map(|(_, tree)| tree).chain(values.as_deref()).chain(items.as_deref());
         let cost = below.map(|tree| tree.cost).fold(own, u64::saturating_add);
         let type_name = limits.map(|v| v.type_name.clone()).unwrap_or_default();
-        let (list_type, has_been_slow) = (schema.list_type.clone(), AtomicBool::new(false));
-        Some(RuleTree { rules, decl, type_name, fields, values, items, list_type, cost, has_been_slow })
+        let schema = Schema { list_type: schema.list_type.clone(), ..Schema::of(schema.shape.clone()) };
+        let has_been_slow = AtomicBool::new(false);
+        Some(RuleTree { rules, decl, type_name, fields, values, items, schema, cost, has_been_slow })
     }
 }
 
@@ -247,6 +248,23 @@ mod tests {
     use apimachinery::{array, object};
 
     use super::*;
+
+    #[test]
+    fn reordered_map_list_is_ratcheted() {
+        let item = object! { "type" => "object", "properties" => object! { "name" => object! { "type" => "string" } } };
+        let list = object! {
+            "type" => "array", "items" => item, "x-kubernetes-validations" => array![object! { "rule" => "false" }],
+            "x-kubernetes-list-type" => "map", "x-kubernetes-list-map-keys" => array!["name"],
+        };
+        let tree = RuleTree::of(&structural::parse(&list), false).expect("rules");
+        let named = |names: [&str; 2]| names.into_iter().map(|name| object! { "name" => name }).collect::<Value>();
+        let tolerated = |names: [&str; 2]| {
+            let errors = run(&tree, &named(names), Some(&named(["a", "b"])), &apimachinery::value::Path::ROOT);
+            errors.iter().map(|error| error.tolerated).collect::<Vec<_>>()
+        };
+        assert_eq!(tolerated(["b", "a"]), [true]);
+        assert_eq!(tolerated(["c", "a"]), [false]);
+    }
 
     #[test]
     fn what_rules_may_cost_says_where_they_are_run() {

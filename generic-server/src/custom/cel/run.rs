@@ -13,7 +13,7 @@ use apimachinery::{
         field_error::{BadValue, FieldError, FieldErrorKind, is_full},
         go_text::quote,
     },
-    schema::ListType,
+    schema::{ListType, is_unchanged},
     value::{Path, Segment},
 };
 use cel::{Error, Program, Value as CelValue, from_json};
@@ -46,6 +46,12 @@ pub fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> 
     offload::once(usize::MAX, fully)
 }
 
+impl RuleTree {
+    fn keeps(&self, old: Option<&Value>, new: &Value) -> bool {
+        old.is_some_and(|old| is_unchanged(&self.schema, old, new))
+    }
+}
+
 struct Run {
     /// The remaining cost budget.
     left: u64,
@@ -76,7 +82,7 @@ impl Run {
         }
         match new {
             Value::Array(items) => match &tree.items {
-                Some(below) => self.items(tree, below, items, old, same || old == Some(new), at),
+                Some(below) => self.items(tree, below, items, old, same || tree.keeps(old, new), at),
                 None => Ok(()),
             },
             Value::Object(members) => {
@@ -104,7 +110,7 @@ impl Run {
         same: bool,
         at: &Path<'_>,
     ) -> Result<(), Stop> {
-        let keys: &[_] = match &tree.list_type {
+        let keys: &[_] = match &tree.schema.list_type {
             ListType::Map(keys) => keys,
             _ => &[],
         };
@@ -141,7 +147,7 @@ impl Run {
             return Ok(());
         }
         // Violations in unchanged values are reported as warnings. Evaluation errors are not.
-        let found = |error| FieldError { tolerated: !uses_old && (same || old == Some(new)), ..error };
+        let found = |error| FieldError { tolerated: !uses_old && (same || tree.keeps(old, new)), ..error };
         let kind = tree.type_name.as_str();
         if is_full(&self.findings) {
             // Enough is known to refuse the write, or else there are more warnings than a response can carry.

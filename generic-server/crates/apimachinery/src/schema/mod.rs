@@ -31,4 +31,6 @@ pub use prune::{prune, prune_part};
 pub use stored::decode_stored;
 pub use strict::in_document_order;
 pub use types::*;
-pub use validate::{has_format, is_known_format, list_errors, ratchet, validate, validate_lists, validate_update};
+pub use validate::{
+    has_format, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists, validate_update,
+};

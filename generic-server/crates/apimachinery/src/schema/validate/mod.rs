@@ -56,6 +56,12 @@ pub fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec
     (errors, walk.compared.get())
 }
 
+/// Returns whether ratcheting counts a value as unchanged. The order of a map list does not matter, and an object with
+/// members that its schema does not specify always counts as changed.
+pub fn is_unchanged(schema: &Schema, old: &Value, new: &Value) -> bool {
+    Old { value: old, schema }.equals(new)
+}
+
 /// The state of validating one value.
 struct Walk<'w> {
     at: &'w Path<'w>,
