@@ -315,9 +315,7 @@ impl SetReplicas<'_> {
     fn patched(&self, scale: &Value, patch: &Document, warnings: &mut Vec<String>) -> Result<Value, Status> {
         let schema = builtin::schema_of(SCALE).expect("the table has Scale");
         let patched = patch.applied_to(scale, schema)?;
-        if self.row.built_in {
-            patch.check_kind(SCALE, &patched)?;
-        }
+        patch.check_kind(SCALE, &patched)?;
         let scale = patch.decode(self.row, SCALE, patched, warnings)?;
         Ok(without_zero(scale))
     }
