@@ -360,7 +360,8 @@ fn conform_text(
     if !row.built_in && own {
         let mut value = value;
         let unknown = schema::read_sent(shape, &mut value)?;
-        problems.extend(unknown.iter().map(|path| unknown_field(path)));
+        // Upstream does not escape the paths of a custom resource.
+        problems.extend(unknown.iter().map(|path| format!("unknown field \"{path}\"")));
         return Ok(value);
     }
     let mut value = value;

@@ -1,8 +1,8 @@
 //! Decodes incoming custom resources against their schema.
 
 use super::{
-    DecodeError, Schema, apply_defaults, decode, drop_nulls,
-    embedded::{coerce_embedded, object_meta},
+    DecodeError, Schema, apply_defaults, drop_nulls,
+    embedded::{coerce_embedded, decode_metadata},
     prune, try_apply_defaults,
 };
 use crate::{Value, value::TooLarge};
@@ -48,7 +48,7 @@ fn read(
 /// Decodes an object's metadata and returns the fields unknown to ObjectMeta.
 pub fn read_metadata(value: &mut Value) -> Result<Vec<String>, DecodeError> {
     let Some(metadata) = value.get("metadata").filter(|m| !m.is_null()) else { return Ok(Vec::new()) };
-    let (read, foreign) = decode(object_meta(), metadata.clone())?;
+    let (read, foreign) = decode_metadata(metadata)?;
     if read != *metadata {
         value.set(&["metadata"], read);
     }

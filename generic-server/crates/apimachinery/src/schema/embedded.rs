@@ -1,9 +1,9 @@
 //! Resources embedded in custom resources (`x-kubernetes-embedded-resource`): decodes their metadata as ObjectMeta and
 //! validates them as objects.
 
-use super::{Schema, Shape, builtin, decode, prune::MAX_REPORTED};
+use super::{DecodeError, Schema, Shape, builtin, decode, prune::MAX_REPORTED};
 use crate::{
-    Map, Value,
+    Map, Value, go_text,
     meta::{FieldError, GroupVersion, Meta, field_error::is_full, names, validation::validate_object_meta},
     value::{Path, clipped},
 };
@@ -91,9 +91,19 @@ pub(super) fn coerce(
     Ok(())
 }
 
-pub(super) fn object_meta() -> &'static Schema {
+/// Decodes the metadata of a custom or embedded resource, and returns its unknown fields too. Upstream encodes it again
+/// first, which turns `1.0` into an integer.
+pub(super) fn decode_metadata(metadata: &Value) -> Result<(Value, Vec<String>), DecodeError> {
     let id = builtin::by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta").expect("the table has ObjectMeta");
-    builtin::schema(id)
+    let mut metadata = if metadata.is_null() { Value::object() } else { metadata.clone() };
+    for key in ["generation", "deletionGracePeriodSeconds"] {
+        if let Some(&Value::Float(number)) = metadata.get(key)
+            && let Ok(whole) = number.to_string().parse::<i64>()
+        {
+            metadata.set(&[key], whole);
+        }
+    }
+    decode(builtin::schema(id), metadata)
 }
 
 /// Decodes the metadata of one resource in place.
@@ -103,10 +113,10 @@ pub(super) fn own_metadata(members: &mut Map, at: &Path<'_>, unknown: &mut Vec<S
             return Err(FieldError::invalid(at.field(name), value, "must be a string"));
         }
     }
-    let Some(metadata) = members.get("metadata").filter(|m| !m.is_null()) else { return Ok(()) };
+    let Some(metadata) = members.get("metadata") else { return Ok(()) };
     let path = at.field("metadata");
-    let (coerced, foreign) = decode(object_meta(), metadata.clone())
-        .map_err(|error| FieldError::invalid(path, metadata, error.to_string()))?;
+    let (coerced, foreign) =
+        decode_metadata(metadata).map_err(|error| FieldError::invalid(path, metadata, error.to_string()))?;
     let room = MAX_REPORTED.saturating_sub(unknown.len());
     unknown.extend(foreign.iter().take(room).map(|name| clipped(path.field(name))));
     if coerced != *metadata {
@@ -186,7 +196,7 @@ fn kind(value: &Value, at: &Path<'_>) -> Option<FieldError> {
         None => "must be a string".to_owned(),
         Some("") => "must not be empty".to_owned(),
         Some(text) => {
-            let messages = names::dns1035_label(&text.to_lowercase());
+            let messages = names::dns1035_label(&go_text::to_lower(text));
             if messages.is_empty() {
                 return None;
             }
