@@ -82,7 +82,7 @@ v1/ResourceSlice:
 - spec: {<<: *slice, perDeviceNodeSelection: true, devices: [{name: a}, {name: b, nodeName: "", allNodes: false}, {name: c, nodeName: a, allNodes: true}]}
 - spec: {<<: *local, devices: [{name: a, attributes: {a: {}, b: {int: 1, bool: true}, c: {version: "1"}, /d: *integer, e/: *integer}}]}
 - spec: {<<: *local, devices: [{name: a, attributes: *many, capacity: *much}]}
-- spec: {<<: *local, devices: [{name: a, attributes: {a: {ints: {$times: [49, [1]]}}, b: {strings: []}, c: {versions: [a]}, d: {bools: [true]}}}]}
+- spec: {<<: *local, devices: [{name: a, attributes: {a: {ints: {$times: [49, [1]]}}, b: {strings: [a]}, c: {versions: [a]}, d: {bools: [true]}}}]}
 - spec: {<<: *local, devices: [{name: a, bindingConditions: [a]}, {name: b, bindingFailureConditions: [a]}, {name: c, bindingConditions: [a], bindingFailureConditions: [a]}]}
 - spec:
     <<: *local
