@@ -17,7 +17,9 @@ Deployment:
   - {$on: scale, spec: {replicas: -1}}
 ReplicaSet:
 - spec: *ending
-- [spec: *small, *counts]
+- - spec: {<<: *small, minReadySeconds: 1}
+  - *counts
+  - {$on: status, status: {replicas: 1, fullyLabeledReplicas: 1, conditions: [{type: a, status: "True", message: a}]}}
 DaemonSet:
 - spec: {<<: *ending, updateStrategy: {rollingUpdate: {maxSurge: 101%}}}
 - spec: {<<: *unparsed, updateStrategy: {rollingUpdate: {maxUnavailable: 0}}}
@@ -32,6 +34,19 @@ StatefulSet:
 - spec: {<<: *small, revisionHistoryLimit: -1, volumeClaimTemplates: [{metadata: {name: a}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1m}}}}]}
 - - spec: *small
   - spec: {serviceName: a}
+  - spec: {minReadySeconds: 1}
+  - {$on: status, status: {replicas: 1, updatedReplicas: 1, currentRevision: a, conditions: [{type: a, status: "True", message: a}]}}
+- spec:
+    <<: *small
+    volumeClaimTemplates:
+    - metadata: {name: a}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: "1"}}}
+      status:
+        capacity: {storage: 1500u}
+        allocatedResources: {storage: 1500u}
+        allocatedResourceStatuses: {storage: a}
+        conditions: [{type: a, status: "True", reason: a, message: a, lastProbeTime: &time "2020-01-01T00:00:00Z", lastTransitionTime: *time}]
+- - spec: *small
   - *counts
 ControllerRevision:
 - {revision: -1}

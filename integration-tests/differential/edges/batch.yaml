@@ -31,7 +31,8 @@ Job:
       - {action: Other, onPodConditions: [{type: "", status: Other}]}
 - - spec: {<<: *indexed, backoffLimitPerIndex: 1, successPolicy: {rules: [{succeededCount: 1}]}}
   - spec: {completions: 5, backoffLimitPerIndex: 2, successPolicy: null, managedBy: example.com/a}
-  - spec: {completions: 5, parallelism: 5}
+  - spec: {completions: 5, parallelism: 5, activeDeadlineSeconds: 1}
+  - {$on: status, status: {completedIndexes: "0", failedIndexes: "1", active: 1, ready: 1, conditions: [{type: a, status: "True", reason: a, message: a, lastProbeTime: *early}]}}
   - {$on: status, status: {completedIndexes: "2,1", failedIndexes: "9", ready: 1, completionTime: *early, startTime: *late}}
   - {$on: status, status: {completedIndexes: "0-2", failedIndexes: "2", active: 1, terminating: 1, conditions: [*complete, *failed], uncountedTerminatedPods: {failed: [a, a, ""]}}}
   - {$on: status, status: {conditions: [*complete, *failing, *succeeding, *failed]}}
@@ -42,7 +43,7 @@ Job:
   - spec: {completions: 2, podFailurePolicy: {rules: []}, completionMode: Indexed}
   - {$on: status, $keep: true, status: {startTime: *early, conditions: [*failing, *failed]}}
   - {$on: status, status: {startTime: null, conditions: null}}
-- - spec: {template: *small, suspend: true}
+- - spec: {template: *small, suspend: true, managedBy: example.com/a}
   - &moved {spec: {template: {metadata: {annotations: {a: b}}, spec: {nodeSelector: {a: b}, tolerations: [{operator: Exists}]}}}}
   - &resized {spec: {template: {spec: {containers: [{name: a, resources: {requests: {cpu: "1"}}}]}}}}
   - {$on: status, $keep: true, status: {startTime: *early, conditions: [{type: Suspended, status: "True"}]}}

@@ -24,6 +24,49 @@ Pod:
     - {name: j, image: *digest}
     - {name: k, image: "a:b/c"}
     - {name: l, image: "localhost:1"}
+# Optional fields that the samples lack.
+- spec:
+    securityContext: {appArmorProfile: {type: RuntimeDefault}}
+    topologySpreadConstraints: [{maxSkew: 1, topologyKey: a, whenUnsatisfiable: DoNotSchedule, minDomains: 1, nodeAffinityPolicy: Honor, nodeTaintsPolicy: Ignore}]
+    containers:
+    - name: a
+      image: a
+      env: [{name: A, valueFrom: {configMapKeyRef: {name: a, key: a, optional: true}}}]
+      volumeMounts: [{name: a, mountPath: /a, mountPropagation: HostToContainer, subPathExpr: a}]
+      lifecycle: {postStart: {httpGet: {port: 1}}, preStop: {tcpSocket: {port: 1}}}
+      securityContext: {privileged: true, readOnlyRootFilesystem: true, windowsOptions: {runAsUserName: a}}
+    volumes:
+    - {name: a, awsElasticBlockStore: {<<: &disk {fsType: a, readOnly: true}, volumeID: a, partition: 1}}
+    - {name: b, csi: {<<: *disk, driver: a, volumeAttributes: {a: b}}}
+    - {name: c, cephfs: {monitors: [a], path: a, readOnly: true, secretFile: a, secretRef: {name: a}, user: a}}
+    - {name: d, cinder: {<<: *disk, volumeID: a}}
+    - {name: e, fc: {<<: *disk, wwids: [a]}}
+    - {name: f, flexVolume: {<<: *disk, driver: a, secretRef: {name: a}}}
+    - {name: g, flocker: {datasetUUID: a}}
+    - {name: h, gcePersistentDisk: {<<: *disk, pdName: a, partition: 1}}
+    - {name: i, gitRepo: {repository: a, revision: a}}
+    - {name: j, glusterfs: {endpoints: a, path: a, readOnly: true}}
+    - {name: k, iscsi: {<<: *disk, targetPortal: a, iqn: &iqn "iqn.2020-01.a:a", lun: 1, initiatorName: *iqn, chapAuthDiscovery: true, secretRef: {name: a}}}
+    - {name: l, nfs: {server: a, path: /a, readOnly: true}}
+    - {name: m, persistentVolumeClaim: {claimName: a, readOnly: true}}
+    - {name: o, photonPersistentDisk: {pdID: a, fsType: a}}
+    - {name: p, portworxVolume: {<<: *disk, volumeID: a}}
+    - {name: q, quobyte: {registry: "a:1", volume: a, group: a, readOnly: true, tenant: a, user: a}}
+    - {name: r, scaleIO: {<<: *disk, gateway: a, system: a, volumeName: a, storagePool: a}}
+    - {name: s, secret: {secretName: a, optional: true}}
+    - {name: t, storageos: {<<: *disk, volumeName: a}}
+    - {name: u, vsphereVolume: {volumePath: a, storagePolicyName: a}}
+    - {name: v, ephemeral: {volumeClaimTemplate: {spec: {<<: *claim, storageClassName: a, volumeAttributesClassName: a}}}}
+- spec:
+    containers: [{<<: *a, env: [{name: A, valueFrom: {fileKeyRef: {volumeName: a, path: a, key: a, optional: true}}}]}]
+    volumes:
+    - {name: a, emptyDir: {}}
+    - {name: b, image: {reference: a, pullPolicy: Never}}
+    - name: c
+      projected:
+        sources:
+        - clusterTrustBundle: {name: a, optional: true, path: a}
+        - podCertificate: {signerName: example.com/a, keyType: ED25519, keyPath: b, certificateChainPath: c, maxExpirationSeconds: 3600}
 # Annotations.
 - metadata:
     annotations:
@@ -213,11 +256,11 @@ Pod:
   - spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{}]}}}}
   - {$on: binding, target: {name: a}}
 - - spec: {containers: [*a], volumes: [{name: a, emptyDir: {}}]}
-  - {$on: ephemeralcontainers, spec: {ephemeralContainers: [{<<: *a, targetContainerName: b, ports: [{containerPort: 1}], resources: *sized, volumeMounts: [{name: a, mountPath: /a, subPath: a}]}]}}
+  - {$on: ephemeralcontainers, spec: {ephemeralContainers: [{<<: *a, targetContainerName: b, ports: [{containerPort: 1}], resources: *sized, lifecycle: {}, livenessProbe: {}, readinessProbe: {}, startupProbe: {}, resizePolicy: [{}], restartPolicy: Never, restartPolicyRules: [{}], volumeDevices: [{}], volumeMounts: [{name: a, mountPath: /a, subPath: a}]}]}}
   - $on: ephemeralcontainers
     spec:
       ephemeralContainers:
-      - {name: b, image: b, command: [a], args: [a], workingDir: /a, env: [{name: A}], envFrom: [{secretRef: {name: a}}], volumeMounts: [{name: a, mountPath: /a}], securityContext: {runAsUser: 1}, stdin: true, stdinOnce: true, tty: true, targetContainerName: a}
+      - {name: b, image: b, command: [a], args: [a], workingDir: /a, imagePullPolicy: Never, terminationMessagePath: /a, terminationMessagePolicy: File, env: [{name: A}], envFrom: [{secretRef: {name: a}}], volumeMounts: [{name: a, mountPath: /a}], securityContext: {runAsUser: 1}, stdin: true, stdinOnce: true, tty: true, targetContainerName: a}
   - {$on: ephemeralcontainers, $keep: true, spec: {ephemeralContainers: [{name: b, image: b}]}}
   - {$on: ephemeralcontainers, spec: {ephemeralContainers: [{name: b, image: c}]}}
   - {$on: ephemeralcontainers, spec: {ephemeralContainers: null}}

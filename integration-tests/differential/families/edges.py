@@ -39,7 +39,7 @@ def play(case: Case, resource: Resource, edge: list[Json], variations: int = 0) 
     is_dry = "list" in resource.verbs and not changes
     if not changes:
         _vary(case, resource, ("POST", resource.path, ""), value, variations)
-    if not case.write(resource, "POST", resource.path, value, DRY_RUN if is_dry else {}).ok:
+    if not _send(case, resource, ("POST", resource.path, ""), value, DRY_RUN if is_dry else {}):
         return
     if changes and resource.plural in SETTLED:
         case.send("GET", f"{resource.path}/{name}", until=SETTLED[resource.plural], is_setup=True)
@@ -52,9 +52,19 @@ def play(case: Case, resource: Resource, edge: list[Json], variations: int = 0) 
         else:
             method, media_type, body = "POST", "", _whole(target, body, name)
         _vary(case, target, (method, path, media_type), body, variations)
-        case.write(target, method, path, body, {} if change.get("$keep") else DRY_RUN, media_type)
+        _send(case, target, (method, path, media_type), body, {} if change.get("$keep") else DRY_RUN)
         if change.get("$keep"):
             case.send("GET", f"{resource.path}/{name}", headers={"Accept": TABLE})
+
+
+def _send(case: Case, resource: Resource, request: tuple[str, str, str], body: Json, query: Json) -> bool:
+    """Sends a request without random options, which could hide its rule. Returns whether it succeeded."""
+    method, path, media_type = request
+    answer = case.send(method, path, body, query, headers={"Content-Type": media_type} if media_type else {})
+    case.reach.sent.collect(body, resource.shape)
+    if answer.ok:
+        case.reach.returned.collect(answer.body, resource.shape)
+    return answer.ok
 
 
 def _vary(case: Case, resource: Resource, request: tuple[str, str, str], body: Json, count: int) -> None:
