@@ -80,10 +80,10 @@ pub(crate) fn fill(object: &mut Value, from: &str, to: &str) {
     }
 }
 
-/// Rounds a resource list's quantities up to milli-units. Only finer quantities have one of the checked suffixes in
-/// canonical form.
+/// Rounds a resource list's quantities up to milli-units. Only finer quantities have one of the checked suffixes, or
+/// a negative exponent, in canonical form.
 pub(crate) fn round(object: &mut Value, key: &str) {
-    let is_fine = |v: &Value| v.as_str().is_some_and(|text| text.ends_with(['n', 'u']));
+    let is_fine = |v: &Value| v.as_str().is_some_and(|text| text.ends_with(['n', 'u']) || text.contains("e-"));
     if !object.get(key).and_then(Value::as_object).is_some_and(|list| list.values().any(is_fine)) {
         return;
     }

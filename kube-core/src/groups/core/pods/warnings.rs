@@ -285,8 +285,8 @@ fn claim_sizes(spec: &Field<'_>, notes: &mut Notes) {
 
 fn fraction(amounts: &Field<'_>, resource: &str, notes: &mut Notes) {
     let amount = amounts.key(resource);
-    // Only fractional quantities have one of these suffixes in canonical form.
-    if amount.text().ends_with(['m', 'u', 'n'])
+    // Only fractional quantities have one of these suffixes, or a negative exponent, in canonical form.
+    if (amount.text().ends_with(['m', 'u', 'n']) || amount.text().contains("e-"))
         && let Ok(quantity) = Quantity::from_value(amount.value())
         && quantity.milli_value() % 1000 != 0
     {
