@@ -278,7 +278,7 @@ pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors:
         spec.at(member).immutable(&old_spec.at(member), errors);
     }
     let success = spec.at("successPolicy");
-    if !success.same(&old_spec.at("successPolicy")) {
+    if !success.same(&old_spec.at("successPolicy")) || success.is_set() != old_spec.at("successPolicy").is_set() {
         let text = if success.is_set() { shown(success.value(), SUCCESS_POLICY) } else { BadValue::from(Value::Null) };
         success.invalid_as(text, IMMUTABLE, errors);
     }

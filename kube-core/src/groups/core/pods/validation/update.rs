@@ -158,7 +158,7 @@ fn gated(spec: &Field<'_>, old: &Value, rest: &mut Value, errors: &mut Errors) {
     let affinity = spec.at("affinity");
     let node = affinity.at("nodeAffinity");
     let old_node = old.at(&["affinity", "nodeAffinity"]).unwrap_or(&Value::Null);
-    if node.value().semantic_eq(old_node) {
+    if node.is_set() != old_node.is_null() && node.value().semantic_eq(old_node) {
         return;
     }
     let required = node.at(REQUIRED);
