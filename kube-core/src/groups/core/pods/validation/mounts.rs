@@ -1,5 +1,7 @@
 //! Validates volume mounts and volume devices of containers.
 
+use apimachinery::Value;
+
 use super::{
     paths,
     scope::{Scope, has, list, name, text},
@@ -11,7 +13,7 @@ pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
     let list_field = container.at("volumeMounts");
     let devices = list(container.value(), "volumeDevices");
     let device_names: Seen<&str> = devices.iter().map(name).collect();
-    let device_paths: Seen<&str> = devices.iter().map(|d| text(d, "devicePath")).collect();
+    let device_paths = last_paths(devices, "devicePath");
     let context = container.at("securityContext");
     let privileged = context.at("privileged").is_true();
     let mut points = Seen::default();
@@ -35,6 +37,12 @@ pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
         propagation(&list_field, &mount, privileged, errors);
         read_only(&list_field, &mount, errors);
     });
+}
+
+/// Returns the paths of mounts or devices. As upstream, only the last use of each volume counts.
+fn last_paths<'a>(items: &'a [Value], member: &str) -> Seen<&'a str> {
+    let mut names = Seen::default();
+    items.iter().rev().filter(|item| names.insert(name(item))).map(|item| text(item, member)).collect()
 }
 
 /// Validates subpaths. Upstream reports errors on the list, not the item.
@@ -92,7 +100,7 @@ pub(super) fn devices(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     }
     let mounts = list(container.value(), "volumeMounts");
     let mount_names: Seen<&str> = mounts.iter().map(name).collect();
-    let mount_paths: Seen<&str> = mounts.iter().map(|m| text(m, "mountPath")).collect();
+    let mount_paths = last_paths(mounts, "mountPath");
     let (mut names, mut paths_seen) = (Seen::default(), Seen::default());
     field.each_item(|device, value| {
         let (name, path) = (device.at("name"), device.at("devicePath"));
