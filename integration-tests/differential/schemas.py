@@ -42,7 +42,13 @@ BOUNDS: dict[str, dict[str, list[Any]]] = {
 }
 RULES = {
     "string": ["self.size() < 3", "self.startsWith('a')", "self.matches('^[a-c]+$')", "self.lowerAscii() == self"]
-    + ["self in ['a', 'b']", "self.charAt(1) == 'b'", "int(self) > 0", "isQuantity(self)", "self.split('b').size() < 2"],
+    + [
+        "self in ['a', 'b']",
+        "self.charAt(1) == 'b'",
+        "int(self) > 0",
+        "isQuantity(self)",
+        "self.split('b').size() < 2",
+    ],
     "integer": ["self > 0", "self % 2 == 0", "10 / self > 1", "self + 1 > self", "self >= oldSelf"],
     "number": ["self > 0.5", "int(self) < 3", "self >= oldSelf"],
     "boolean": ["self", "self || !oldSelf"],
@@ -70,7 +76,10 @@ SCALARS: dict[str, list[Any]] = {
     "number": [0.5, 1, 1.5, 2.5],
     "boolean": [True, False],
 }
-STRUCTURE = ["type", *(f"x-kubernetes-{it}" for it in ("int-or-string", "preserve-unknown-fields", "embedded-resource"))]
+STRUCTURE = [
+    "type",
+    *(f"x-kubernetes-{it}" for it in ("int-or-string", "preserve-unknown-fields", "embedded-resource")),
+]
 
 
 def schema(rng: random.Random, depth: int, sort: str = "", *, has_old_self: bool = True) -> Json:

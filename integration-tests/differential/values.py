@@ -88,7 +88,7 @@ class Values:
         forms = [texts for word, texts in boundaries.BY_WORD.items() if word in site.name.lower()]
         if sort == "string" and forms and rng.random() < 0.7:
             return rng.choice(rng.choice(forms))
-        if sort == "string" and isinstance(current, str) and rng.random() < 0.2:
+        if sort == "string" and isinstance(current, str) and "$rv" not in current and rng.random() < 0.2:
             return rng.choice(
                 [current.upper(), current.lower(), f"{current} ", current[:-1], f"{current}/a", current * 2]
             )

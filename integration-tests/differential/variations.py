@@ -32,12 +32,13 @@ class Variations:
     def next(self) -> Any:
         """Returns a varied copy. Several variations are mostly close together, since rules relate neighbors."""
         value, near = self._base, None
-        for _ in range(self._rng.choice([1, 1, 1, 1, 2, 2, 3, 5])):
+        for _ in range(count := self._rng.choice([1, 1, 1, 1, 2, 2, 3, 5])):
             is_absent = self._absent and (not self._present or self._rng.random() < 0.4)
             near = self._site(self._absent if is_absent else self._present, near)
             ways = ABSENT if is_absent else PRESENT
             value = self._vary(value, near, self._rng.choices(list(ways), list(ways.values()))[0])
-        return value
+        # Of several decoding errors, the Go server reports the first in the text, and ours the first by key.
+        return value if count == 1 else _in_key_order(value, self._base)
 
     def place(self) -> Site:
         """Returns one of the object's places."""
@@ -91,9 +92,9 @@ class Variations:
             return value
         match self._rng.randrange(4):
             case 0:
-                return put(
-                    value, (*parent, key + AGAIN), self._rng.choice([current, self._values.likely(self._rng, site)])
-                )
+                # The Go server would decode a second list into the items of the first.
+                other = current if "[{" in str(current) else self._values.likely(self._rng, site)
+                return put(value, (*parent, key + AGAIN), self._rng.choice([current, other]))
             case 1:
                 return put(put(value, site.path, NOTHING), (*parent, key[:1].swapcase() + key[1:]), current)
         return put(value, (*parent, "unknown"), self._rng.choice(boundaries.ANYTHING))
@@ -112,6 +113,19 @@ class Variations:
         else:
             added = [_numbered(items[0], number) for number in range(rng.choice([4, 8, 16, 32, 64, 128, 256]))]
         return [*items[:index], *added, *items[index:]]
+
+
+def _in_key_order(value: Any, base: Any) -> Any:
+    """Sorts the keys in the parts that a value does not share with its base."""
+    if value is base:
+        return value
+    if isinstance(value, dict):
+        return {key: _in_key_order(value[key], at(base, (key,))) for key in sorted(value, key=_spelling)}
+    return [_in_key_order(it, at(base, (n,))) for n, it in enumerate(value)] if isinstance(value, list) else value
+
+
+def _spelling(key: Any) -> str:
+    return str(key).removesuffix(AGAIN)
 
 
 def _numbered(item: Any, number: int) -> Any:

@@ -187,6 +187,8 @@ def _encode_message(value: Json, numbered: dict[int, tuple[str, Any]]) -> bytes:
         elif (member := value.get(name)) is None:
             continue
         elif "list" in shape:
+            if not isinstance(member, list):
+                raise TypeError(f"{name} is no list")
             parts += [_field(number, _encode_value(item, shape["list"])) for item in member]
         elif "map" in shape:
             entries = (_field(1, key) + _field(2, _encode_value(item, shape["map"])) for key, item in member.items())

@@ -4,7 +4,11 @@
 use apimachinery::{
     Value,
     codec::{Media, cbor, json, protobuf, yaml},
-    meta::{GroupVersion, GvkRef, go_text::no_type_in, status::Status},
+    meta::{
+        GroupVersion, GvkRef,
+        go_text::{no_type_in, quote},
+        status::Status,
+    },
     schema,
     schema::{Schema, builtin},
 };
@@ -83,7 +87,7 @@ fn check_kind(version: &GroupVersion, kind: &str) -> Result<(), String> {
     }
     // A missing version defaults to that of the options.
     let version = if version.version.is_empty() { "meta.k8s.io/v1".to_owned() } else { version.to_string() };
-    Err(format!("no kind {kind:?} is registered for version {version:?} in scheme {SCHEME:?}"))
+    Err(format!("no kind {} is registered for version {} in scheme {SCHEME:?}", quote(kind), quote(&version)))
 }
 
 /// Returns whether upstream's options decoder knows a kind: some in every group version, others only in the meta API's.

@@ -20,7 +20,7 @@ VERBS = ["create", "get", "list", "watch", "update", "patch", "delete", "deletec
 SCALE = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
 COLUMN_TYPES = ["string", "integer", "number", "boolean", "date"]
 COLUMN_PATHS = [".spec.a", ".spec.b", ".spec.a[0]", ".spec.a[*]", ".spec.a[-1:].a", ".spec.a[0,1]", ".status.replicas"]
-COLUMN_PATHS += [f".spec.a[?(@{test})].a" for test in (".name=='a'", ".name != \"a\"", ".name='a'", ".a>1", ".a", "==1")]
+COLUMN_PATHS += [f".spec.a[?(@{test})].a" for test in (".name=='a'", '.name != "a"', ".name='a'", ".a>1", ".a", "==1")]
 COLUMN_PATHS += [".spec['x.y']", r".spec.x\.y", ".spec.a .a", ".spec.a | b", ".status..replicas", ".spec.a 'b'"]
 # The Go server takes CPU time for each CRD, so one is used for many objects.
 ROUNDS = 8

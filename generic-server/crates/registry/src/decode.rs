@@ -219,9 +219,9 @@ impl Expected<'_> {
             if (api_version != expected || kind != self.gvk.kind) && self.gvk.kind == self.row.kind {
                 // Metadata is decoded before the type is checked.
                 schema::read_sent(&self.row.schema, &mut value.clone()).map_err(|why| {
-                    let version = api_version.rsplit('/').next().unwrap_or_default();
+                    let version = go_text::quote(api_version.rsplit('/').next().unwrap_or_default());
                     let wanted = self.gvk.kind;
-                    Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {wanted}: {why}"))
+                    Status::bad_request(format!("{kind} in version {version} cannot be handled as a {wanted}: {why}"))
                 })?;
             }
             if api_version != expected {
@@ -264,7 +264,8 @@ impl Expected<'_> {
                 ));
             }
         };
-        Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {}: {why}", self.gvk.kind))
+        let version = go_text::quote(version);
+        Status::bad_request(format!("{kind} in version {version} cannot be handled as a {}: {why}", self.gvk.kind))
     }
 }
 
@@ -286,8 +287,9 @@ pub fn other_kind(
     if !scheme.knows(found) {
         let api_version = GroupVersion::new(group, version);
         return Some(format!(
-            "no kind {kind:?} is registered for version {:?} in scheme {:?}",
-            api_version.to_string(),
+            "no kind {} is registered for version {} in scheme {:?}",
+            go_text::quote(kind),
+            go_text::quote(&api_version.to_string()),
             scheme.name()
         ));
     }
