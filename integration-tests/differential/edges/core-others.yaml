@@ -41,7 +41,7 @@ LimitRange:
 - spec:
     limits:
     - {type: Container, min: {cpu: "3"}, max: {cpu: "1"}, default: {cpu: 1500m, example.com/a: "2"}, defaultRequest: {cpu: "2", example.com/a: "1"}, maxLimitRequestRatio: {cpu: 500m}}
-    - {type: Pod, min: {a: "0", cpu: "0"}, max: {cpu: "0"}, default: {cpu: "1"}, maxLimitRequestRatio: {cpu: "2"}}
+    - {type: Pod, min: {a: "0", cpu: "0", requests.example.com/a: "1"}, max: {cpu: "0"}, default: {cpu: "1"}, maxLimitRequestRatio: {cpu: "2"}}
     - {type: PersistentVolumeClaim}
     - {type: a, min: {a: "1"}}
 ResourceQuota:

@@ -206,6 +206,14 @@ fn pod_cidrs(node: &Field<'_>, errors: &mut Errors) {
     if cidrs.len() < 2 {
         return;
     }
+    if let Some((i, text)) = cidrs.texts().into_iter().enumerate().find(|(_, text)| Cidr::parse_sloppy(text).is_none())
+    {
+        let why = format!("invalid CIDR[{i}]: <nil> (invalid CIDR address: {text})");
+        errors.push(FieldError::internal(
+            cidrs,
+            format!("invalid PodCIDRs. failed to check with dual stack with error:{why}"),
+        ));
+    }
     let families: Vec<_> =
         cidrs.texts().into_iter().filter_map(Cidr::parse_sloppy).map(|cidr| family(cidr.ip)).collect();
     if cidrs.len() > 2 || families.len() != 2 || families[0] == families[1] {
