@@ -44,6 +44,7 @@ LimitRange:
     - {type: Pod, min: {a: "0", cpu: "0", requests.example.com/a: "1"}, max: {cpu: "0"}, default: {cpu: "1"}, maxLimitRequestRatio: {cpu: "2"}}
     - {type: PersistentVolumeClaim}
     - {type: a, min: {a: "1"}}
+- spec: {limits: [{type: Pod, min: {memory: 10P}, max: {memory: 40P}, maxLimitRequestRatio: {memory: "3"}}]}
 ResourceQuota:
 - spec: {hard: {cpu: "1", a: "1", pods: 500m, secrets: "-1"}, scopes: [BestEffort, NotBestEffort, a]}
 - spec: {hard: {cpu: "2", limits.cpu: "1", requests.memory: "2", limits.memory: "1"}}
