@@ -47,7 +47,7 @@ pub(super) fn check_certificates(text: &[u8]) -> Result<(), String> {
         let mut rest = &der[..];
         while !rest.is_empty() {
             (rest, _) =
-                x509_parser::parse_x509_certificate(rest).map_err(|e| format!("x509: malformed certificate: {e}"))?;
+                x509_parser::parse_x509_certificate(rest).map_err(|_| "x509: malformed certificate".to_owned())?;
         }
         count += 1;
     }
@@ -131,7 +131,7 @@ pub(super) mod tests {
         check(&format!("{0}{0}", certificate.pem()), Ok(()));
         let two = [&certificate.der()[..], certificate.der()].concat();
         check(&pem_of("CERTIFICATE", &two), Ok(()));
-        check(&pem_of("CERTIFICATE", &two[..two.len() - 1]), Err("x509: malformed certificate: "));
+        check(&pem_of("CERTIFICATE", &two[..two.len() - 1]), Err("x509: malformed certificate"));
         check(
             "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n",
             Err("found CERTIFICATE PEM block containing 0"),
@@ -140,6 +140,6 @@ pub(super) mod tests {
         check(&headers, Err("no PEM block headers are permitted"));
         check("abc", Err("must contain at least one CERTIFICATE PEM block"));
         check(&key.serialize_pem(), Err("only CERTIFICATE PEM blocks are allowed, found \"PRIVATE KEY\""));
-        check(&pem_of("CERTIFICATE", b"nonsense"), Err("x509: malformed certificate: "));
+        check(&pem_of("CERTIFICATE", b"nonsense"), Err("x509: malformed certificate"));
     }
 }

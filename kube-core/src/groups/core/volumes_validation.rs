@@ -133,7 +133,7 @@ pub(crate) fn spec(spec: &Field<'_>, name: Option<&str>, errors: &mut Errors) {
             required.required("must specify required node constraints", errors);
         }
     }
-    source(spec, name, errors);
+    source(spec, name, affinity.is_set() && !is_inline, errors);
     if spec.value().str_at(&["hostPath", "path"]).is_some_and(is_root) && policy.text() == "Recycle" {
         policy.forbidden("may not be 'recycle' for a hostPath mount of '/'", errors);
     }
@@ -204,7 +204,7 @@ fn capacity(capacity: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-fn source(spec: &Field<'_>, volume: &str, errors: &mut Errors) {
+fn source(spec: &Field<'_>, volume: &str, has_affinity: bool, errors: &mut Errors) {
     let mut found = false;
     for (member, rule) in SOURCES {
         let source = spec.at(member);
@@ -224,7 +224,7 @@ fn source(spec: &Field<'_>, volume: &str, errors: &mut Errors) {
             "iscsi" => sources::iscsi_of_volume(&source, volume, errors),
             _ => rule(&source, errors),
         }
-        if *member == "local" && !spec.at("nodeAffinity").is_set() {
+        if *member == "local" && !has_affinity {
             spec.at("nodeAffinity").required("Local volume requires node affinity", errors);
         }
     }

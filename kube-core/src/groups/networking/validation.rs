@@ -124,10 +124,16 @@ fn ip_block(block: &Field<'_>, old_networks: &HashSet<&str>, errors: &mut Errors
     block.at("except").each(|except| {
         except.network_or_old(old_networks, errors);
         let Some(part) = Cidr::parse_sloppy(except.text()) else { return };
-        if !network.contains(part.ip) || part.prefix <= network.prefix {
+        if !unmapped(network).contains(part.network().to_canonical()) || part.prefix <= network.prefix {
             except.invalid("must be a strict subset of `cidr`", errors);
         }
     });
+}
+
+/// Returns the IPv4 network that an IPv4-mapped one stands for, or else the network itself.
+fn unmapped(network: Cidr) -> Cidr {
+    let ip = network.network().to_canonical();
+    if ip.is_ipv4() == network.ip.is_ipv4() { network } else { Cidr { ip, prefix: network.prefix - 96 } }
 }
 
 /// Returns warnings for a network policy.
@@ -225,5 +231,26 @@ pub(super) fn range_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<
         }
         _ if cidrs.is_empty() => cidrs.invalid_as(Value::from(Vec::<Value>::new()), IMMUTABLE, errors),
         _ => cidrs.invalid(IMMUTABLE, errors),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apimachinery::{array, object};
+
+    use super::*;
+
+    #[test]
+    fn mapped_ranges_count_as_ipv4() {
+        let is_subset = |cidr: &str, except: &str| {
+            let block = object! { "cidr" => cidr, "except" => array![except] };
+            let mut errors = Errors::default();
+            ip_block(&Field::root(&block), &HashSet::from([cidr, except]), &mut errors);
+            errors.len() == 0
+        };
+        assert!(is_subset("192.0.2.0/24", "::ffff:192.0.2.0/124"));
+        assert!(is_subset("::ffff:192.0.2.0/120", "::ffff:192.0.2.0/124"));
+        assert!(!is_subset("192.0.2.0/24", "::ffff:192.0.3.0/124"));
+        assert!(!is_subset("::/0", "::ffff:192.0.2.0/124"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use apimachinery::{
     Value,
-    go_text::counted_len,
+    go_text::{counted_len, to_lower},
     meta::{FieldError, accessor::Meta, names, validation::validate_object_meta},
 };
 use registry::resource::WriteContext;
@@ -86,7 +86,7 @@ fn requirement(requirement: &Value) -> (String, BTreeSet<String>) {
 /// Validates a provisioner name, ignoring case.
 fn provisioner(provisioner: &Field<'_>, errors: &mut Errors) {
     if provisioner.is_given(errors) {
-        let name = provisioner.text().to_lowercase();
+        let name = to_lower(provisioner.text());
         for message in names::qualified_name(&name) {
             provisioner.invalid_as(name.as_str(), message, errors);
         }

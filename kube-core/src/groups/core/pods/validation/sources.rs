@@ -310,7 +310,7 @@ pub(crate) fn csi_driver(driver: &Field<'_>, errors: &mut Errors) {
     if driver.text().len() > MAX {
         errors.push(FieldError::too_long(driver, MAX));
     }
-    driver.check(|name| names::dns1123_subdomain(&name.to_lowercase()), errors);
+    driver.check(|name| names::dns1123_subdomain(&apimachinery::go_text::to_lower(name)), errors);
 }
 
 pub(super) fn csi(source: &Field<'_>, errors: &mut Errors) {
