@@ -3,7 +3,7 @@
 mod validation;
 
 use apimachinery::meta::names;
-use registry::resource::Resource;
+use registry::resource::{KindTraits, Resource};
 
 use crate::{
     printer, retired,
@@ -13,14 +13,15 @@ use crate::{
 
 const V1: GroupVersion = GroupVersion("policy", "v1");
 
-const RULES: Rules = Rules::WORKLOAD
-    .conditional()
-    .names(names::name_is_path_segment)
-    .any_finalizers()
-    .defaults(retired::budgets::drop_marker)
-    .validate(|_, budget, errors| validation::budget(budget, None, errors))
-    .validate_update(|_, new, old, errors| validation::budget(new, Some(old), errors))
-    .validate_status(validation::status);
+const RULES: Rules =
+    Rules { traits: KindTraits { judges_metadata_last: true, ..Rules::WORKLOAD.traits }, ..Rules::WORKLOAD }
+        .conditional()
+        .names(names::name_is_path_segment)
+        .any_finalizers()
+        .defaults(retired::budgets::drop_marker)
+        .validate(|_, budget, errors| validation::budget(budget, None, errors))
+        .validate_update(|_, new, old, errors| validation::budget(new, Some(old), errors))
+        .validate_status(validation::status);
 
 /// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
