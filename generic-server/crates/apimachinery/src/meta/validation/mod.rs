@@ -152,7 +152,7 @@ pub fn validate_annotations(annotations: &Map, path: &Path<'_>) -> Vec<FieldErro
         }
         // Copy the key only if it may contain uppercase letters.
         let messages = match key.bytes().any(|c| c.is_ascii_uppercase()) || !key.is_ascii() {
-            true => names::qualified_name(&key.to_lowercase()),
+            true => names::qualified_name(&crate::meta::go_text::to_lower(key)),
             false => names::qualified_name(key),
         };
         errors.extend(invalid_each(path, key, messages));
