@@ -1,6 +1,6 @@
 //! Egress through proxies.
 
-use integration_tests::{Etcd, Proxy, Server, Webhook};
+use integration_tests::{Answer, Etcd, Proxy, Server, Webhook};
 use serde_json::json;
 
 use crate::kube_rs;
@@ -68,7 +68,8 @@ fn what_is_in_the_cluster_has_a_proxy_of_its_own() {
     let socket = configure(&mut server, "cluster", &[]);
     let hook = kube_rs::allowing(&["127.0.0.1"]);
     // Only the proxy can reach the node's address.
-    let inside = format!("127.0.0.1:{}", hook.port());
+    let kubelet = Webhook::start(&["127.0.0.1"], |_| Answer::Json(json!({})));
+    let inside = format!("127.0.0.1:{}", kubelet.port());
     let proxy = Proxy::serve(socket, move |_| Some(inside.clone()));
     server.run();
     webhook(&server, &hook);
@@ -79,7 +80,7 @@ fn what_is_in_the_cluster_has_a_proxy_of_its_own() {
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.7"}]},
     });
     assert_eq!(server.request("POST", "/api/v1/nodes", Some(&node)).status, 201);
-    let answer = server.request("POST", "/api/v1/nodes/https:n:8443/proxy/", Some(&json!({"request": {"uid": "1"}})));
+    let answer = server.request("POST", "/api/v1/nodes/https:n:8443/proxy/", Some(&json!({})));
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert_eq!(proxy.asked(), ["192.0.2.7:8443"]);
 }
