@@ -199,7 +199,7 @@ fn update_daemon_set(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         (Some(new), Some(old)) => !new.semantic_eq(old),
         (new, old) => new.is_some() != old.is_some(),
     };
-    let generation = template_generation(old) + i64::from(changed);
+    let generation = template_generation(old).saturating_add(changed.into());
     new.set(&TEMPLATE_GENERATION, generation.to_string());
 }
 
