@@ -147,6 +147,8 @@ def pruned(value: Any, shape: Shape) -> Any:
     """Returns a value without the fields that the Go server lacks."""
     if isinstance(value, list):
         return [pruned(item, element(shape)) for item in value]
+    if isinstance(value, dict) and "map" in shape:
+        return {name: pruned(member, element(shape)) for name, member in value.items()}
     if isinstance(value, dict) and (members := fields(shape)):
         return {name: pruned(member, members[name]) for name, member in value.items() if name in members}
     return value

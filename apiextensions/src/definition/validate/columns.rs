@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use apimachinery::{
     Value,
     meta::field_error::{FieldError, collect, is_full},
-    schema::{Schema, Shape, structural},
+    schema::structural,
     value::{Path, Segment},
 };
 
@@ -87,8 +87,8 @@ fn path_below(path: &str, below: &str, at: &Path<'_>) -> Option<FieldError> {
 const MAX_FIELDS: usize = 8;
 
 /// Validates selectableFields.
-pub(super) fn selectable_fields(fields: &Value, schema: &Schema, at: &Path<'_>) -> Vec<FieldError> {
-    let mut errors = Vec::new();
+pub(super) fn selectable_fields(fields: &Value, props: &Value, at: &Path<'_>) -> Vec<FieldError> {
+    let (schema, mut errors) = (structural::parse(props), Vec::new());
     let mut seen: HashSet<Vec<Segment>> = HashSet::new();
     for (i, field) in fields.as_array().unwrap_or_default().iter().enumerate() {
         if is_full(&errors) {
@@ -101,8 +101,8 @@ pub(super) fn selectable_fields(fields: &Value, schema: &Schema, at: &Path<'_>) 
             errors.push(FieldError::required(at, ""));
             continue;
         }
-        let (steps, target) = match structural::resolve_path(schema, path, false) {
-            Ok(found) => found,
+        let steps = match structural::resolve_path(&schema, path, false) {
+            Ok((steps, _)) => steps,
             Err(why) => {
                 errors.push(FieldError::invalid(at, path, format!("is an invalid path: {why}")));
                 continue;
@@ -111,7 +111,7 @@ pub(super) fn selectable_fields(fields: &Value, schema: &Schema, at: &Path<'_>) 
         if steps.first() == Some(&Segment::Field("metadata".into())) {
             errors.push(FieldError::invalid(at, path, "must not point to fields in metadata"));
         }
-        if !matches!(target.shape, Shape::String(_) | Shape::Boolean | Shape::Integer(_)) {
+        if !matches!(declared_type(props, &steps), Some("string" | "boolean" | "integer")) {
             let why = "must point to a field of type string, boolean or integer. Enum string fields and strings with \
                        formats are allowed.";
             errors.push(FieldError::invalid(at, path, why));
@@ -124,4 +124,13 @@ pub(super) fn selectable_fields(fields: &Value, schema: &Schema, at: &Path<'_>) 
         errors.push(FieldError::too_many(at, seen.len(), MAX_FIELDS));
     }
     errors
+}
+
+/// Returns the type of a field as it is written, which an int-or-string may have too.
+fn declared_type<'a>(props: &'a Value, steps: &[Segment]) -> Option<&'a str> {
+    let target = steps.iter().try_fold(props, |node, step| match step {
+        Segment::Field(name) => node.at(&["properties", name.as_str()]),
+        _ => node.get("additionalProperties"),
+    });
+    target?.str_at(&["type"])
 }

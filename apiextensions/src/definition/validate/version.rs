@@ -126,7 +126,7 @@ fn default_errors(schema: &Schema, default: &Value, at: &Path<'_>) -> Vec<FieldE
 /// Validates selectableFields against the schema they refer to. If they are `kept`, there may be any number.
 fn field_errors(fields: &Value, props: Option<&Value>, missing: &str, kept: bool, at: &Path<'_>) -> Vec<FieldError> {
     let Some(props) = props else { return vec![FieldError::invalid(at, "", missing)] };
-    let mut errors = columns::selectable_fields(fields, &structural::parse(props), at);
+    let mut errors = columns::selectable_fields(fields, props, at);
     errors.retain(|error| !(kept && error.kind == FieldErrorKind::TooMany));
     errors
 }
