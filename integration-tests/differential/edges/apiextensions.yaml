@@ -130,3 +130,31 @@ CustomResourceDefinition:
             g: {type: number, multipleOf: -1, default: 1}
             h: {type: array, x-kubernetes-list-type: set, items: *text, default: [a, a]}
             i: {type: array, items: {type: integer, format: int32}, minItems: 3, default: [4294967296, 1.5]}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            a: {type: string, minLength: 2, default: a}
+            b: {type: string, pattern: b, enum: [b], default: a}
+            c: {type: string, maxLength: 1, default: ab}
+            d: {type: array, items: *text, maxItems: 1, default: [a, b]}
+            e: {type: object, additionalProperties: false, maxProperties: 0, required: [b], default: {a: b}}
+            f: {type: integer, minimum: 1.5, maximum: 0.5, multipleOf: 2, default: 1}
+            g: {type: number, minimum: 1, maximum: 1, exclusiveMinimum: true, exclusiveMaximum: true, default: 1}
+            h: {type: integer, default: 0, x-kubernetes-validations: [{rule: 1 / self > 0}, {rule: dyn(self) + 'a' == 'a'}, {rule: a}]}
+- metadata: *named
+  spec:
+    <<: *spec
+    versions:
+    - <<: *v1
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            a: {x-kubernetes-preserve-unknown-fields: true, x-kubernetes-validations: [{rule: "true"}]}
+            b: {type: array, items: *text, x-kubernetes-validations: [{rule: "true", messageExpression: "self.map(a, a + a).join()"}]}
