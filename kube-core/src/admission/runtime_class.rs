@@ -31,7 +31,7 @@ impl Admission for RuntimeClass {
         }
         let Some(class) = self.class_of(a, pod).await? else { return Ok(()) };
         if let Some(fixed) = fixed(&class) {
-            match pod.at(&["spec", "overhead"]).filter(|own| !own.is_null()) {
+            match pod.at(&["spec", "overhead"]).filter(|own| !crate::defaults::is_empty(Some(own))) {
                 Some(own) if !same_amounts(own, fixed) => return Err(a.forbidden(pod, MISMATCH)),
                 _ => pod.set(&["spec", "overhead"], fixed.clone()),
             }

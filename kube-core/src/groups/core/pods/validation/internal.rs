@@ -83,21 +83,12 @@ pub(crate) fn shown_template(kind: &str, template: &Value) -> BadValue {
 /// Pretty-prints an object with these spec and status types. Set metadata fields appear next to them.
 pub(crate) fn pretty_object(spec: &str, status: &str, object: &Value) -> String {
     let (mut out, mut layout) = (String::new(), Indented(0));
-    let mut first = true;
     layout.open('{', &mut out);
-    let mut member = |name: &str, layout: &mut Indented, out: &mut String| {
-        layout.item(std::mem::take(&mut first), out);
+    let mut first = !write_metadata(object, &mut layout, &mut out);
+    for (name, key, kind) in [("Spec", "spec", spec), ("Status", "status", status)] {
+        layout.item(std::mem::take(&mut first), &mut out);
         out.push_str(&go_text::quote(name));
         out.push_str(layout.after_key());
-    };
-    for name in METADATA {
-        if let Some(value) = object.at(&["metadata", name]).filter(|value| !value.is_null()) {
-            member(name, &mut layout, &mut out);
-            layout.plain(value, &mut out);
-        }
-    }
-    for (name, key, kind) in [("Spec", "spec", spec), ("Status", "status", status)] {
-        member(name, &mut layout, &mut out);
         write(kind, object.get(key).unwrap_or(&Value::Null), &mut layout, &mut out);
     }
     layout.close('}', &mut out);
@@ -225,9 +216,13 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
         "?" => write_selector(value, layout, out),
         name => {
             layout.open('{', out);
-            for (i, member) in members(name).split(' ').enumerate() {
+            let mut first = true;
+            if name == "PersistentVolumeClaimTemplate" {
+                first = !write_metadata(value, layout, out);
+            }
+            for member in members(name).split(' ') {
                 let (go, api, kind) = parse(member);
-                layout.item(i == 0, out);
+                layout.item(std::mem::take(&mut first), out);
                 out.push_str(&go_text::quote(go));
                 out.push_str(layout.after_key());
                 let held = value.get(&api).unwrap_or(&Value::Null);
@@ -236,6 +231,20 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
             layout.close('}', out);
         }
     }
+}
+
+/// Writes the metadata fields that are set, which upstream embeds in the object. Returns whether there were any.
+fn write_metadata(object: &Value, layout: &mut impl Layout, out: &mut String) -> bool {
+    let mut any = false;
+    for name in METADATA {
+        if let Some(value) = object.at(&["metadata", name]).filter(|value| !value.is_null()) {
+            layout.item(!std::mem::replace(&mut any, true), out);
+            out.push_str(&go_text::quote(name));
+            out.push_str(layout.after_key());
+            layout.plain(value, out);
+        }
+    }
+    any
 }
 
 fn write_selector(selector: &Value, layout: &mut impl Layout, out: &mut String) {
