@@ -216,10 +216,7 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
         "?" => write_selector(value, layout, out),
         name => {
             layout.open('{', out);
-            let mut first = true;
-            if name == "PersistentVolumeClaimTemplate" {
-                first = !write_metadata(value, layout, out);
-            }
+            let mut first = !(name == "PersistentVolumeClaimTemplate" && write_metadata(value, layout, out));
             for member in members(name).split(' ') {
                 let (go, api, kind) = parse(member);
                 layout.item(std::mem::take(&mut first), out);
