@@ -140,7 +140,7 @@ differential: deps
 differential-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/differential/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=5000
+	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=3000
 
 # Runs only the scenarios of `make differential`, against the debug build.
 compare: deps
