@@ -16,8 +16,7 @@ pub(super) const RULES: Rules =
 /// Gives an unnamed limit range a unique name.
 fn name(_cx: &WriteContext<'_>, range: &mut Value) {
     if range.str_at(&["metadata", "name"]).unwrap_or_default().is_empty() {
-        let uid = range.at(&["metadata", "uid"]).cloned().unwrap_or_default();
-        range.set(&["metadata", "name"], uid);
+        range.set(&["metadata", "name"], uuid::Uuid::new_v4().to_string());
     }
 }
 

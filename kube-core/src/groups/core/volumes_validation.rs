@@ -146,7 +146,7 @@ pub(crate) fn spec(spec: &Field<'_>, name: Option<&str>, errors: &mut Errors) {
         mode.forbidden("may not specify volumeMode other than Filesystem in the context of inline volumes", errors);
     }
     let class = spec.at("volumeAttributesClassName");
-    if class.is_set() {
+    if class.is_set() && !is_inline {
         if class.is_empty() {
             class.required("an empty string is disallowed", errors);
         } else {

@@ -5,8 +5,8 @@ use registry::{features::Features, resource::WriteContext};
 
 use super::validation;
 use crate::{
-    defaults::{is_empty, pointer, within},
-    groups::core::pods::warnings::renamed,
+    defaults::{is_empty, pointer, round, within},
+    groups::core::pods::{volumes, warnings::renamed},
     strategy::{FeatureRules, Rules, restore},
     validation::Field,
 };
@@ -95,6 +95,7 @@ pub(super) const ATTACHMENTS: Rules = Rules::STATUS
     .conditional()
     .returns_deleted()
     .status_alone()
+    .defaults(attachment)
     .validate(validation::attachment)
     .validate_update(validation::attachment_update)
     .validate_status(validation::attachment_status);
@@ -110,6 +111,14 @@ pub(super) const CAPACITIES: Rules = Rules::PLAIN
 /// Rules for volume attributes classes.
 pub(super) const ATTRIBUTES_CLASSES: Rules =
     Rules::PLAIN.returns_deleted().validate(validation::attributes).validate_update(validation::attributes_update);
+
+fn attachment(attachment: &mut Value) {
+    let inline = |volume: &mut Value| {
+        round(volume, "capacity");
+        volumes::source(volume);
+    };
+    within(attachment, "spec", |spec| within(spec, "source", |source| within(source, "inlineVolumeSpec", inline)));
+}
 
 fn driver(driver: &mut Value) {
     within(driver, "spec", |spec| {

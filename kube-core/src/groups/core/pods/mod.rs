@@ -16,7 +16,7 @@ mod strategy;
 pub(crate) mod template;
 pub(crate) mod validation;
 mod volume_path_conflicts;
-pub(super) mod volumes;
+pub(crate) mod volumes;
 pub(crate) mod warnings;
 
 pub(crate) use binding::Binding;
