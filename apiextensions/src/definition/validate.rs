@@ -9,7 +9,7 @@ mod parts;
 mod status;
 mod version;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use apimachinery::{
     Value, go_text,
@@ -145,13 +145,15 @@ fn spec(definition: &Value, rules: &Rules<'_>) -> Vec<FieldError> {
         let why = "must be false in order to use defaults in the schema";
         errors.push(FieldError::invalid(at.field("preserveUnknownFields"), true, why));
     }
-    let mut seen = HashSet::new();
+    // Of versions with the same name, the first decides whether there is a status subresource.
+    let mut has_status = HashMap::new();
     let (mut stored, mut unique) = (0, true);
     for (i, version) in Definition(definition).versions().enumerate() {
         let here = versions.index(i);
         stored += usize::from(version.is_storage());
         let name = version.name();
-        unique &= seen.insert(name.clone());
+        unique &= !has_status.contains_key(&name);
+        let has_status = *has_status.entry(name.clone()).or_insert(version.has_status());
         let problems = names::dns1035_label(&name);
         if !problems.is_empty() && !is_full(&errors) {
             errors.push(FieldError::invalid(here.field("name"), &name, problems.join(",")));
@@ -160,7 +162,7 @@ fn spec(definition: &Value, rules: &Rules<'_>) -> Vec<FieldError> {
             continue;
         }
         errors.extend(version::deprecation(version, &here));
-        errors.extend(version::own_parts(version, &parts, rules, &here));
+        errors.extend(version::own_parts(version, has_status, &parts, rules, &here));
     }
     let shown = || BadValue::verbatim(parts.versions_text(definition));
     if !unique {

@@ -41,11 +41,17 @@ pub(super) fn deprecation(version: Version<'_>, at: &Path<'_>) -> Vec<FieldError
 }
 
 /// Validates the parts that a version does not share with the others.
-pub(super) fn own_parts(version: Version<'_>, parts: &Parts<'_>, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
+pub(super) fn own_parts(
+    version: Version<'_>,
+    has_status: bool,
+    parts: &Parts<'_>,
+    rules: &Rules<'_>,
+    at: &Path<'_>,
+) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let own = |key: &str| parts.own(version.0, key);
     if let Some(schema) = own("schema") {
-        let judged = Judged { status_subresource: version.has_status(), kept: rules.keeps_schema(version) };
+        let judged = Judged { status_subresource: has_status, kept: rules.keeps_schema(version) };
         errors.extend(schema_errors(schema, judged, rules, &at.field("schema")));
     }
     if let Some(subresources) = own("subresources") {
