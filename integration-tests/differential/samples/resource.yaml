@@ -6,7 +6,7 @@ anchors:
 - &selectors [{cel: {expression: "device.driver == 'a'"}}]
 # The Go server sees a change when a patch rewrites the notation of parameters, and `{}` has only one.
 - &opaque {driver: a.example.com, parameters: {}}
-- &exact {deviceClassName: a, selectors: *selectors, count: 2, tolerations: [{key: a, operator: Exists, effect: NoSchedule}], capacity: {requests: {a: "1"}}}
+- &exact {deviceClassName: a, selectors: *selectors, count: 2, capacity: {requests: {a: "1"}}}
 - &first {name: b, firstAvailable: [{name: a, deviceClassName: a, allocationMode: All}]}
 - &devices
   requests: [{name: a, exactly: *exact}, *first]
@@ -38,6 +38,7 @@ ResourceClaim:
 v1beta1/ResourceClaim:
 - {spec: {devices: *flat}, status: *status}
 ResourceClaimTemplate:
+- spec: {spec: {devices: {requests: [{name: a, exactly: {<<: *exact, tolerations: [{key: a, operator: Exists, effect: NoSchedule}]}}]}}}
 - spec: {metadata: {labels: {a: b}}, spec: {devices: *devices}}
 v1beta1/ResourceClaimTemplate:
 - spec: {spec: {devices: *flat}}

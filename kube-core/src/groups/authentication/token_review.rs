@@ -21,7 +21,9 @@ impl Judge for TokenReview {
     }
 
     async fn judge(&self, review: &mut Review<'_>) -> Result<(), Status> {
-        let token = Str::from(review.object.str_at(&["spec", "token"]).unwrap_or_default());
+        let sent = review.object.str_at(&["spec", "token"]).unwrap_or_default();
+        // Upstream reads the token as it reads a header, so one that was read from a file may end in a line break.
+        let token = Str::from(sent.trim_end().split(' ').next().filter(|word| !word.is_empty()).unwrap_or(sent));
         if token.is_empty() {
             return Err(Status::bad_request("token is required for TokenReview in authentication"));
         }

@@ -5,11 +5,16 @@ use apimachinery::Value;
 use super::{levels, validation};
 use crate::{
     defaults::{number, pointer, within},
-    strategy::Rules,
+    strategy::{Rules, restore, restore_metadata},
 };
 
 /// Rules under which a status update changes nothing else.
-const STATUS_ALONE: Rules = Rules::WORKLOAD.status_alone();
+const STATUS_ALONE: Rules = Rules::WORKLOAD.status_alone().status_update(|_, new, old| {
+    restore_metadata(new, old);
+    for member in ["generateName", "deletionGracePeriodSeconds"] {
+        restore(new, old, &["metadata", member]);
+    }
+});
 
 /// Rules for flow schemas.
 pub(super) const FLOW_SCHEMAS: Rules = STATUS_ALONE
