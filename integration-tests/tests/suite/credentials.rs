@@ -220,6 +220,7 @@ fn forged_tokens_are_nobodys() {
         std::thread::yield_now();
     }
     assert_eq!(status(&key.sign_with(&json!({"alg": "ES256"}), &good)), 200);
+    assert_eq!(review("admintoken\n")["authenticated"], true, "a reviewed token is trimmed");
 
     let other = TokenKey::new("k");
     let public_secret = key.public_pem();
