@@ -104,7 +104,8 @@ def _field(random: Random, name: str, depth: int) -> Json:
     field: Json
     if name in CONTAINERS:
         inner = generate(random, depth + 1)
-        lists, maps = {"type": "array", "items": inner | {"nullable": True}}, {"type": "object", "additionalProperties": inner}
+        lists = {"type": "array", "items": inner | {"nullable": True}}
+        maps = {"type": "object", "additionalProperties": inner}
         field = {"object": inner, "list": lists, "map": maps}[name]
     else:
         field = {"type": SCALARS[name[0]][0]}
