@@ -64,7 +64,7 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     if ours.status != go.status:
         if (ours.ok and go_causes) or (go.ok and our_causes):
             return list(_unmatched("cause", our_causes, go_causes))
-        return [Difference("status", _outcome(ours), _outcome(go))]
+        return [Difference("status", outcome(ours), outcome(go))]
     found = list(_unmatched("cause", our_causes, go_causes))
     bodies = [ours.body, go.body]
     if our_causes or go_causes:
@@ -94,7 +94,8 @@ def _without_causes(body: Any, *, keep_message: bool) -> Any:
     return body | {"details": details} | ({} if keep_message else {"message": ""})
 
 
-def _outcome(answer: Answer) -> str:
+def outcome(answer: Answer) -> str:
+    """Returns the status, with the message of a failure."""
     if not answer.status:
         return "0   no response"
     message = answer.body.get("message", "") if isinstance(answer.body, dict) else answer.body

@@ -1,5 +1,6 @@
 """Runs the steps of one case on both servers, compares the answers, and removes what the case made."""
 
+import functools
 import itertools
 import json
 import time
@@ -7,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
+from . import comparison
 from .accepted import Accepted
 from .answers import Answer, Variables
 from .comparison import Difference, differences
@@ -127,10 +129,15 @@ class Session:
             self._created[side].pop(variables.fill(step.path), None)
         return answer
 
+    def _context(self, exchange: Exchange) -> str:
+        """Returns the text in which an accepted difference's request is searched."""
+        outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
+        return f"{self._pair.setting} {self.title} => {outcome}\n{exchange.step}"
+
     def _judge(self, exchange: Exchange) -> None:
         ours, go, step = exchange.ours, exchange.go, exchange.step
         for difference in differences(ours, go):
-            line = self._pair.accepted.find(difference, lambda: f"{self._pair.setting} {self.title}\n{step}")
+            line = self._pair.accepted.find(difference, functools.cache(lambda: self._context(exchange)))
             if line is None:
                 exchange.unexplained.append(difference)
             changes_state = line.ends_case if line else difference.place.startswith("body")
