@@ -115,6 +115,9 @@ impl TokenRequests {
         let (namespace, name) = (Meta::of(account).namespace(), text("name"));
         let mut binding = Binding::default();
         let object = match (group, text("kind")) {
+            ("", "Pod" | "Secret" | "Node") if name.is_empty() => {
+                return Err(Status::bad_request("Name parameter required.".to_owned()));
+            }
             ("", "Pod") => {
                 let pod = self.lookup.pods.get_value(namespace, name).await?;
                 let account = Meta::of(account).name();

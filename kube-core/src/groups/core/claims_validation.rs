@@ -96,7 +96,7 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
 fn tolerate_old(old: &Field<'_>, found: usize, errors: &mut Errors) {
     let had_group = ["dataSource", "dataSourceRef"]
         .into_iter()
-        .any(|source| old.value().at(&["spec", source, "apiGroup"]).is_some());
+        .any(|source| old.value().at(&["spec", source, "apiGroup"]).is_some_and(|group| !group.is_null()));
     let mut of_selector = errors.afresh();
     old.at("spec").at("selector").label_selector(&mut of_selector);
     errors.retain(found, |error| {

@@ -53,8 +53,10 @@ fn create(_cx: &WriteContext<'_>, namespace: &mut Value) {
         finalizers.push(Value::from("kubernetes"));
         namespace.set(&["spec", "finalizers"], finalizers);
     }
-    // The name may have been generated after the defaults were computed.
-    defaults(namespace);
+    // The name may have been generated after the defaults were computed. An invalid one is not reported as a label too.
+    if names::dns1123_label(namespace.str_at(&["metadata", "name"]).unwrap_or_default()).is_empty() {
+        defaults(namespace);
+    }
 }
 
 /// Returns whether the namespace can be removed. Its finalizers hold it until its content is gone.

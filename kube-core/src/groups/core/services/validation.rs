@@ -220,7 +220,14 @@ pub(super) fn cluster_ips(service: &Field<'_>, old: Option<&Field<'_>>, errors: 
         return;
     }
     let texts = view.cluster_ips();
-    if texts.len() > 1 && !is_dual(&texts) {
+    let unparsed = texts.iter().enumerate().find(|(_, ip)| texts.len() > 1 && family_of(ip).is_none());
+    if let Some((i, ip)) = unparsed {
+        errors.push(FieldError::internal(
+            ips,
+            format!("failed to check for dual stack with error:invalid IP[{i}]: {ip}"),
+        ));
+    }
+    if texts.len() > 1 && (unparsed.is_some() || !is_dual(&texts)) {
         ips.invalid("may specify no more than one IP for each IP family", errors);
     }
     if view.is_headless() {
