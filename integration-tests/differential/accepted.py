@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -56,7 +56,7 @@ class Accepted:
 
     def find(self, difference: Difference, request: Callable[[], str]) -> Line | None:
         """Returns the first line that covers a difference, or the last of the masks that cover it together."""
-        ours, go, masks = difference.ours, difference.go, []
+        ours, go, masks = list(difference.ours), list(difference.go), []
         for line in self.lines:
             if (
                 line.place.fullmatch(difference.place)
@@ -67,9 +67,16 @@ class Accepted:
                 if not line.is_mask:
                     self.uses[line.origin] += 1
                     return line
-                ours, go = line.ours.sub("", ours), line.go.sub("", go)
+                _blank(ours, line.ours.finditer(difference.ours))
+                _blank(go, line.go.finditer(difference.go))
                 masks.append(line.origin)
-                if ours == go:
+                if "".join(ours) == "".join(go):
                     self.uses.update(masks)
                     return line
         return None
+
+
+def _blank(characters: list[str], matches: Iterable[re.Match[str]]) -> None:
+    """Keeps the positions, so that the order of the masks does not matter."""
+    for found in matches:
+        characters[found.start() : found.end()] = [""] * len(found[0])

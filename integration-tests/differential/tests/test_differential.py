@@ -90,6 +90,10 @@ class Tables(unittest.TestCase):
         found = [bool(table.find(Difference("cause", *pair), str)) for pair in pairs]
         self.assertEqual(found, [True, True, False, False])
 
+    def test_masks_may_overlap(self):
+        table = accepted.Accepted(accepted.parse("t", "*\t*\t1\t1\tmask\tnewer\n*\t*\tb1\t^\tmask\tnewer"))
+        self.assertTrue(table.find(Difference("cause", "a1b1", "a1"), str))
+
     def test_reason_is_required(self):
         self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
         self.assertTrue(accepted.Accepted.load().lines)
