@@ -147,9 +147,10 @@ compare: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
 	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --families=scenarios $(ARGS)
 
-# Compares this server with the Go server on everything that Go stores, including an old release.
+# Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
+# of webhooks.
 interop: deps
-	cargo test --workspace --test suite stored_objects -- --ignored
+	cargo test --workspace --test suite -- --ignored stored_objects:: reviews::
 
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
 fuzz:

@@ -154,6 +154,7 @@ fn flags(dir: &Path, webhook: &Webhook) -> Vec<String> {
         "--authentication-token-webhook-version=v1".into(),
         "--authorization-webhook-version=v1".into(),
         "--authorization-mode=Webhook".into(),
+        "--api-audiences=a.test".into(),
         "--enable-admission-plugins=ImagePolicyWebhook".into(),
         "--disable-admission-plugins=ServiceAccount".into(),
         "--runtime-config=imagepolicy.k8s.io/v1alpha1=true".into(),
@@ -197,8 +198,15 @@ fn outcome(port: u16, review: &Review, number: usize, script: &Mutex<Script>) ->
     format!("{} {warnings:?} {}", reply.status, seen.split(" in scheme ").next().unwrap_or_default())
 }
 
+/// Returns whether two outcomes differ only as docs/compatibility.md says of responses.
+fn is_documented(ours: &str, go: &str) -> bool {
+    let verdict = |outcome: &str| (outcome[..3].to_owned(), outcome.contains("seen"));
+    let is_worded_apart = ours.contains("of type []uint8") || ours.contains("converting (v1.Status) to");
+    (is_worded_apart && verdict(ours) == verdict(go)) || ours.replace(r#"{"k":[]}"#, r#"{"k":null}"#) == go
+}
+
 #[test]
-#[ignore = "takes minutes; run it with --ignored after changing how responses are decoded"]
+#[ignore = "takes minutes; `make interop` runs it"]
 fn responses_are_read_as_go_reads_them() {
     let script = Arc::new(Mutex::new(Script::default()));
     let webhook = Webhook::serve(&["127.0.0.1"], {
@@ -227,7 +235,11 @@ fn responses_are_read_as_go_reads_them() {
         }
         for body in bodies(&review.valid) {
             let [ours, go] = outcomes(&body);
-            if ours != go {
+            // Differs: of two responses in one ConversionReview, the last counts.
+            let is_refused = review.name == "/conversion" && body.contains(r#","response":{},"status":{}"#);
+            if is_refused {
+                assert!(ours.contains("expected response.uid"), "{ours}");
+            } else if ours != go && !is_documented(&ours, &go) {
                 differences.push(format!("{body}\n  ours: {ours}\n  Go:   {go}"));
             }
         }
