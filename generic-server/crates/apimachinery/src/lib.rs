@@ -17,6 +17,7 @@
 //! assert_eq!((info.verb_name(), &*info.resource, &*info.subresource), ("get", "pods", "log"));
 //! ```
 
+pub mod base64;
 pub mod codec;
 pub mod config;
 pub mod go_text;

@@ -1,6 +1,5 @@
 //! Codecs between bytes and values: JSON, YAML, Kubernetes protobuf, CBOR.
 
-pub mod base64;
 pub mod cbor;
 mod media;
 pub mod pem;
@@ -10,4 +9,7 @@ pub mod yaml;
 
 pub use media::Media;
 
-pub use crate::json::{self, scan};
+pub use crate::{
+    base64,
+    json::{self, scan},
+};

@@ -266,7 +266,7 @@ impl Decoder<'_> {
     }
 
     fn bytes(&mut self, text: Str) -> Result<Value, DecodeError> {
-        Ok(match crate::codec::base64::normalize(&text) {
+        Ok(match crate::base64::normalize(&text) {
             Ok(packed) => Value::String(packed),
             Err(error) => {
                 self.wrong.get_or_insert_with(|| DecodeError(error.to_string()));
@@ -376,7 +376,7 @@ fn quantity(value: Value) -> Result<Value, DecodeError> {
 /// Normalizes base64 like a Go round trip, which accepts and drops line breaks and spare trailing bits. On error,
 /// returns the offset of the invalid byte.
 pub fn packed_base64(text: &Str) -> Result<Str, usize> {
-    crate::codec::base64::normalize(text).map_err(|error| error.offset)
+    crate::base64::normalize(text).map_err(|error| error.offset)
 }
 
 #[cfg(test)]
