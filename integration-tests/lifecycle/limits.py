@@ -182,7 +182,7 @@ LIMITS = [
     Limit("key", 4096, _key),
     Limit("object-nesting", 10_000, _nesting, weight=2),
     Limit("schema-nesting", 512, _schema_levels, margin=8),
-    # A JSON request is not limited, but its object is also served as protobuf, and may be stored so.
+    # Protobuf's usual limit. An object beyond it is still served as protobuf, and may be stored so.
     Limit(
         "protobuf-nesting",
         100,

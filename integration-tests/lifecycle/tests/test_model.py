@@ -16,7 +16,6 @@ from lifecycle.violation import Violation
 DOCUMENTED = {
     "Nesting of an object": ["object-nesting"],
     "Nesting of a CRD schema": ["schema-nesting"],
-    "Nesting of protobuf": ["protobuf-nesting"],
     "Header names": ["header-names"],
     "CEL expression": ["expression-length", "expression-nesting"],
     "Regular expression": ["pattern-nesting"],
