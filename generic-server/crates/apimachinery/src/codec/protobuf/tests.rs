@@ -15,7 +15,7 @@ fn packed(text: &str) -> Vec<u8> {
 }
 
 fn show(value: &Value) -> String {
-    String::from_utf8(json::encode(value)).expect("UTF-8")
+    json::encode_text(value)
 }
 
 /// Loads a recording of upstream's output.
