@@ -6,6 +6,8 @@ use std::{
     path::Path,
 };
 
+use x509::pem::{encode_certificate, encode_private_key};
+
 use crate::transport::CertificateFiles;
 
 /// Returns `apiserver.crt` and `apiserver.key` in a directory. Unless both exist, it creates them, for localhost.
@@ -18,7 +20,8 @@ pub(super) fn ensure(directory: &Path) -> io::Result<CertificateFiles> {
     fs::create_dir_all(directory)?;
     let names = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let made = rcgen::generate_simple_self_signed(names).map_err(io::Error::other)?;
-    for (path, pem) in [(&files.key, made.signing_key.serialize_pem()), (&files.certificate, made.cert.pem())] {
+    let key = encode_private_key(made.signing_key.serialized_der());
+    for (path, pem) in [(&files.key, key), (&files.certificate, encode_certificate(made.cert.der()))] {
         let mut file = tempfile::NamedTempFile::new_in(directory)?; // mode 0600
         file.write_all(pem.as_bytes())?;
         file.as_file().sync_all()?;

@@ -7,9 +7,9 @@ use std::{
 };
 
 use flate2::{Compression, write::GzEncoder};
-use jemalloc_pprof::{StackProfile, WeightedStack};
 use mappings::MAPPINGS;
 use pprof::{ProfilerGuardBuilder, UnresolvedReport};
+use pprof_util::{StackProfile, WeightedStack};
 use prost::Message;
 
 use crate::ProfileError;

@@ -2,18 +2,20 @@
 
 use std::io;
 
-use jemalloc_pprof::PROF_CTL;
-
 use crate::ProfileError;
+#[cfg(all(target_os = "linux", not(feature = "jemalloc")))]
+use crate::own_jemalloc::dump;
 
 /// Returns the memory in use by allocation stack, as a gzipped pprof `Profile` in bytes.
 ///
 /// # Errors
 /// Allocator profiling is off, or a temporary file cannot be created.
 pub async fn heap() -> Result<Vec<u8>, ProfileError> {
-    let made = tokio::task::spawn_blocking(|| {
-        let control = PROF_CTL.as_ref().ok_or(ProfileError::NoHeapProfiler)?;
-        control.blocking_lock().dump_pprof().map_err(|why| ProfileError::Heap(why.into()))
-    });
-    made.await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(dump).await.map_err(io::Error::other)?
+}
+
+#[cfg(any(not(target_os = "linux"), feature = "jemalloc"))]
+fn dump() -> Result<Vec<u8>, ProfileError> {
+    let control = jemalloc_pprof::PROF_CTL.as_ref().ok_or(ProfileError::NoHeapProfiler)?;
+    control.blocking_lock().dump_pprof().map_err(|why| ProfileError::Heap(why.into()))
 }

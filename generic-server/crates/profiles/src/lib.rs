@@ -7,6 +7,8 @@
 
 mod cpu;
 mod heap;
+#[cfg(all(target_os = "linux", any(test, not(feature = "jemalloc"))))]
+mod own_jemalloc;
 
 pub use cpu::cpu;
 pub use heap::heap;

@@ -169,8 +169,17 @@ impl Pem {
 
 /// Encodes a certificate as PEM (RFC 7468).
 pub fn encode_certificate(der: &[u8]) -> String {
+    encode("CERTIFICATE", der)
+}
+
+/// Encodes a PKCS #8 private key as PEM.
+pub fn encode_private_key(der: &[u8]) -> String {
+    encode("PRIVATE KEY", der)
+}
+
+fn encode(label: &str, der: &[u8]) -> String {
     let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
-    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 impl PemError {
