@@ -40,6 +40,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--groups", type=words, help="API groups by their first word, such as core,apps,rbac")
     add("--kinds", type=words, help="such as pods, Service or autoscaling/v1/horizontalpodautoscalers")
     add("--families", type=words, help=f"of {','.join(FAMILIES)} (default: all, but no scenarios with a selection)")
+    add("--seeded-only", action="store_true", help="leave out the cases that no seed changes")
     add("--seeds", type=seed_list, default=[1], help="such as 1,4-6; they share the requests and the seconds")
     add("--requests", type=int, help="start no case after this many (default: 20,000, unless --seconds is given)")
     add("--seconds", type=float, default=1e9, help="start no case after this time")

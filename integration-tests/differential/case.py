@@ -62,11 +62,13 @@ class Case:
         self._collect(resource, body, answer)
         return answer
 
-    def write_all(self, resource: Resource, method: str, writes: list[tuple[str, Any]], query: Json) -> list[Answer]:
+    def write_all(
+        self, resource: Resource, method: str, writes: list[tuple[str, Any]], query: Json, media_type: str = ""
+    ) -> list[Answer]:
         """Sends objects to paths, like `write`. None may change a server's state."""
         if self.has_webhook:
-            return [self.write(resource, method, path, body, query) for path, body in writes]
-        steps = [self._write_step(resource, method, path, body, query, "") for path, body in writes]
+            return [self.write(resource, method, path, body, query, media_type) for path, body in writes]
+        steps = [self._write_step(resource, method, path, body, query, media_type) for path, body in writes]
         answers = [self._note(exchange) for exchange in self.session.send_together(steps)]
         for (_, body), answer in zip(writes, answers, strict=True):
             self._collect(resource, body, answer)

@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import gc
 import json
 import random
 import time
@@ -64,9 +65,13 @@ class Run:
 
     def _run_seeds(self) -> None:
         arguments, resources = self._arguments, self._resources()
-        self._run_cases(plan.fixed_cases([it for it in arguments.families if it == "scenarios"], resources))
+        # Cases make many objects, but few cycles.
+        gc.freeze()
+        gc.set_threshold(100_000)
+        fixed = [] if arguments.seeded_only else arguments.families
+        self._run_cases(plan.fixed_cases([it for it in fixed if it == "scenarios"], resources))
         self._install()
-        self._run_cases(plan.fixed_cases([it for it in arguments.families if it != "scenarios"], resources))
+        self._run_cases(plan.fixed_cases([it for it in fixed if it != "scenarios"], resources))
         for seed in arguments.seeds:
             for resource in resources:
                 resource.corpus, resource.reached = [], shapes.Fields()

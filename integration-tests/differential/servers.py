@@ -38,6 +38,9 @@ PROFILES = {
     "all": ["--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true"],
 }
 ETCD_URL = f"http://{HOST}:20010"
+GODEBUG = "madvdontneed=0,asyncpreemptoff=1"
+# For requests that are sent together.
+CONNECTIONS = 25
 
 
 class Server(Process):
@@ -46,7 +49,8 @@ class Server(Process):
     def __init__(self, name: str, directory: Path, port: int, command: list[str]) -> None:
         super().__init__(name, directory)
         self.arguments = [*command, f"--secure-port={port}", *FLAGS]
-        self.connection = Connection(port)
+        self.connections = [Connection(port) for _ in range(CONNECTIONS)]
+        self.connection = self.connections[0]
 
     def call(self, method: str, path: str, body: Any = None, media_type: str = JSON) -> Reply:
         """Sends a request that is not compared."""
@@ -76,7 +80,7 @@ class Servers:
     def __init__(self, directory: Path, ours: list[str] | None, go: list[str]) -> None:
         write_server_files(directory)
         # Go programs spend less CPU time with fewer collections and no idle threads.
-        os.environ.update(GOGC="600", GOMEMLIMIT="1500MiB", GOMAXPROCS="1", GODEBUG="madvdontneed=0")
+        os.environ.update(GOGC="600", GOMEMLIMIT="1500MiB", GOMAXPROCS="1", GODEBUG=GODEBUG)
         self._directory, self._seconds = directory, defaultdict[str, float](float)
         self._etcd = Process("etcd", directory)
         self._etcd.arguments = [os.environ.get("ETCD", "etcd"), "--data-dir=etcd", "--unsafe-no-fsync"]
@@ -100,8 +104,8 @@ class Servers:
             process.end()
             self._seconds[process.name] += sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
             (self._directory / f"{process.name}.log").unlink(missing_ok=True)
-        for server in (self.ours, self.go):
-            server.connection.close()
+        for connection in self.ours.connections + self.go.connections:
+            connection.close()
         for store in ("data", "etcd"):
             shutil.rmtree(self._directory / store, ignore_errors=True)
 

@@ -3,6 +3,7 @@
 import functools
 import itertools
 import json
+import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -12,7 +13,7 @@ from . import comparison
 from .accepted import Accepted
 from .answers import Answer, Variables
 from .comparison import Difference, differences
-from .servers import Server
+from .servers import CONNECTIONS, Server
 from .steps import JSON, MERGE, WEBHOOK_PATCH, Step
 from .webhook import Webhook
 from .wire import Reply
@@ -81,15 +82,17 @@ class Session:
         return exchange
 
     def send_together(self, steps: list[Step]) -> Iterator[Exchange]:
-        """Runs steps that change nothing and call no webhook. All parties spend less time on requests in a row."""
-        encoded = [self._encode(step) for step in steps]
-        sides = [(it.connection, [pair[side] for _, pair in encoded]) for side, it in enumerate(self._pair.servers)]
-        for connection, requests in sides:
-            connection.send(b"".join(requests))
-        replies = [connection.receive_all(requests) for connection, requests in sides]
-        for (step, _), *both in zip(encoded, *replies, strict=True):
-            self._pair.webhook.reviews.clear()
-            yield self._record(step, both)
+        """Runs steps that change nothing and call no webhook. All parties spend less time on concurrent requests."""
+        for start in range(0, len(steps), CONNECTIONS):
+            encoded = [self._encode(step) for step in steps[start : start + CONNECTIONS]]
+            sides = [server.connections[: len(encoded)] for server in self._pair.servers]
+            for side, connections in enumerate(sides):
+                for connection, (_, requests) in zip(connections, encoded, strict=True):
+                    connection.send(requests[side])
+            replies = [[connection.receive() for connection in connections] for connections in sides]
+            for (step, _), *both in zip(encoded, *replies, strict=True):
+                self._pair.webhook.reviews.clear()
+                yield self._record(step, both)
 
     def close(self) -> None:
         """Deletes the objects that the case made."""
@@ -137,12 +140,21 @@ class Session:
     def _judge(self, exchange: Exchange) -> None:
         ours, go, step = exchange.ours, exchange.go, exchange.step
         for difference in differences(ours, go):
-            line = self._pair.accepted.find(difference, functools.cache(lambda: self._context(exchange)))
+            context = functools.cache(lambda: self._context(exchange))
+            line = self._pair.accepted.find(_with_new_version(difference, step), context)
             if line is None:
                 exchange.unexplained.append(difference)
             changes_state = line.ends_case if line else difference.place.startswith("body")
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
+
+
+def _with_new_version(difference: Difference, step: Step) -> Difference:
+    """Calls the version that this step first returned `$new`, so that a table can say which server wrote."""
+    if difference.place != "body.metadata.resourceVersion":
+        return difference
+    ours, go = (re.sub(rf"^\$rv{step.number}x*$", "$new", it) for it in (difference.ours, difference.go))
+    return replace(difference, ours=ours, go=go)
 
 
 def _await(server: Server, step: Step, request: bytes) -> Reply:

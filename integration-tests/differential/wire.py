@@ -3,6 +3,7 @@
 import contextlib
 import io
 import socket
+import time
 from dataclasses import dataclass, field
 
 from chaos.client import TLS
@@ -25,11 +26,15 @@ class Connection:
     """A persistent connection, which is opened again after a failure."""
 
     def __init__(self, port: int) -> None:
-        self._port = port
+        self._port, self._used = port, 0.0
         self._open: tuple[socket.socket, io.BufferedIOBase] | None = None
 
     def send(self, request: bytes) -> None:
         """Sends a request. A failure shows in `receive`."""
+        # A server closes a connection that was idle for long.
+        if time.monotonic() - self._used > TIMEOUT:
+            self.close()
+        self._used = time.monotonic()
         with contextlib.suppress(OSError):
             if self._open is None:
                 plain = socket.create_connection((HOST, self._port), TIMEOUT)
@@ -45,16 +50,6 @@ class Connection:
         except (OSError, ValueError):
             self.close()
             return Reply()
-
-    def receive_all(self, requests: list[bytes]) -> list[Reply]:
-        """Reads the responses to requests that were sent together. After a failure, sends the rest one by one."""
-        replies: list[Reply] = []
-        while len(replies) < len(requests) and self._open and (reply := self.receive()).status:
-            replies.append(reply)
-        for request in requests[len(replies) :]:
-            self.send(request)
-            replies.append(self.receive())
-        return replies
 
     def close(self) -> None:
         """Closes the connection."""

@@ -61,12 +61,11 @@ def definitions(case: Case, resource: Resource) -> None:
     """Creates generated CRDs and variations of their schemas, as dry runs."""
     for _ in range(4):
         crd = definition(case.rng)
-        case.write(resource, "POST", resource.path, crd, DRY_RUN)
         version = crd["spec"]["versions"][0]
         variations = case.variations(version["schema"]["openAPIV3Schema"], {"ref": SCHEMA})
-        for _ in range(5):
-            versions = [version | {"schema": {"openAPIV3Schema": variations.next()}}]
-            case.write(resource, "POST", resource.path, crd | {"spec": crd["spec"] | {"versions": versions}}, DRY_RUN)
+        versions = [version | {"schema": {"openAPIV3Schema": variations.next()}} for _ in range(5)]
+        bodies = [crd, *(put(crd, ("spec", "versions"), [it]) for it in versions)]
+        case.write_all(resource, "POST", [(resource.path, body) for body in bodies], DRY_RUN)
 
 
 def custom(case: Case, resource: Resource) -> None:

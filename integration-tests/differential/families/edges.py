@@ -71,8 +71,7 @@ def _vary(case: Case, resource: Resource, request: tuple[str, str, str], body: J
     method, path, media_type = request
     if count:
         variations = case.variations(body, resource.shape, "status" if "status" in body else "spec")
-        for _ in range(count):
-            case.write(resource, method, path, variations.next(), DRY_RUN, media_type)
+        case.write_all(resource, method, [(path, variations.next()) for _ in range(count)], DRY_RUN, media_type)
 
 
 def _whole(resource: Resource, written: Json, name: str) -> Json:
