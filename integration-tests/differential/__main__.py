@@ -35,7 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--go", type=Path, help="the Go server (default: that of tools/go-peers)")
     add("--emulated-version", help="the version that both serve (default: that of the Go server)")
     add("--go-against-go", action="store_true", help="use a second Go server as ours, to find this tool's own noise")
-    add("--profile", choices=PROFILES, default="default", help="`all` enables every API and feature gate")
+    add("--profile", choices=PROFILES, default="default", help="the APIs and feature gates to enable")
     add("--flag", action="append", default=[], help="another flag for both servers, as --flag=--name=value")
     add("--groups", type=words, help="API groups by their first word, such as core,apps,rbac")
     add("--kinds", type=words, help="such as pods, Service or autoscaling/v1/horizontalpodautoscalers")

@@ -87,8 +87,9 @@ class Case:
         return exchange.go
 
     def _collect(self, resource: Resource, body: Any, answer: Answer) -> None:
-        if answer.ok and isinstance(answer.body, dict) and answer.body.get("kind") == resource.kind:
+        if answer.ok:
             self.reach.sent.collect(body, resource.shape)
+        if answer.ok and isinstance(answer.body, dict) and answer.body.get("kind") == resource.kind:
             self.reach.returned.collect(answer.body, resource.shape)
 
     def _write_step(self, resource: Resource, method: str, path: str, body: Any, query: Json, media_type: str) -> Step:

@@ -27,15 +27,15 @@ FLAGS = [
     "--service-account-issuer=https://issuer.test",
     "--service-account-key-file=tls.crt",
     "--service-account-signing-key-file=tls.key",
-    # For a Service without a name, the Go server tries every address of the first range.
-    "--service-cluster-ip-range=10.96.0.0/24,fd00:96::/112",
-    "--allow-privileged",
     "--enable-priority-and-fairness=false",
     "--profiling=false",
 ]
+# For a Service without a name, the Go server tries every address of the first range.
+_GENEROUS = ["--service-cluster-ip-range=10.96.0.0/24,fd00:96::/112", "--allow-privileged"]
 PROFILES = {
-    "default": [],
-    "all": ["--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true"],
+    "default": _GENEROUS,
+    "all": [*_GENEROUS, "--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true"],
+    "least": ["--service-cluster-ip-range=10.96.0.0/24", "--feature-gates=AllBeta=false"],
 }
 ETCD_URL = f"http://{HOST}:20010"
 GODEBUG = "madvdontneed=0,asyncpreemptoff=1"
