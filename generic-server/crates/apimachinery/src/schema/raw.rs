@@ -2,7 +2,7 @@
 //! data of a ControllerRevision byte for byte, and drivers' parameters may hold numbers that a double does not.
 
 use crate::{
-    Value,
+    Map, Value,
     json::{
         self, JsonError,
         scan::{self, Step},
@@ -95,6 +95,22 @@ fn keep_at(value: &mut Value, path: &[&str], text: &[u8]) -> Option<()> {
     Some(())
 }
 
+/// Returns whether two states of an object, which are equal in value, also have the same text in these fields.
+pub fn is_same_text(new: &Value, old: &Value) -> bool {
+    fields_in(old).all(|field| is_same_at(new, old, field.path))
+}
+
+fn is_same_at(new: &Value, old: &Value, path: &[&str]) -> bool {
+    match path.split_first() {
+        None => new.as_object().and_then(Map::sent_text) == old.as_object().and_then(Map::sent_text),
+        Some((&EACH, below)) => {
+            let mut pairs = new.as_array().unwrap_or_default().iter().zip(old.as_array().unwrap_or_default());
+            pairs.all(|(new, old)| is_same_at(new, old, below))
+        }
+        Some((name, below)) => new.get(name).zip(old.get(name)).is_none_or(|(new, old)| is_same_at(new, old, below)),
+    }
+}
+
 /// Gives these fields of an update their stored text where it leaves their value unchanged. Only a mutable field that is
 /// sent as text can change its notation.
 ///
@@ -140,6 +156,19 @@ mod tests {
             (_, Shape::List(items) | Shape::Map(items)) => find(items, &format!("{path}.{EACH}"), found),
             _ => {}
         }
+    }
+
+    #[test]
+    fn notation_is_compared_apart_from_value() {
+        let class = |parameters: &str| {
+            let spec = format!(r#"{{"config":[{{"opaque":{{"parameters":{parameters}}}}}]}}"#);
+            let text = format!(r#"{{"apiVersion":"resource.k8s.io/v1","kind":"DeviceClass","spec":{spec}}}"#);
+            decode(text.as_bytes()).expect("JSON")
+        };
+        let (tight, spaced) = (class(r#"{"a":1}"#), class(r#"{"a": 1}"#));
+        assert_eq!(tight, spaced);
+        assert!(is_same_text(&tight, &class(r#"{"a":1}"#)));
+        assert!(!is_same_text(&tight, &spaced) && !tight.semantic_eq(&spaced));
     }
 
     #[test]

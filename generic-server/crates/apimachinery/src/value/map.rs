@@ -102,8 +102,7 @@ impl Map {
         self.source().is_some_and(|source| source.sent().is_none())
     }
 
-    /// Returns the text that an unmodified [raw extension](crate::schema::raw) was sent as. Two maps that both have one
-    /// are equal only if their texts are.
+    /// Returns the text that an unmodified [raw extension](crate::schema::raw) was sent as. `==` ignores it.
     pub fn sent_text(&self) -> Option<&str> {
         self.source()?.sent()
     }
@@ -249,11 +248,7 @@ impl Default for Map {
 
 impl PartialEq for Map {
     fn eq(&self, other: &Map) -> bool {
-        self.shares(other)
-            || match self.sent_text().and_then(|text| Some((text, other.sent_text()?))) {
-                Some((text, other)) => text == other,
-                None => self.entries() == other.entries(),
-            }
+        self.shares(other) || self.entries() == other.entries()
     }
 }
 

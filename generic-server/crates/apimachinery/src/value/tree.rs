@@ -187,7 +187,7 @@ impl Value {
 
     /// Compares decoded values like equality.Semantic.DeepEqual. A member that is null or an empty list equals an
     /// absent one. An empty object does not: decoding drops empty maps, so it is a struct that is present. At the top
-    /// level, an empty object also counts as absent.
+    /// level, an empty object also counts as absent. Two raw extensions are compared by their text.
     pub fn semantic_eq(&self, other: &Value) -> bool {
         let blank = |v: &Value| is_blank(v) || v.as_object().is_some_and(crate::Map::is_empty);
         (blank(self) && blank(other)) || self.inner_eq(other)
@@ -195,7 +195,7 @@ impl Value {
 
     fn inner_eq(&self, other: &Value) -> bool {
         match (self, other) {
-            (Value::Object(a), Value::Object(b)) if a.sent_text().is_some() && b.sent_text().is_some() => a == b,
+            (Value::Object(a), Value::Object(b)) if let (Some(a), Some(b)) = (a.sent_text(), b.sent_text()) => a == b,
             (Value::Object(a), Value::Object(b)) => {
                 a.shares(b)
                     || (a.iter().all(|(k, v)| b.get(k).map_or_else(|| is_blank(v), |w| v.inner_eq(w)))

@@ -114,6 +114,7 @@ pub(super) fn unchanged(new: &Value, old: &Value) -> bool {
     }
     all_but(Some(new), "metadata").eq(all_but(Some(old), "metadata"))
         && all_but(new.get("metadata"), "resourceVersion").eq(all_but(old.get("metadata"), "resourceVersion"))
+        && apimachinery::schema::raw::is_same_text(new, old)
 }
 
 /// The phrase in the warning for duplicate owners found after admission or introduced by a patch.
