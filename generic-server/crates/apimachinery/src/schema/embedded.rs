@@ -94,7 +94,6 @@ pub(super) fn coerce(
 /// Decodes the metadata of a custom or embedded resource, and returns its unknown fields too. Upstream encodes it again
 /// first, which turns `1.0` into an integer.
 pub(super) fn decode_metadata(metadata: &Value) -> Result<(Value, Vec<String>), DecodeError> {
-    let id = builtin::by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta").expect("the table has ObjectMeta");
     let mut metadata = if metadata.is_null() { Value::object() } else { metadata.clone() };
     for key in ["generation", "deletionGracePeriodSeconds"] {
         if let Some(&Value::Float(number)) = metadata.get(key)
@@ -103,7 +102,7 @@ pub(super) fn decode_metadata(metadata: &Value) -> Result<(Value, Vec<String>), 
             metadata.set(&[key], whole);
         }
     }
-    decode(builtin::schema(id), metadata)
+    decode(builtin::object_meta(), metadata)
 }
 
 /// Decodes the metadata of one resource in place.

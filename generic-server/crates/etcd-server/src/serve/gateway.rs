@@ -108,7 +108,8 @@ struct Fields(Value);
 impl Fields {
     fn bytes(&self, name: &str) -> Result<Bytes, Status> {
         let text = self.0[name].as_str().unwrap_or_default();
-        let decoded = STANDARD.decode(text).map_err(|error| Status::invalid_argument(format!("{name}: {error}")))?;
+        let decoded = apimachinery::codec::base64::decode(text)
+            .map_err(|error| Status::invalid_argument(format!("{name}: {error}")))?;
         Ok(decoded.into())
     }
 

@@ -1,7 +1,5 @@
 //! Encodes values as deterministic CBOR.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-
 use super::{SELF_DESCRIBED, head::*, schema_of};
 use crate::{
     Str, Value,
@@ -70,7 +68,7 @@ pub fn put(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>) {
 
 /// Decodes a string to bytes if its schema is a byte string.
 fn bytes_of(text: &str, shape: Option<&Shape>) -> Option<Vec<u8>> {
-    matches!(shape, Some(Shape::String(StringFormat::Byte))).then(|| STANDARD.decode(text).ok()).flatten()
+    matches!(shape, Some(Shape::String(StringFormat::Byte))).then(|| crate::base64::decode(text).ok()).flatten()
 }
 
 /// Appends the header of an array with the given length.

@@ -1,7 +1,5 @@
 //! Encodes a [`Value`] into the same bytes as upstream's generated code.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-
 use super::{
     ProtoError,
     envelope::wrap,
@@ -160,7 +158,7 @@ impl<'v> Encoder<'v> {
                 out.extend_from_slice(&value.as_f64().unwrap_or(0.0).to_le_bytes());
             }
             (Kind::Bytes, Value::String(text)) => {
-                let bytes = STANDARD.decode(text.as_bytes()).map_err(|_| mismatch(&member.name, value))?;
+                let bytes = crate::base64::decode(text.as_bytes()).map_err(|_| mismatch(&member.name, value))?;
                 put_bytes(out, key, &bytes);
             }
             (Kind::Message(target), value) => put_message(out, key, |out| match target.plan() {

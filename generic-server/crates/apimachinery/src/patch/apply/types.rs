@@ -1,10 +1,8 @@
 //! The type model of server-side apply: scalars, lists and maps, and whether each is atomic or granular.
 
-use std::sync::LazyLock;
-
 use crate::{
     Str, Value,
-    schema::{Field, FieldsInOrder, ListType, Object, Schema, Shape, StringFormat, TypeId, builtin},
+    schema::{Field, FieldsInOrder, ListType, Object, Schema, Shape, StringFormat, builtin},
 };
 
 /// The type at a path.
@@ -181,7 +179,7 @@ impl<'s> MapAtom<'s> {
         if self.whole {
             match name {
                 "apiVersion" | "kind" => return Some((Type::plain(Kind::Text), true)),
-                "metadata" => return object_meta().map(|t| (t, true)),
+                "metadata" => return Some((Type::plain(Kind::Schema(builtin::object_meta())), true)),
                 _ => {}
             }
         }
@@ -225,12 +223,6 @@ impl<'s> InOrder<'s> {
         let fields = &mut self.fields;
         self.map.member_of(name, |_| fields.as_mut().and_then(|fields| fields.find(name)))
     }
-}
-
-fn object_meta<'s>() -> Option<Type<'s>> {
-    static ID: LazyLock<Option<TypeId>> =
-        LazyLock::new(|| builtin::by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
-    Some(Type::plain(Kind::Schema(builtin::schema((*ID)?))))
 }
 
 /// Returns the value of a missing key member: its default or, for built-ins, the zero value that Go writes.

@@ -89,6 +89,13 @@ pub fn by_name(name: &str) -> Option<TypeId> {
     by_short_name(name.strip_prefix("api.").unwrap_or(name))
 }
 
+/// Returns the schema of every object's `metadata`.
+pub fn object_meta() -> &'static Schema {
+    static SCHEMA: LazyLock<&Schema> =
+        LazyLock::new(|| schema(by_short_name("apimachinery.pkg.apis.meta.v1.ObjectMeta").expect("the table has it")));
+    *SCHEMA
+}
+
 fn by_short_name(name: &str) -> Option<TypeId> {
     let row = TABLE.definitions.binary_search_by(|row| row.name.cmp(name)).ok()?;
     Some(TypeId(row as u16))

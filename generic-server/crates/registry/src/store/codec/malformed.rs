@@ -5,8 +5,6 @@ use apimachinery::{
     schema::{Schema, Shape, builtin, clamp, read_metadata},
 };
 
-const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
-
 /// Removes the members that do not fit ObjectMeta from the metadata of a resource and of those embedded in it. Times
 /// that are out of range are clamped instead.
 pub(super) fn drop_malformed(schema: &Schema, resource: &mut Value) {
@@ -36,8 +34,8 @@ fn walk(schema: &Schema, is_resource: bool, value: &mut Value) {
 
 fn drop_from(resource: &mut Map) {
     resource.retain(|name, value| !matches!(name, "apiVersion" | "kind") || value.as_str().is_some());
-    if let Some((id, metadata)) = builtin::by_name(OBJECT_META).zip(resource.get_mut("metadata")) {
-        clamp(builtin::schema(id), metadata);
+    if let Some(metadata) = resource.get_mut("metadata") {
+        clamp(builtin::object_meta(), metadata);
     }
     if let Some(Value::Object(metadata)) = resource.get_mut("metadata") {
         metadata.retain(|name, value| {
