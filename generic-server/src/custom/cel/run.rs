@@ -1,6 +1,7 @@
 //! Evaluates CEL validation rules on an object.
 
 use std::{
+    cell::LazyCell,
     collections::HashMap,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Instant,
@@ -74,15 +75,16 @@ impl Run {
         at: &Path<'_>,
     ) -> Result<(), Stop> {
         let old = old.filter(|old| !old.is_null());
+        let is_kept = LazyCell::new(|| same || tree.keeps(old, new));
         if !new.is_null() && !tree.rules.is_empty() {
             let begun = Instant::now();
-            let ran = tree.rules.iter().try_for_each(|rule| self.rule(tree, rule, new, old, same, at));
+            let ran = tree.rules.iter().try_for_each(|rule| self.rule(tree, rule, new, old, || *is_kept, at));
             metrics::evaluated(begun.elapsed());
             ran?;
         }
         match new {
             Value::Array(items) => match &tree.items {
-                Some(below) => self.items(tree, below, items, old, same || tree.keeps(old, new), at),
+                Some(below) => self.items(tree, below, items, old, *is_kept, at),
                 None => Ok(()),
             },
             Value::Object(members) => {
@@ -139,7 +141,7 @@ impl Run {
         rule: &Rule,
         new: &Value,
         old: Option<&Value>,
-        same: bool,
+        is_kept: impl Fn() -> bool,
         at: &Path<'_>,
     ) -> Result<(), Stop> {
         let uses_old = rule.compiled.uses_old();
@@ -147,7 +149,7 @@ impl Run {
             return Ok(());
         }
         // Violations in unchanged values are reported as warnings. Evaluation errors are not.
-        let found = |error| FieldError { tolerated: !uses_old && (same || tree.keeps(old, new)), ..error };
+        let found = |error| FieldError { tolerated: !uses_old && is_kept(), ..error };
         let kind = tree.type_name.as_str();
         if is_full(&self.findings) {
             // Enough is known to refuse the write, or else there are more warnings than a response can carry.
