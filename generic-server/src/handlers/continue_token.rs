@@ -1,5 +1,7 @@
 //! Continue tokens, which mark where a paginated list resumes.
 
+use std::sync::LazyLock;
+
 use apimachinery::{
     Value,
     codec::{base64::decode_url, json},
@@ -9,6 +11,11 @@ use apimachinery::{
     schema::{IntFormat, Schema, Shape},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let revision = field("rv", Schema::of(Shape::Integer(IntFormat::Int64)));
+    config::object("storage.continueToken", [text("v"), revision, text("start")])
+});
 
 /// A decoded continue token.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,8 +39,7 @@ impl ContinueToken {
         let bad =
             |why: String| Status::bad_request(format!("invalid continue token: continue key is not valid: {why}"));
         let bytes = decode_url(token).map_err(|e| bad(e.to_string()))?;
-        let fields = [text("v"), field("rv", Schema::of(Shape::Integer(IntFormat::Int64))), text("start")];
-        let (value, _) = unmarshal(&config::object("storage.continueToken", fields), &bytes).map_err(|e| bad(e.0))?;
+        let (value, _) = unmarshal(&SCHEMA, &bytes).map_err(|e| bad(e.0))?;
         let start = value.str_at(&["start"]).unwrap_or("");
         match value.str_at(&["v"]).unwrap_or("") {
             "meta.k8s.io/v1" => {}
