@@ -70,8 +70,9 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     warnings.extend(of_items.into_iter().flatten());
     results.into_iter().collect::<Result<Vec<()>, Status>>()?;
     let accepted = view.accepted().whole();
-    // The objects are deleted, even if one of them cannot be encoded.
-    view.list(target.registry.lister(), page.objects, &page.meta).await.or_else(|_| {
+    // An error now would invite a retry, which would delete objects that were created since.
+    view.list(target.registry.lister(), page.objects, &page.meta).await.or_else(|error| {
+        tracing::warn!(path = %info.path, error = %error.message, "failed to list the deleted objects in the response");
         let status =
             object! { "kind" => "Status", "apiVersion" => "v1", "metadata" => object! {}, "status" => "Success" };
         Ok(document(StatusCode::OK, &status, accepted))
