@@ -3,13 +3,14 @@
 mod list_body;
 mod messages;
 mod posted;
+mod tables;
 
 use std::{fmt::Display, sync::Arc};
 
 use apimachinery::{
     Map, Value,
     codec::{Media, cbor, json, protobuf, scan},
-    meta::{field_error::FieldError, status::Status, time},
+    meta::{status::Status, time},
     object,
     schema::raw,
 };
@@ -21,10 +22,11 @@ pub use posted::{posted, streamed};
 use registry::{
     Lister, VersionForm, Written,
     decode::package_of,
-    resource::{Column, Printer, Resource},
+    resource::{Printer, Resource},
 };
 use storage::cache::{FormId, Object};
 
+use self::tables::Include;
 use crate::{
     body::Body,
     negotiate::{Accepted, Form, Offer},
@@ -47,14 +49,6 @@ pub struct View {
     audit: Recorder,
     /// The type name in upstream's messages, if different from the row's.
     shown_as: Option<&'static str>,
-}
-
-/// How much of its object each table row includes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Include {
-    Nothing,
-    Metadata,
-    Object,
 }
 
 /// The metadata of a list.
@@ -99,22 +93,10 @@ impl View {
         printer: Arc<dyn Printer>,
     ) -> Result<Self, Status> {
         let accepted = response::accepted(request, offer)?;
-        let mut include = Include::Metadata;
-        if matches!(accepted.form, Form::Table { .. }) {
-            include = match request.query.get("includeObject").unwrap_or("") {
-                "" | "Metadata" => Include::Metadata,
-                "None" => Include::Nothing,
-                "Object" => Include::Object,
-                other => {
-                    let detail = "must be 'Metadata', 'Object', 'None', or empty";
-                    let error = FieldError::invalid("includeObject", other, detail);
-                    return Err(Status::bad_request(format!(
-                        "Unable to convert to Table as requested: includeObject: {}",
-                        error.body()
-                    )));
-                }
-            };
-        }
+        let include = match accepted.form {
+            Form::Table { .. } => Include::read(request)?,
+            _ => Include::Metadata,
+        };
         let version = entry.registry.as_ref().and_then(|registry| VersionForm::of(&entry.row, registry));
         let audit = request.audit.clone();
         Ok(View { entry: entry.clone(), printer, accepted, include, version, audit, shown_as: None })
@@ -286,17 +268,6 @@ impl View {
         }
     }
 
-    fn encode_table(&self, value: &Value, columns: bool) -> Bytes {
-        let version = value.str_at(&["metadata", "resourceVersion"]).unwrap_or("").to_owned();
-        let meta = if version.is_empty() {
-            Value::object()
-        } else {
-            object! { "resourceVersion" => version }
-        };
-        let row = self.table_row(value, time::Timestamp::now().seconds());
-        encode(&self.table(meta, vec![row], columns), self.accepted).into()
-    }
-
     fn encode_metadata(&self, bytes: &Bytes) -> Result<Bytes, Status> {
         let beta = matches!(self.accepted.form, Form::Metadata { beta: true } | Form::MetadataList { beta: true });
         let metadata = self.metadata_document(bytes, beta)?;
@@ -400,48 +371,6 @@ impl View {
         frame.put_slice(object.trim_ascii_end());
         frame.put_slice(b"}\n");
         frame.freeze()
-    }
-
-    fn table(&self, metadata: Value, rows: Vec<Value>, columns: bool) -> Value {
-        let beta = matches!(self.accepted.form, Form::Table { beta: true });
-        let definitions = if columns { self.column_definitions() } else { Value::Null };
-        object! {
-            "kind" => "Table", "apiVersion" => meta_version(beta), "metadata" => metadata,
-            "columnDefinitions" => definitions, "rows" => rows,
-        }
-    }
-
-    fn column_definitions(&self) -> Value {
-        let definition = |c: &Column| {
-            object! {
-                "name" => &c.name, "type" => &c.kind, "format" => &c.format,
-                "description" => &c.description, "priority" => c.priority,
-            }
-        };
-        self.printer.columns().iter().map(definition).collect::<Vec<_>>().into()
-    }
-
-    /// Builds a table row. `now` is the reference time for ages, in seconds.
-    fn table_row(&self, object: &Value, now: i64) -> Value {
-        let mut row = object! { "cells" => self.printer.cells(object, now) };
-        let members = row.make_object();
-        if let Some(conditions) = self.printer.conditions(object) {
-            members.insert("conditions", conditions);
-        }
-        let beta = matches!(self.accepted.form, Form::Table { beta: true });
-        let carried = match self.include {
-            Include::Nothing => Value::Null,
-            Include::Object => object.clone(),
-            Include::Metadata => {
-                let mut metadata = object.get("metadata").cloned().unwrap_or_default();
-                self.hide_annotations(&mut metadata);
-                object! {
-                    "kind" => "PartialObjectMetadata", "apiVersion" => meta_version(beta), "metadata" => metadata,
-                }
-            }
-        };
-        members.insert("object", carried);
-        row
     }
 
     /// Returns the form's cache ID, or `None` if it should not be cached.
