@@ -22,6 +22,8 @@ const QUIET: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(600);
 /// How often the content is counted during the delay.
 pub(super) const POLL: Duration = Duration::from_millis(250);
+/// How long a count of the objects on other servers is reused. It costs a discovery, and a list of each resource.
+const REMOTE_POLL: Duration = Duration::from_secs(2);
 
 /// The delays of the terminating namespaces.
 pub(super) struct Delays {
@@ -35,6 +37,8 @@ struct Delay {
     /// The lowest count of objects so far, and when it was first seen.
     lowest: (usize, Instant),
     is_over: bool,
+    /// The last count of objects on other servers, and when it was made.
+    remote: Option<(usize, Instant)>,
 }
 
 impl Delays {
@@ -50,7 +54,7 @@ impl Delays {
 
     /// Records how many objects a namespace has, and returns whether that ends its delay.
     pub(super) fn observe(&self, (name, uid): (&Str, &str), count: usize, now: Instant) -> bool {
-        let new = || Delay { uid: uid.into(), began: now, lowest: (count, now), is_over: false };
+        let new = || Delay { uid: uid.into(), began: now, lowest: (count, now), is_over: false, remote: None };
         let mut by_name = self.lock();
         let delay = by_name.entry(name.clone()).or_insert_with(new);
         if delay.uid != uid {
@@ -62,6 +66,19 @@ impl Delays {
         let (waited, quiet) = (now - delay.began, now - delay.lowest.1);
         delay.is_over |= waited >= self.shortest && (count == 0 || quiet >= QUIET || waited >= LONGEST);
         delay.is_over
+    }
+
+    /// Returns the number of a namespace's objects on other servers, if they were counted recently.
+    pub(super) fn recent_remote(&self, name: &str, uid: &str, now: Instant) -> Option<usize> {
+        let (count, at) = self.lock().get(name).filter(|delay| delay.uid == uid)?.remote?;
+        (now - at < REMOTE_POLL).then_some(count)
+    }
+
+    /// Records that count for a namespace that has been observed.
+    pub(super) fn note_remote(&self, name: &str, count: usize, now: Instant) {
+        if let Some(delay) = self.lock().get_mut(name) {
+            delay.remote = Some((count, now));
+        }
     }
 
     /// Drops the delay of a namespace that is no longer terminating.
@@ -113,6 +130,16 @@ mod tests {
         assert_eq!(end(true, |second| 20_usize.saturating_sub(second)), Some(20));
         assert_eq!(end(true, |second| 20_usize.saturating_sub(second).max(10)), Some(15));
         assert_eq!(end(true, |second| 1000 - second), Some(600));
+    }
+
+    #[test]
+    fn remote_count_expires() {
+        let (delays, name, now) = (Delays::new(true), Str::from("team"), Instant::now());
+        delays.observe((&name, "uid"), 3, now);
+        delays.note_remote("team", 3, now);
+        assert_eq!(delays.recent_remote("team", "uid", now + POLL), Some(3));
+        assert_eq!(delays.recent_remote("team", "uid", now + REMOTE_POLL), None);
+        assert_eq!(delays.recent_remote("team", "other", now), None);
     }
 
     #[test]

@@ -152,7 +152,13 @@ impl Controller {
             return false;
         }
         let local: usize = self.shared.kinds.list().in_namespaces().iter().map(|kind| delay::count(kind, name)).sum();
-        !self.delays.observe((name, uid), local + self.count_remote(name).await, Instant::now())
+        if let Some(remote) = self.delays.recent_remote(name, uid, Instant::now()) {
+            return !self.delays.observe((name, uid), local + remote, Instant::now());
+        }
+        let remote = self.count_remote(name).await;
+        let is_over = self.delays.observe((name, uid), local + remote, Instant::now());
+        self.delays.note_remote(name, remote, Instant::now());
+        !is_over
     }
 
     /// Counts a namespace's objects on other servers. Failures are left for the deletion to report.
