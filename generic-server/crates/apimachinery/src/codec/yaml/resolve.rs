@@ -200,10 +200,8 @@ impl Scalar {
             Scalar::Int(i) => Value::Int(i),
             Scalar::Uint(u) => Value::Float(u as f64),
             Scalar::Float(f) if !f.is_finite() => return None,
-            // A whole float is written without a fraction, so it reads back as an integer.
-            Scalar::Float(f) if f.fract() == 0.0 && (-(2f64.powi(63))..2f64.powi(63)).contains(&f) => {
-                Value::Int(f as i64)
-            }
+            // A whole float is written as its shortest digits and then zeros, which may read back as an integer.
+            Scalar::Float(f) if f.fract() == 0.0 => f.to_string().parse().map_or(Value::Float(f), Value::Int),
             Scalar::Float(f) => Value::Float(f),
             Scalar::Timestamp(s) | Scalar::Text(s) => Value::String(s),
         })
@@ -225,6 +223,14 @@ impl Scalar {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn whole_floats_pass_through_json() {
+        let value = |text| resolve(text).into_value();
+        assert_eq!(value("1e3"), Some(Value::Int(1000)));
+        assert_eq!(value("1152921504606846976.0"), Some(Value::Int(1_152_921_504_606_847_000)));
+        assert!(matches!(value("-9223372036854775809"), Some(Value::Float(_))));
+    }
 
     #[test]
     fn plain_scalars_resolve_as_in_yaml_1_1() {

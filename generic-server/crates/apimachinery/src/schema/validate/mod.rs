@@ -185,10 +185,11 @@ impl Walk<'_> {
     }
 
     fn field(&self, path: &Path<'_>) -> String {
-        match (self.at.is_root(), path.is_root()) {
-            (true, _) => path.to_string(),
-            (_, true) => self.at.to_string(),
-            _ => format!("{}.{path}", self.at),
+        let path = path.to_string();
+        match path.strip_prefix('.').unwrap_or(&path) {
+            "" => self.at.to_string(),
+            path if self.at.is_root() => path.to_owned(),
+            path => format!("{}.{path}", self.at),
         }
     }
 
@@ -335,18 +336,25 @@ impl Walk<'_> {
             Shape::Map(values) => (&empty, Some(&**values)),
             _ => (&empty, None),
         };
+        // Upstream's messages put a dot before unspecified and missing keys, even at the root.
+        let unnamed = Path::ROOT.field("");
+        let dotted = if path.is_root() { &unnamed } else { path };
         // Values of unspecified keys come first.
         if let Some(values) = values {
             for (name, value) in members.iter().filter(|(name, _)| object.field(name).is_none()) {
                 if is_false(values) {
-                    let mut fault =
-                        self.fault(FieldErrorKind::Invalid, &path.field(name), name.into(), "is a forbidden property");
+                    let mut fault = self.fault(
+                        FieldErrorKind::Invalid,
+                        &dotted.field(name),
+                        name.into(),
+                        "is a forbidden property",
+                    );
                     fault.error.field = self.field(path);
                     outcome.add(fault);
                     continue;
                 }
                 let old = old.and_then(|old| old.member(name));
-                outcome.merge(self.ratcheted(values, value, old, &path.field(name)));
+                outcome.merge(self.ratcheted(values, value, old, &dotted.field(name)));
             }
         }
         for (_, value, field) in object.join(members) {
@@ -358,7 +366,7 @@ impl Walk<'_> {
         }
         for name in validation.map_or(&[][..], |v| &v.required) {
             if !members.contains_key(name) {
-                let path = path.field(name);
+                let path = dotted.field(name);
                 let error = FieldError::required(self.field(&path), "");
                 outcome.add(Fault { message: format!("{path} in body is required"), error });
             }
