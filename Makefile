@@ -1,7 +1,7 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
-.PHONY: differential differential-short bench-cluster bench-scale bench-in-process allocations outside-crate
+.PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -82,8 +82,10 @@ outside-crate:
 
 # Compares the start of a control plane in process with that of a process, and measures its memory.
 bench-in-process:
-	cargo build --release --bin kube-apiserver --example control_planes
-	"$(TARGET)/release/examples/control_planes" "$(TARGET)/release/kube-apiserver"
+	$(if $(SERVER),,cargo build --release)
+	cargo build --release -p bench --example in_process
+	@integration-tests/bench/run 600 "$(TARGET)/release/examples/in_process" in-process \
+		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs the extended storage tests: hundreds of kills under load, of both the store alone and the server.
 # PROFILE=dev builds faster but runs slower.
@@ -91,7 +93,7 @@ soak: PROFILE ?= release
 soak: deps
 	SOAK=1 cargo test --profile $(PROFILE) -p storage -p etcd-server
 	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite durability:: -- --nocapture
-	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite envtest:: -- --nocapture --test-threads=1
+	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite envtest:: -- --test-threads=1
 
 # Runs control planes under load and faults (docs/high-availability.md). A seed takes about a minute.
 SEEDS = 1-100
@@ -175,10 +177,11 @@ docs:
 bench:
 	cargo bench --workspace
 
-# Compares this server with the Go server, and runs a full-size cluster (integration-tests/bench/README.md). ARGS adds
-# parts and flags. SERVER and BENCH name binaries to use instead of release builds.
-bench-cluster bench-scale: bench-%: deps
-	$(if $(SERVER),,cargo build --release)
+# Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server
+# (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of release
+# builds.
+bench-cluster bench-scale bench-standalone: bench-%: deps
+	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,cargo build --release -p bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)

@@ -7,12 +7,15 @@ use apimachinery::codec::protobuf;
 use bytes::{Buf as _, Bytes};
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
-use hyper::{body::Incoming, client::conn::http2};
+use hyper::{
+    body::Incoming,
+    client::conn::{http1, http2},
+};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::{ClientConfig, pki_types::ServerName};
 use serde_json::Value;
 use tokio::{net::TcpStream, sync::Mutex, time::timeout};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 const JSON: &str = "application/json";
@@ -35,7 +38,12 @@ impl Request {
         Request { method: Method::GET, path: path.into(), accept, body: None, expected: StatusCode::OK }
     }
 
-    fn write(method: Method, path: impl Into<String>, media_type: &'static str, body: impl Into<Bytes>) -> Self {
+    pub(crate) fn write(
+        method: Method,
+        path: impl Into<String>,
+        media_type: &'static str,
+        body: impl Into<Bytes>,
+    ) -> Self {
         Request { method, body: Some((media_type, body.into())), ..Request::get(path) }
     }
 
@@ -70,12 +78,21 @@ impl Request {
     pub(crate) fn expect(self, expected: StatusCode) -> Self {
         Request { expected, ..self }
     }
+
+    async fn check(&self, response: http::Response<Incoming>) -> Result<Body> {
+        let (head, body) = response.into_parts();
+        if head.status != self.expected {
+            let message = excerpt(&body.collect().await?.to_bytes());
+            return Err(Refused { status: head.status, message }.into());
+        }
+        Ok(Body { rest: body, chunk: Bytes::new() })
+    }
 }
 
 /// A response with a status other than the expected one.
 #[derive(Debug)]
 pub(crate) struct Refused {
-    status: StatusCode,
+    pub(crate) status: StatusCode,
     message: String,
 }
 
@@ -103,7 +120,7 @@ pub(crate) fn excerpt(body: &[u8]) -> String {
 /// A client that connects on first use, and again after its connection has closed.
 pub(crate) struct Client {
     port: u16,
-    tls: TlsConnector,
+    tls: ClientConfig,
     /// The User-Agent, from which the server derives the field manager.
     agent: String,
     authorization: Option<String>,
@@ -112,15 +129,23 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(port: u16, mut tls: ClientConfig, program: &str, token: Option<&str>) -> Arc<Self> {
-        tls.alpn_protocols = vec![b"h2".to_vec()];
         tls.resumption = rustls::client::Resumption::disabled();
         Arc::new(Client {
             port,
-            tls: Arc::new(tls).into(),
+            tls,
             agent: format!("{program}/v1.36.2 (linux/amd64) kubernetes/0000000"),
             authorization: token.map(|token| format!("Bearer {token}")),
             sender: Mutex::default(),
         })
+    }
+
+    async fn connect(&self, protocol: &[u8]) -> Result<TokioIo<TlsStream<TcpStream>>> {
+        let tcp = TcpStream::connect(("127.0.0.1", self.port)).await.context("cannot connect")?;
+        tcp.set_nodelay(true)?;
+        let mut tls = self.tls.clone();
+        tls.alpn_protocols = vec![protocol.to_vec()];
+        let connected = TlsConnector::from(Arc::new(tls)).connect(ServerName::try_from("localhost")?, tcp);
+        Ok(TokioIo::new(connected.await.context("TLS handshake failed")?))
     }
 
     async fn sender(&self) -> Result<http2::SendRequest<Full<Bytes>>> {
@@ -128,16 +153,13 @@ impl Client {
         if let Some(sender) = slot.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
-        let tcp = TcpStream::connect(("127.0.0.1", self.port)).await.context("cannot connect")?;
-        tcp.set_nodelay(true)?;
-        let tls = self.tls.connect(ServerName::try_from("localhost")?, tcp).await.context("TLS handshake failed")?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(Duration::from_secs(30))
             .keep_alive_timeout(TIMEOUT)
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(1 << 30)
-            .handshake(TokioIo::new(tls))
+            .handshake(self.connect(b"h2").await?)
             .await?;
         tokio::spawn(connection);
         Ok(slot.insert(sender).clone())
@@ -154,7 +176,22 @@ impl Client {
         response.with_context(|| format!("{} {}", request.method, request.path))
     }
 
+    /// Sends a GET on an HTTP/1.1 connection of its own, which lasts as long as the response.
+    pub(crate) async fn open_with_http1(&self, path: &str) -> Result<Body> {
+        let (mut sender, connection) = http1::handshake(self.connect(b"http/1.1").await?).await?;
+        tokio::spawn(connection);
+        let request = Request::get(path).accept_json();
+        let mut message = self.message(&request)?;
+        *message.uri_mut() = path.parse()?;
+        message.headers_mut().insert(header::HOST, header::HeaderValue::from_static("localhost"));
+        request.check(sender.send_request(message).await?).await
+    }
+
     async fn send(&self, request: &Request) -> Result<Body> {
+        request.check(self.sender().await?.send_request(self.message(request)?).await?).await
+    }
+
+    fn message(&self, request: &Request) -> http::Result<http::Request<Full<Bytes>>> {
         let mut head = http::Request::builder()
             .method(&request.method)
             .uri(format!("https://localhost{}", request.path))
@@ -163,16 +200,10 @@ impl Client {
         if let Some(authorization) = &self.authorization {
             head = head.header(header::AUTHORIZATION, authorization);
         }
-        let message = match &request.body {
+        match &request.body {
             Some((media_type, body)) => head.header(header::CONTENT_TYPE, *media_type).body(Full::new(body.clone())),
             None => head.body(Full::default()),
-        };
-        let (head, body) = self.sender().await?.send_request(message?).await?.into_parts();
-        if head.status != request.expected {
-            let message = excerpt(&body.collect().await?.to_bytes());
-            return Err(Refused { status: head.status, message }.into());
         }
-        Ok(Body { rest: body, chunk: Bytes::new() })
     }
 
     /// Sends a request, and returns its response's whole body.

@@ -15,9 +15,10 @@ mod profile;
 mod report;
 mod scale;
 mod server;
+mod standalone;
 mod watch;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 pub use cluster::Cluster;
 pub use load::Limit;
 pub use operation::{Operation, Prepared};
@@ -28,6 +29,11 @@ use tokio::runtime::Builder;
 
 /// Runs the command that the process's arguments name.
 pub fn main() -> Result<()> {
+    main_with(None::<fn() -> std::future::Ready<Result<()>>>)
+}
+
+/// Like [`main`], in a program that can start a control plane in its own process.
+pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) -> Result<()> {
     let options = Options::parse()?;
     platform::raise_descriptor_limit();
     let report = Report::new(&options.out);
@@ -39,6 +45,11 @@ pub fn main() -> Result<()> {
             "run" => profile::run(&options).await,
             "cluster" => cluster_parts(&options, &report).await,
             "scale" => scale::run(&options, &report).await,
+            "standalone" => standalone::run(&options, &report).await,
+            "in-process" => {
+                let start = start_control_plane.context("this program lacks the server; use the example in_process")?;
+                standalone::start::in_process(&options.named("embedded")?, options.count.unwrap_or(49), start).await
+            }
             "serve-baseline" => baseline::serve(&options.operands).await,
             other => bail!("unknown command {other:?}; see --help"),
         }

@@ -16,6 +16,9 @@ bench run [OPERATION...]   Measures operations on one server. By default, all of
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
                              operations baseline pods nodes crds owners
 bench scale                Runs a full-size cluster on one server
+bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
+                             start envtest idle namespace garbage fork large-fork objects history crds watches requests
+bench in-process           Compares control planes in one process with server processes
 
   --server PATH        This project's kube-apiserver
   --go PATH            The Go kube-apiserver. Without it, `cluster` leaves Go out
@@ -24,8 +27,9 @@ bench scale                Runs a full-size cluster on one server
   --flag FLAG          One more flag for the servers. Can be repeated
   --nodes N            [100; scale: 5000]
   --pods N             [1000; scale: 150000]
-  --seconds S          The length of a measurement [1.5; scale: 900]
-  --count N            Requests in a measurement, instead of --seconds
+  --seconds S          The length of a measurement [1.5; scale: 900; standalone: 30]
+  --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects
+                       or starts
   --in-flight N        Concurrent requests [16]
   --out DIR            Where charts go [.]
 run:
@@ -59,7 +63,7 @@ pub(crate) struct Options {
     pub(crate) nodes: usize,
     pub(crate) pods: usize,
     pub(crate) time: Duration,
-    count: Option<usize>,
+    pub(crate) count: Option<usize>,
     in_flight: usize,
     pub(crate) out: PathBuf,
     pub(crate) wrap: Vec<String>,
@@ -78,7 +82,11 @@ pub(crate) struct Options {
 
 impl Options {
     fn defaults(command: String) -> Self {
-        let (nodes, pods, millis) = if command == "scale" { (5000, 150_000, 900_000) } else { (100, 1000, 1500) };
+        let (nodes, pods, millis) = match command.as_str() {
+            "scale" => (5000, 150_000, 900_000),
+            "standalone" => (100, 1000, 30_000),
+            _ => (100, 1000, 1500),
+        };
         Options {
             command,
             etcd: "etcd".into(),

@@ -40,12 +40,16 @@ impl Process {
         Ok(Duration::from_millis(ticks * 10))
     }
 
+    /// Returns the CPU time of the threads that are alive, which is exact enough for an idle process.
+    pub(crate) fn idle_cpu(&self) -> Result<Duration> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.id()))?.flatten();
+        let stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
+        Ok(Duration::from_nanos(stats.filter_map(|stat| stat.split(' ').next()?.parse::<u64>().ok()).sum()))
+    }
+
     /// Returns the resident memory in MiB.
     pub(crate) fn rss(&self) -> Result<f64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let line = line.with_context(|| format!("the process has exited:\n{}", self.log_tail()))?;
-        Ok(line.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
+        memory(self.id(), "VmRSS").with_context(|| format!("the process has exited:\n{}", self.log_tail()))
     }
 
     /// Fails, with the end of the log, if the process has exited.
@@ -76,6 +80,13 @@ impl Process {
         }
         Ok(())
     }
+}
+
+/// Returns a field of a process's `/proc/PID/status`, in MiB.
+pub(crate) fn memory(pid: u32, field: &str) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    Ok(line.with_context(|| format!("no {field}"))?.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
 }
 
 impl Drop for Process {

@@ -22,6 +22,15 @@ fn cluster_prints_tables() {
 }
 
 #[test]
+fn standalone_prints_times() {
+    let charts = tempfile::tempdir().unwrap();
+    let printed = bench("standalone start garbage --count=1", charts.path());
+    for line in ["First start: median ", "Restart: median ", "1 dependents, Foreground: "] {
+        assert!(printed.contains(line), "{line}: {printed}");
+    }
+}
+
+#[test]
 fn scale_runs_without_errors() {
     let charts = tempfile::tempdir().unwrap();
     let arguments = "scale --nodes=3 --pods=12 --services=3 --seconds=1 --lease-rate=10 --pod-rate=20";

@@ -1,9 +1,8 @@
 //! The binaries as `KUBEBUILDER_ASSETS`, started, checked and stopped as controller-runtime's envtest does.
 //!
-//! With `SOAK` set (`make soak`), a hundred environments are started in sequence and twenty concurrently. Startup times
-//! are printed (`--nocapture`) but not asserted, because machines differ.
+//! With `SOAK` set (`make soak`), a hundred environments are started in sequence and twenty concurrently.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command};
 
 use integration_tests::{Assets, Environment, client_path};
 
@@ -21,14 +20,7 @@ fn kubectl(environment: &Environment, home: &Path, arguments: &[&str]) -> String
     text(&output.stdout)
 }
 
-fn told(what: &str, mut took: Vec<Duration>) {
-    took.sort();
-    let (median, last) = (took[took.len() / 2], took[took.len() - 1]);
-    println!("{what}: {} environments ready, median {median:?}, slowest {last:?}", took.len());
-}
-
 #[test]
-fn an_environment_serves_its_administrator_and_ends_when_told() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let environment = Environment::start(&Assets::built(), temp.path(), 0);
     let run = |arguments: &[&str]| kubectl(&environment, home.path(), arguments);
@@ -49,16 +41,13 @@ fn an_environment_serves_its_administrator_and_ends_when_told() {
 #[test]
 fn environments_in_a_row_leave_nothing_behind() {
     let temp = tempfile::tempdir().expect("a folder");
-    let mut took = Vec::new();
     for number in 0..soaked(3, 100) {
         let environment = Environment::start(&Assets::built(), temp.path(), number);
-        took.push(environment.took);
         let started: Vec<_> = std::fs::read_dir(temp.path()).expect("it is there").collect();
         assert_eq!(started.len(), 2, "each has its own folders and no others");
         environment.stop();
         assert_eq!(std::fs::read_dir(temp.path()).expect("it is there").count(), 0, "nothing is left");
     }
-    told("in a row", took);
 }
 
 #[test]
@@ -73,7 +62,6 @@ fn environments_at_once_do_not_meet() {
         let started: Vec<_> = (0..soaked(4, 20)).map(start).collect();
         started.into_iter().map(|thread| thread.join().expect("it starts")).collect()
     });
-    told("at once", environments.iter().map(|environment| environment.took).collect());
     for (number, environment) in environments.iter().enumerate() {
         kubectl(environment, home.path(), &["create", "namespace", &format!("of-{number}")]);
     }

@@ -6,9 +6,13 @@ pub(crate) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresour
 
 /// Returns the definition of `kind`, whose plural is its lower case and an "s".
 pub(crate) fn definition(group: &str, kind: &str) -> Value {
-    let plural = format!("{}s", kind.to_lowercase());
     let schema = json!({"type": "object", "properties": {"spec": spec(),
         "status": {"type": "object", "properties": {"readyReplicas": {"type": "integer"}}}}});
+    definition_with(group, kind, &schema)
+}
+
+pub(crate) fn definition_with(group: &str, kind: &str, schema: &Value) -> Value {
+    let plural = format!("{}s", kind.to_lowercase());
     json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("{plural}.{group}")},
         "spec": {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
