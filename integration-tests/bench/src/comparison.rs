@@ -10,9 +10,6 @@ use crate::{
     server::Target,
 };
 
-/// How many times less CPU than the Go server a write on etcd should take, counting the servers alone.
-const GOAL_ON_ETCD: u32 = 6;
-
 /// One server's measurements, of all rounds.
 #[derive(Default)]
 struct Costs(Vec<(Operation, Cost)>);
@@ -73,13 +70,13 @@ fn print_tables([embedded, on_etcd, go]: &[Costs; 3]) {
     let ratio = |go: Option<f64>, ours: Option<f64>| figure(go.zip(ours).map(|(go, ours)| go / ours));
     let (lists, requests): (Vec<_>, Vec<_>) = Operation::ALL.into_iter().partition(|operation| operation.is_list());
     let cpu = requests.iter().chain(&lists).map(|&operation| {
-        let (_, title, goal) = operation.row();
+        let (_, title) = operation.row();
         let total = go.server(operation).zip(go.etcd(operation)).map(|(server, etcd)| server + etcd);
         let ours = embedded.server(operation);
         let costs = [figure(ours), on_etcd.both(operation), go.both(operation)];
-        [title.to_owned()].into_iter().chain(costs).chain([ratio(total, ours), goal.to_string()]).collect()
+        [title.to_owned()].into_iter().chain(costs).chain([ratio(total, ours)]).collect()
     });
-    table(&["Operation", "Ours, embedded", "Ours + etcd", "Go + etcd", "Go with etcd / embedded", "Goal"], cpu);
+    table(&["Operation", "Ours, embedded", "Ours + etcd", "Go + etcd", "Go with etcd / embedded"], cpu);
 
     println!("On etcd, the servers' own CPU, and their requests to etcd per operation:\n");
     let etcd = requests.iter().map(|&operation| {
@@ -89,10 +86,9 @@ fn print_tables([embedded, on_etcd, go]: &[Costs; 3]) {
         vec![
             operation.row().1.to_owned(),
             ratio(go.server(operation), on_etcd.server(operation)),
-            if operation.is_write() { GOAL_ON_ETCD.to_string() } else { figure(None) },
             requests(on_etcd),
             requests(go),
         ]
     });
-    table(&["Operation", "Go / ours", "Goal", "Our requests", "Go's requests"], etcd);
+    table(&["Operation", "Go / ours", "Our requests", "Go's requests"], etcd);
 }

@@ -75,19 +75,19 @@ impl Operation {
         self.row().0
     }
 
-    /// Returns its name, its title in tables, and how many times less CPU than Go and etcd it should take.
-    pub(crate) fn row(self) -> (&'static str, &'static str, u32) {
+    /// Returns its name, and its title in tables.
+    pub(crate) fn row(self) -> (&'static str, &'static str) {
         match self {
-            Operation::List => ("list", "Protobuf list, per pod", 8),
-            Operation::WatchList => ("watch-list", "Watch-list, per pod", 8),
-            Operation::Lease => ("lease", "Lease renewal", 15),
-            Operation::NodeStatus => ("node-status", "Node status patch", 15),
-            Operation::PodStatus => ("pod-status", "Pod status patch", 15),
-            Operation::PodGet => ("pod-get", "Pod get by a node", 8),
-            Operation::Event => ("event", "Event create", 12),
-            Operation::Apply => ("apply", "Custom resource apply with CEL", 20),
-            Operation::PodCreate => ("pod-create", "Pod create", 12),
-            Operation::Binding => ("binding", "Binding", 12),
+            Operation::List => ("list", "Protobuf list, per pod"),
+            Operation::WatchList => ("watch-list", "Watch-list, per pod"),
+            Operation::Lease => ("lease", "Lease renewal"),
+            Operation::NodeStatus => ("node-status", "Node status patch"),
+            Operation::PodStatus => ("pod-status", "Pod status patch"),
+            Operation::PodGet => ("pod-get", "Pod get by a node"),
+            Operation::Event => ("event", "Event create"),
+            Operation::Apply => ("apply", "Custom resource apply with CEL"),
+            Operation::PodCreate => ("pod-create", "Pod create"),
+            Operation::Binding => ("binding", "Binding"),
         }
     }
 
@@ -97,10 +97,6 @@ impl Operation {
 
     pub(crate) fn works_on(self, target: &Target) -> bool {
         self != Operation::WatchList || target.watch_lists
-    }
-
-    pub(crate) fn is_write(self) -> bool {
-        !self.is_list() && self != Operation::PodGet
     }
 
     /// Creates what the operation needs for a load of `limit`, and warms it up.

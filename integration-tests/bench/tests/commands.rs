@@ -16,7 +16,7 @@ fn cluster_prints_tables() {
     let charts = tempfile::tempdir().unwrap();
     let markdown = bench("cluster operations baseline --nodes=2 --pods=4 --count=4 --rounds=1", charts.path());
     let etcd_row = markdown.lines().rfind(|line| line.starts_with("| Lease renewal |")).unwrap();
-    let etcd_requests: f64 = etcd_row.split('|').nth(4).unwrap().trim().parse().unwrap();
+    let etcd_requests: f64 = etcd_row.split('|').nth(3).unwrap().trim().parse().unwrap();
     assert!(etcd_requests >= 1.0, "{markdown}");
     assert!(markdown.contains("| List 4 pods"), "{markdown}");
 }

@@ -1,5 +1,5 @@
-//! Benchmarks patches and field management: a strategic merge of a deployment (goal: 40 us), and managed fields in a
-//! pod update relative to its JSON decoding and encoding (goal: 40% of the update).
+//! Benchmarks patches and field management: a strategic merge of a deployment, and managed fields in a
+//! pod update relative to its JSON decoding and encoding.
 
 use std::hint::black_box;
 
