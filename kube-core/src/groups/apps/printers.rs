@@ -1,6 +1,6 @@
 //! Table columns of workloads.
 
-use apimachinery::Value;
+use apimachinery::{Value, go_text::to_lower};
 use registry::printer::{
     AGE, Doc, Heading, NAME, NONE, Table, age, containers, int, integer, items, labels, name, text,
 };
@@ -135,7 +135,7 @@ pub(super) const CONTROLLER_REVISIONS: Table = Table::new(
                 let part = |name: &str| owner.str_at(&[name]).unwrap_or_default();
                 let group =
                     part("apiVersion").split_once('/').map_or_else(String::new, |(group, _)| format!(".{group}"));
-                format!("{}/{}", format!("{}{group}", part("kind")).to_lowercase(), part("name"))
+                format!("{}/{}", to_lower(&format!("{}{group}", part("kind"))), part("name"))
             },
         );
         vec![name(revision), owner.into(), Value::Int(int(revision, &["revision"])), age(revision, now)]

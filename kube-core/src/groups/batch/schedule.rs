@@ -99,7 +99,7 @@ fn check_part(part: &str, range: &FieldRange) -> Result<(), String> {
 }
 
 fn number_or_name(text: &str, range: &FieldRange) -> Result<u64, String> {
-    let lower = text.to_lowercase();
+    let lower = go_text::to_lower(text);
     match range.names.iter().zip(range.min..).find(|(name, _)| **name == lower) {
         Some((_, number)) => Ok(number),
         None => number(text),

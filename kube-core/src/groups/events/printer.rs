@@ -1,6 +1,6 @@
 //! Table columns of events.
 
-use apimachinery::Value;
+use apimachinery::{Value, go_text::to_lower};
 use registry::printer::{Doc, NAME, Table, int, name, since, text, text_at};
 
 /// Table for events of both groups.
@@ -35,7 +35,7 @@ fn event(event: &Value, now: i64) -> Vec<Value> {
     } else if seen == 0 {
         seen = 1;
     }
-    let kind = first_of([&["involvedObject", "kind"], &["regarding", "kind"]]).to_lowercase();
+    let kind = to_lower(&first_of([&["involvedObject", "kind"], &["regarding", "kind"]]));
     let object = first_of([&["involvedObject", "name"], &["regarding", "name"]]);
     let target = if object.is_empty() { kind } else { format!("{kind}/{object}") };
     vec![

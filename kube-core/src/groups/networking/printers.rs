@@ -1,6 +1,6 @@
 //! Table columns of ingresses, policies and address ranges.
 
-use apimachinery::Value;
+use apimachinery::{Value, go_text::to_lower};
 use registry::printer::{AGE, Doc, NAME, NONE, Table, age, items, name, selector, text, text_at, text_or};
 
 use crate::groups::core::printers::balanced_at;
@@ -84,7 +84,7 @@ pub(super) const IP_ADDRESSES: Table =
             |parent| {
                 let part = |name: &str| parent.str_at(&[name]).filter(|t| !t.is_empty());
                 let group = part("group").map_or_else(String::new, |group| format!(".{group}"));
-                let resource = format!("{}{group}", part("resource").unwrap_or_default()).to_lowercase();
+                let resource = to_lower(&format!("{}{group}", part("resource").unwrap_or_default()));
                 let place = [Some(resource.as_str()), part("namespace"), Some(part("name").unwrap_or_default())];
                 place.into_iter().flatten().collect::<Vec<_>>().join("/")
             },

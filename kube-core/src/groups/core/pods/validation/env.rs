@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Value,
-    meta::{names, quantity::Quantity},
+    meta::{go_text::to_lower, names, quantity::Quantity},
 };
 
 use super::{
@@ -191,7 +191,7 @@ pub(super) fn object_field(reference: &Field<'_>, allowed: &[&str], errors: &mut
         }
         return;
     };
-    let lowered = if field == "metadata.annotations" { subscript.to_lowercase() } else { subscript.to_owned() };
+    let lowered = if field == "metadata.annotations" { to_lower(subscript) } else { subscript.to_owned() };
     for message in names::qualified_name(&lowered) {
         reference.invalid_as(lowered.as_str(), message, errors);
     }

@@ -1,6 +1,11 @@
 //! Validates certificate signer names, such as `domain.example/path`.
 
-use apimachinery::meta::{domains, field_error::FieldError, go_text::quote, names};
+use apimachinery::meta::{
+    domains,
+    field_error::FieldError,
+    go_text::{quote, to_lower},
+    names,
+};
 
 use crate::validation::{Errors, Field};
 
@@ -61,7 +66,7 @@ pub(crate) fn user_annotations(annotations: &Field<'_>, errors: &mut Errors) {
     const MAX: usize = 256 << 10;
     let mut size = 0;
     for (key, value) in annotations.value().as_object().into_iter().flatten() {
-        errors.extend(domains::domain_prefixed_key(&key.to_lowercase(), annotations));
+        errors.extend(domains::domain_prefixed_key(&to_lower(key), annotations));
         size += key.len() + value.as_str().unwrap_or_default().len();
     }
     if size > MAX {

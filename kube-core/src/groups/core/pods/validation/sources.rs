@@ -1,6 +1,6 @@
 //! Validates volume sources. Persistent volumes share most of them.
 
-use apimachinery::meta::{field_error::FieldError, names, names::range_message};
+use apimachinery::meta::{field_error::FieldError, go_text::to_lower, names, names::range_message};
 
 use super::{containers, paths};
 use crate::validation::{Errors, Field};
@@ -248,7 +248,7 @@ pub(crate) fn fibre_channel(source: &Field<'_>, errors: &mut Errors) {
 pub(crate) fn flex(source: &Field<'_>, errors: &mut Errors) {
     source.at("driver").is_given(errors);
     source.at("options").each_key(|key, option| {
-        let domain = format!(".{}", key.split_once('/').map_or(key, |(domain, _)| domain).to_lowercase());
+        let domain = format!(".{}", to_lower(key.split_once('/').map_or(key, |(domain, _)| domain)));
         if domain.ends_with(".kubernetes.io") || domain.ends_with(".k8s.io") {
             option.invalid_as(key, "kubernetes.io and k8s.io namespaces are reserved", errors);
         }
@@ -310,7 +310,7 @@ pub(crate) fn csi_driver(driver: &Field<'_>, errors: &mut Errors) {
     if driver.text().len() > MAX {
         errors.push(FieldError::too_long(driver, MAX));
     }
-    driver.check(|name| names::dns1123_subdomain(&apimachinery::go_text::to_lower(name)), errors);
+    driver.check(|name| names::dns1123_subdomain(&to_lower(name)), errors);
 }
 
 pub(super) fn csi(source: &Field<'_>, errors: &mut Errors) {
