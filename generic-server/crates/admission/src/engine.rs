@@ -6,6 +6,7 @@ use apimachinery::{
     Value,
     codec::json,
     meta::{Meta, status::Status},
+    schema,
 };
 use auth::Authorizer;
 use generic_server::handlers::scale;
@@ -247,12 +248,19 @@ impl Engine {
     /// # Errors
     /// A conversion webhook fails.
     pub(crate) async fn documents(&self, found: &MatchedWrite<'_>, matched: &Matched) -> Result<Documents, Status> {
-        let Some(entry) = &matched.entry else { return Ok(found.documents.clone()) };
         let sub = found.subject.a.subresource;
-        Ok(Documents {
-            object: self.document(&entry.row, sub, &found.documents.object).await?,
-            old: self.document(&entry.row, sub, &found.documents.old).await?,
-        })
+        let (row, mut documents): (&Resource, _) = match &matched.entry {
+            None => (found.subject.a.row, found.documents.clone()),
+            Some(entry) => {
+                let object = self.document(&entry.row, sub, &found.documents.object).await?;
+                (&entry.row, Documents { object, old: self.document(&entry.row, sub, &found.documents.old).await? })
+            }
+        };
+        // Validation tells some empty lists from absent ones, but upstream does not encode them.
+        if row.built_in && documents.object.str_at(&["kind"]) == Some(&row.kind) {
+            schema::omit_empty(&row.schema, &mut documents.object);
+        }
+        Ok(documents)
     }
 
     /// Converts an object from the matched version to the request's.

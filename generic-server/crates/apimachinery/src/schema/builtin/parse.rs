@@ -11,26 +11,35 @@ use crate::{
     },
 };
 
-/// The lists and maps, as (type, member), where empty differs from absent: rules test their presence, or messages show
-/// them as sent.
-const TELL_EMPTY: &[(&str, &str)] = &[
-    ("autoscaling.v2.HPAScalingRules", "policies"),
-    ("networking.v1.IngressSpec", "rules"),
-    ("core.v1.PersistentVolumeSpec", "capacity"),
-    ("core.v1.PodSpec", "overhead"),
-    ("core.v1.ResourceQuotaSpec", "scopes"),
-    ("storage.v1.StorageClass", "parameters"),
-    ("batch.v1.PodFailurePolicyRule", "onPodConditions"),
-    ("resource.v1.DeviceClaim", "constraints"),
-    ("resource.v1.DeviceClaim", "config"),
-    ("resource.v1.DeviceClaimConfiguration", "requests"),
-    ("resource.v1.DeviceConstraint", "requests"),
-    ("resource.v1.ExactDeviceRequest", "selectors"),
-    ("resource.v1.ExactDeviceRequest", "tolerations"),
-    ("resource.v1.DeviceSubRequest", "selectors"),
-    ("resource.v1.DeviceSubRequest", "tolerations"),
-    ("resource.v1.DeviceRequest", "firstAvailable"),
-    ("resource.v1.ResourceSliceSpec", "sharedCounters"),
+/// The lists and maps, as (group, type, member), where empty differs from absent in every version: rules test their
+/// presence, or messages show them as sent.
+const TELL_EMPTY: &[(&str, &str, &str)] = &[
+    ("autoscaling", "HPAScalingRules", "policies"),
+    ("networking", "IngressSpec", "rules"),
+    ("core", "PersistentVolumeSpec", "capacity"),
+    ("core", "PodSpec", "overhead"),
+    ("core", "ResourceQuotaSpec", "scopes"),
+    ("storage", "StorageClass", "parameters"),
+    ("batch", "PodFailurePolicyRule", "onPodConditions"),
+    ("resource", "DeviceClaim", "constraints"),
+    ("resource", "DeviceClaim", "config"),
+    ("resource", "DeviceClaimConfiguration", "requests"),
+    ("resource", "DeviceConstraint", "requests"),
+    ("resource", "ExactDeviceRequest", "selectors"),
+    ("resource", "ExactDeviceRequest", "tolerations"),
+    ("resource", "DeviceSubRequest", "selectors"),
+    ("resource", "DeviceSubRequest", "tolerations"),
+    ("resource", "DeviceRequest", "firstAvailable"),
+    ("resource", "ResourceSliceSpec", "sharedCounters"),
+    ("resource", "ResourceSliceSpec", "devices"),
+    ("resource", "DeviceRequest", "selectors"),
+    ("resource", "DeviceRequest", "tolerations"),
+    ("resource", "DeviceAttribute", "bools"),
+    ("resource", "DeviceAttribute", "ints"),
+    ("resource", "DeviceAttribute", "strings"),
+    ("resource", "DeviceAttribute", "versions"),
+    ("networking", "ServiceCIDRSpec", "cidrs"),
+    ("apiserverinternal", "ServerStorageVersion", "decodableVersions"),
 ];
 
 /// The type whose members all distinguish empty from absent.
@@ -63,11 +72,12 @@ pub(super) fn schema(id: TypeId, name: &str, json: &str) -> Schema {
         }
         _ => format!("k8s.io.api.{name}"),
     };
+    let (group, kind) = (name.split('.').next().unwrap_or(name), name.rsplit('.').next().unwrap_or(name));
     let object = Object {
         fields: fields
             .iter()
             .map(|(member, facts)| Field {
-                tells_empty: name == TELLS_ALL && is_collection(facts) || TELL_EMPTY.contains(&(name, member)),
+                tells_empty: name == TELLS_ALL && is_collection(facts) || TELL_EMPTY.contains(&(group, kind, member)),
                 ..field(member.clone(), facts)
             })
             .collect(),
