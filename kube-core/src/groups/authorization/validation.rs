@@ -1,14 +1,12 @@
 //! Validates authorization.k8s.io/v1 access reviews.
 
-use apimachinery::{
-    Str, Value,
-    codec::json,
-    meta::{BadValue, names},
-    object,
-};
+use apimachinery::{Str, Value, meta::names, object};
 
 use super::reviews::ReviewSubject;
-use crate::validation::{Errors, Field};
+use crate::{
+    groups::core::pods::validation::internal::shown,
+    validation::{Errors, Field},
+};
 
 /// Validates a review sent to `namespace` (empty for cluster-scoped reviews).
 pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, errors: &mut Errors) {
@@ -94,48 +92,7 @@ fn metadata(metadata: &Field<'_>, local: bool, errors: &mut Errors) {
         return;
     }
     let detail = if local { "must be empty except for namespace" } else { "must be empty" };
-    metadata.invalid_as(BadValue::verbatim(in_declared_order(metadata.value())), detail, errors);
-}
-
-/// Metadata members in declaration order.
-const METADATA: [&str; 14] = [
-    "name",
-    "generateName",
-    "namespace",
-    "uid",
-    "resourceVersion",
-    "generation",
-    "creationTimestamp",
-    "deletionTimestamp",
-    "deletionGracePeriodSeconds",
-    "labels",
-    "annotations",
-    "ownerReferences",
-    "finalizers",
-    "managedFields",
-];
-const MANAGED_FIELDS: [&str; 7] =
-    ["manager", "operation", "apiVersion", "time", "fieldsType", "fieldsV1", "subresource"];
-
-/// Serializes metadata as JSON in declaration order.
-fn in_declared_order(metadata: &Value) -> String {
-    members(metadata, &METADATA, |key, value| match (key, value) {
-        ("managedFields", Value::Array(entries)) => {
-            let entries: Vec<String> = entries.iter().map(|e| members(e, &MANAGED_FIELDS, |_, v| plain(v))).collect();
-            format!("[{}]", entries.join(","))
-        }
-        (_, value) => plain(value),
-    })
-}
-
-fn members(object: &Value, order: &[&str], text: impl Fn(&str, &Value) -> String) -> String {
-    let there = order.iter().filter_map(|key| object.get(key).map(|value| (key, value)));
-    let parts: Vec<String> = there.map(|(key, value)| format!("\"{key}\":{}", text(key, value))).collect();
-    format!("{{{}}}", parts.join(","))
-}
-
-fn plain(value: &Value) -> String {
-    String::from_utf8_lossy(&json::encode(value)).into_owned()
+    metadata.invalid_as(shown("&ObjectMeta", metadata.value()), detail, errors);
 }
 
 /// Returns the strings in a list.
@@ -145,6 +102,8 @@ pub(super) fn strings(value: Option<&Value>) -> Vec<Str> {
 
 #[cfg(test)]
 mod tests {
+    use apimachinery::codec::json;
+
     use super::*;
 
     fn check(review: &str, subject: ReviewSubject, expect: &[&str]) {

@@ -1,14 +1,14 @@
 //! Formats values as upstream prints its internal types, with their Go names.
 
 use apimachinery::{
-    Value,
+    Map, Value,
     meta::{BadValue, go_text},
 };
 
 /// Type definitions, one per line: the name, then the members in order. A member is its Go name, `=` and its API name
 /// if that cannot be derived, and its kind: nothing (string), `#` (number), `!` (boolean), `~` (quantity), `*` (a
-/// pointer to one of these), `@` (serialized as in the API), `?` (a label selector, likewise but in declaration order),
-/// or a type name, with `*` for a pointer and `[]` for a list.
+/// pointer to one of these), `@` (serialized as in the API), or a type name, with `*` for a pointer and `[]` for a
+/// list. `&` precedes a type that has JSON names and omits what is unset.
 const TYPES: &str = include_str!("internal.txt");
 
 /// Formats a value of the given type for an error.
@@ -46,34 +46,12 @@ fn upstreams_spec(spec: &Value) -> Value {
     spec
 }
 
-/// Template metadata members, in upstream's order.
-const METADATA: [&str; 15] = [
-    "name",
-    "generateName",
-    "namespace",
-    "selfLink",
-    "uid",
-    "resourceVersion",
-    "generation",
-    "creationTimestamp",
-    "deletionTimestamp",
-    "deletionGracePeriodSeconds",
-    "labels",
-    "annotations",
-    "ownerReferences",
-    "finalizers",
-    "managedFields",
-];
-
 /// Formats a template of the given spec type as upstream does: set metadata fields appear next to the spec, under their
 /// API names.
 pub(crate) fn shown_template(kind: &str, template: &Value) -> BadValue {
     let mut out = String::from("{");
-    let metadata = template.get("metadata").unwrap_or(&Value::Null);
-    for name in METADATA {
-        if let Some(value) = metadata.get(name).filter(|v| !v.is_null()) {
-            out.push_str(&format!("{}:{},", go_text::quote(name), apimachinery::json::encode_text(value)));
-        }
+    if write_metadata(template, &mut Compact, &mut out) {
+        out.push(',');
     }
     let spec = template.get("spec").unwrap_or(&Value::Null);
     let spec = if kind == "PodSpec" { shown(kind, &upstreams_spec(spec)) } else { shown(kind, spec) };
@@ -213,7 +191,12 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
         "!" if value.is_null() => out.push_str("false"),
         "~" if value.is_null() => out.push_str("\"0\""),
         "" | "#" | "!" | "~" | "@" => layout.plain(value, out),
-        "?" => write_selector(value, layout, out),
+        _ if value.as_object().is_some_and(Map::is_empty) && kind.starts_with('&') => out.push_str("{}"),
+        _ if kind.starts_with('&') => {
+            layout.open('{', out);
+            write_present(&kind[1..], value, layout, out);
+            layout.close('}', out);
+        }
         name => {
             layout.open('{', out);
             let mut first = !(name == "PersistentVolumeClaimTemplate" && write_metadata(value, layout, out));
@@ -232,32 +215,21 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
 
 /// Writes the metadata fields that are set, which upstream embeds in the object. Returns whether there were any.
 fn write_metadata(object: &Value, layout: &mut impl Layout, out: &mut String) -> bool {
-    let mut any = false;
-    for name in METADATA {
-        if let Some(value) = object.at(&["metadata", name]).filter(|value| !value.is_null()) {
-            layout.item(!std::mem::replace(&mut any, true), out);
-            out.push_str(&go_text::quote(name));
-            out.push_str(layout.after_key());
-            layout.plain(value, out);
-        }
-    }
-    any
+    write_present("ObjectMeta", object.get("metadata").unwrap_or(&Value::Null), layout, out)
 }
 
-fn write_selector(selector: &Value, layout: &mut impl Layout, out: &mut String) {
-    let part = |name| Some((name, selector.get(name).filter(|part| !part.semantic_eq(&Value::Null))?));
-    let parts: Vec<(&str, &Value)> = ["matchLabels", "matchExpressions"].into_iter().filter_map(part).collect();
-    if parts.is_empty() {
-        return out.push_str("{}");
-    }
-    layout.open('{', out);
-    for (i, (name, value)) in parts.into_iter().enumerate() {
-        layout.item(i == 0, out);
+/// Writes the members that are present, in the order of their type. Returns whether there were any.
+fn write_present(name: &str, value: &Value, layout: &mut impl Layout, out: &mut String) -> bool {
+    let mut any = false;
+    for member in members(name).split(' ') {
+        let (name, kind) = member.split_once(':').unwrap_or((member, "@"));
+        let Some(held) = value.get(name) else { continue };
+        layout.item(!std::mem::replace(&mut any, true), out);
         out.push_str(&go_text::quote(name));
         out.push_str(layout.after_key());
-        layout.plain(value, out);
+        write(kind, held, layout, out);
     }
-    layout.close('}', out);
+    any
 }
 
 /// Returns a type's members.
@@ -333,8 +305,8 @@ mod tests {
         for line in TYPES.lines() {
             let (_, all) = line.split_once(": ").expect("a name and members");
             for member in all.split(' ') {
-                let kind = parse(member).2.trim_start_matches("[]").trim_start_matches('*');
-                if !matches!(kind, "" | "#" | "!" | "~" | "@" | "?") {
+                let kind = parse(member).2.trim_start_matches("[]").trim_start_matches(['*', '&']);
+                if !matches!(kind, "" | "#" | "!" | "~" | "@") {
                     assert!(!members(kind).is_empty());
                 }
             }
