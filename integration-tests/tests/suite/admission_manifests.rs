@@ -55,6 +55,21 @@ fn named(name: &str) -> Value {
 }
 
 #[test]
+fn policies_see_no_empty_lists() {
+    let dir = folders();
+    let text = policy("quotas.static.k8s.io", ("", "resourcequotas"), "bad");
+    let text = text.replace("request.name != 'bad'", "!has(object.spec.scopes)");
+    std::fs::write(dir.path().join("policies/all.yaml"), text).expect("written");
+    let mut server = server(dir.path());
+    server.run();
+    let create = |scopes: Value| {
+        let quota = json!({"metadata": {"name": "q"}, "spec": {"scopes": scopes}});
+        server.request("POST", "/api/v1/namespaces/default/resourcequotas", Some(&quota)).status
+    };
+    assert_eq!((create(json!(["BestEffort"])), create(json!([]))), (422, 201));
+}
+
+#[test]
 fn policies_of_files_count_for_everybody_and_are_followed() {
     let dir = folders();
     let write = |text: &str| std::fs::write(dir.path().join("policies/all.yaml"), text).expect("written");

@@ -35,7 +35,7 @@ fn event(event: &Value, now: i64) -> Vec<Value> {
     } else if seen == 0 {
         seen = 1;
     }
-    let kind = to_lower(&first_of([&["involvedObject", "kind"], &["regarding", "kind"]]));
+    let kind = to_lower(first_of([&["involvedObject", "kind"], &["regarding", "kind"]]));
     let object = first_of([&["involvedObject", "name"], &["regarding", "name"]]);
     let target = if object.is_empty() { kind } else { format!("{kind}/{object}") };
     vec![
