@@ -19,6 +19,7 @@ from .webhook import Webhook
 from .wire import Reply
 
 WAIT = 5
+VERSION = "body.metadata.resourceVersion"
 
 
 @dataclass
@@ -139,19 +140,24 @@ class Session:
 
     def _judge(self, exchange: Exchange) -> None:
         ours, go, step = exchange.ours, exchange.go, exchange.step
+        ends = False
         for difference in differences(ours, go):
             context = functools.cache(lambda: self._context(exchange))
             line = self._pair.accepted.find(_with_new_version(difference, step), context)
             if line is None:
                 exchange.unexplained.append(difference)
+            ends |= bool(line and line.ends_case)
             changes_state = line.ends_case if line else difference.place.startswith("body")
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
+        if ends:
+            # Where the objects differ, a write may change only one.
+            exchange.unexplained = [it for it in exchange.unexplained if it.place != VERSION]
 
 
 def _with_new_version(difference: Difference, step: Step) -> Difference:
     """Calls the version that this step first returned `$new`, so that a table can say which server wrote."""
-    if difference.place != "body.metadata.resourceVersion":
+    if difference.place != VERSION:
         return difference
     ours, go = (re.sub(rf"^\$rv{step.number}x*$", "$new", it) for it in (difference.ours, difference.go))
     return replace(difference, ours=ours, go=go)
