@@ -18,7 +18,7 @@ use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};
 use prometheus::{Encoder, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use registry::resource::Resource;
 use series::{AllSeries, SeriesKey};
-pub(crate) use steps::{Laps, PipelineStep, note as step_took};
+pub(crate) use steps::{PipelineStep, note as step_took};
 pub(crate) use watches::WatchMetrics;
 
 use crate::{

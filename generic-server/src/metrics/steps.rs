@@ -6,7 +6,7 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use histograms::families::{describe, family, histogram, labels};
@@ -25,6 +25,13 @@ pub(crate) enum PipelineStep {
     ConstrainedImpersonation,
     PriorityAndFairness,
     Authorization,
+}
+
+impl PipelineStep {
+    /// Returns the step's name in metrics and traces.
+    pub(crate) fn name(self) -> &'static str {
+        NAMES[self as usize]
+    }
 }
 
 /// The metric labels, in [`PipelineStep`] order.
@@ -50,22 +57,6 @@ const BOUNDS: [u64; 13] = [
 
 const NAME: &str = "apiserver_request_filter_duration_seconds";
 const HELP: &str = "Time that a step of the pipeline took, in seconds.";
-
-/// A timer that reports the time since it was last read.
-pub(crate) struct Laps(Instant);
-
-impl Laps {
-    pub(crate) fn begin() -> Self {
-        Laps(Instant::now())
-    }
-
-    pub(crate) fn next(&mut self) -> Duration {
-        let now = Instant::now();
-        let took = now.saturating_duration_since(self.0);
-        self.0 = now;
-        took
-    }
-}
 
 /// One thread's counts, written only by that thread.
 #[derive(Default)]

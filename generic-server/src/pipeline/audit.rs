@@ -15,12 +15,14 @@ use apimachinery::{
     },
     request::Verb,
 };
-use audit::{Attributes, Auditor, Document, Layer, Recorder, Stage};
+use audit::{Attributes, Document, Layer, Recorder, Stage};
 use auth::User;
 use bytes::Bytes;
 use http::{StatusCode, header};
 
+use super::{StepRecorder, Stop};
 use crate::{
+    metrics::PipelineStep,
     negotiate::Accepted,
     recorded::{Completion, OfTunnel, SentStatus, Shown, managed_fields},
     request::{Request, source_ips},
@@ -29,9 +31,18 @@ use crate::{
     transport::LongTarget,
 };
 
-/// Creates a request's recorder, which collects data until the policy is evaluated.
-pub(super) fn recorder(auditor: Option<&Arc<Auditor>>, id: &Str, received: Instant) -> Recorder {
-    Recorder::new(auditor, id, received)
+/// Emits a request's first event. Rejects the request if the event is required and was not stored.
+pub(super) async fn step(request: &Request, recorder: &mut StepRecorder<'_>) -> Result<(), Stop> {
+    recorder.enter(PipelineStep::Audit);
+    if request.audit.is_on() {
+        begin(request, Some(&request.user), recorder.received());
+        let deadline = recorder.audit_deadline();
+        if !request.audit.emit(Stage::RequestReceived).wait_until(deadline).await {
+            return Err(Stop::Response(not_stored(request)));
+        }
+    }
+    recorder.passed();
+    Ok(())
 }
 
 /// Evaluates the policy for a request once its user is known (`None` if unauthenticated).
@@ -66,16 +77,8 @@ pub(super) fn refused_early(request: &Request, received: Instant) {
     }
 }
 
-/// Emits a request's first event. Returns an error response if the event is required and was not stored.
-pub(super) async fn received(request: &Request, received: Instant, patience: Instant) -> Option<Response> {
-    if !request.audit.is_on() {
-        return None;
-    }
-    begin(request, Some(&request.user), received);
-    let ack = request.audit.emit(Stage::RequestReceived);
-    if ack.wait_until(request.deadline.unwrap_or(patience)).await {
-        return None;
-    }
+/// Returns the response to a request whose first event was not stored.
+fn not_stored(request: &Request) -> Response {
     request.audit.refused();
     tracing::error!("failed to store audit event, rejecting the request; check the audit backend");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
@@ -83,7 +86,7 @@ pub(super) async fn received(request: &Request, received: Instant, patience: Ins
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     let mut response = response::text(StatusCode::INTERNAL_SERVER_ERROR, text);
     response.extensions_mut().insert(Unrecorded);
-    Some(response)
+    response
 }
 
 /// A response extension that suppresses audit events.

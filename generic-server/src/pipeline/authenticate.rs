@@ -15,7 +15,9 @@ use authn::{
 use http::header::AUTHORIZATION;
 
 use super::{
+    Pipeline, Reply, StepRecorder, Stop,
     authentication_metrics::{Attempt, AuthenticationMetrics},
+    deadline,
     internal::Known,
 };
 use crate::{
@@ -83,9 +85,29 @@ enum Objection {
     WebSocket(#[from] WebSocketTokenError),
 }
 
+/// Identifies the user or rejects the request. Credentials are not passed beyond this step.
+pub(super) async fn step(
+    pipeline: &Pipeline,
+    request: &mut Request,
+    recorder: &mut StepRecorder<'_>,
+    reply: &mut Reply,
+) -> Result<(), Stop> {
+    recorder.authenticating();
+    let outcome = deadline::within(request.deadline, pipeline.authentication.authenticate(request)).await.flatten();
+    recorder.authenticated(request, &outcome);
+    reply.token_notes = request.extensions.remove();
+    // Unauthenticated HTTP/2 connections are costly, so close them after each response, as upstream does
+    // (CVE-2023-44487).
+    let is_stranger = outcome.is_err() || request.user.is_anonymous();
+    if let Some(peer) = request.extensions.get::<Peer>() {
+        peer.note_known(!is_stranger);
+        reply.closes_connection = is_stranger && peer.http2 && pipeline.parts_with_strangers;
+    }
+    Ok(outcome?)
+}
+
 impl Authentication {
-    /// Identifies the user or rejects the request. Credentials are not passed beyond this step.
-    pub(super) async fn authenticate(&self, request: &mut Request) -> Result<(), Status> {
+    async fn authenticate(&self, request: &mut Request) -> Result<(), Status> {
         if let Some(Known(user)) = request.extensions.remove::<Known>() {
             request.user = user;
             return Ok(());

@@ -1,52 +1,31 @@
 //! Authorization filter.
 
-use apimachinery::{
-    Str,
-    meta::{go_text::quote, status::Status},
-};
-use audit::Recorder;
-use auth::{Attributes, Authorizer, Decision, escape, refusal_of};
+use apimachinery::meta::go_text::quote;
+use auth::{Attributes, Decision, escape, refusal_of};
 use http::StatusCode;
 
-use super::deadline;
-use crate::{
-    request::Request,
-    response::{self, Response},
-};
+use super::{Pipeline, StepRecorder, Stop, deadline};
+use crate::{metrics::PipelineStep, request::Request, response};
 
 /// Authorizes the request within its deadline.
-///
-/// # Errors
-/// The request's deadline is exceeded.
-pub(super) async fn decide(authorizer: &dyn Authorizer, request: &Request) -> Result<Decision, Status> {
+pub(super) async fn step(pipeline: &Pipeline, request: &Request, recorder: &mut StepRecorder<'_>) -> Result<(), Stop> {
+    recorder.enter(PipelineStep::Authorization);
     let attributes = Attributes { user: &request.user, info: &request.info };
-    deadline::within(request.deadline, authorizer.authorize(&attributes)).await
+    let decision = deadline::within(request.deadline, pipeline.authorizer.authorize(&attributes)).await?;
+    recorder.decided(&decision);
+    if decision.is_allowed() { Ok(()) } else { Err(refusal(&decision, request)) }
 }
 
-/// Records the decision in the audit log.
-pub(super) fn record(decision: &Decision, audit: &Recorder) {
-    const DECISION: &str = "authorization.k8s.io/decision";
-    const REASON: &str = "authorization.k8s.io/reason";
-    match (decision.is_allowed(), &decision.error) {
-        (false, Some(_)) => audit.annotate(REASON, "internal error"),
-        (allowed, _) => {
-            audit.annotate(DECISION, Str::new_static(if allowed { "allow" } else { "forbid" }));
-            audit.annotate(REASON, decision.reason.clone());
-        }
-    }
-}
-
-/// Builds the response to a denied request. An authorizer error is not the client's fault, and upstream reports it as
-/// plain text.
-pub(super) fn refuse(decision: &Decision, request: &Request) -> Result<Response, Status> {
+/// Ends a denied request. An authorizer error is not the client's fault, and upstream reports it as plain text.
+fn refusal(decision: &Decision, request: &Request) -> Stop {
     let Some(error) = &decision.error else {
-        return Err(refusal_of(&request.info, &request.user, &decision.reason));
+        return Stop::Status(refusal_of(&request.info, &request.user, &decision.reason));
     };
     if let Some(status) = decision.retry_status() {
-        return Err(status);
+        return Stop::Status(status);
     }
     tracing::error!(%error, "authorization error, request rejected; check the failing authorizer");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
     let text = escape(&format!("Internal Server Error: {}: {error}\n", quote(target)));
-    Ok(response::text(StatusCode::INTERNAL_SERVER_ERROR, text))
+    Stop::Response(response::text(StatusCode::INTERNAL_SERVER_ERROR, text))
 }

@@ -13,9 +13,10 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header::RETRY_AFTER};
 use tokio::sync::Semaphore;
 
+use super::{Pipeline, Reply, StepRecorder, Stop};
 use crate::{
     flow_control::{Flow, FlowControl, is_mutating},
-    metrics::Metrics,
+    metrics::{Metrics, PipelineStep},
     request::Request,
     response::{self, Response},
     table::ResourceTable,
@@ -68,6 +69,29 @@ impl WatchSeat {
     }
 }
 
+/// Waits for a seat or permit, which the reply then holds, or rejects the request.
+pub(super) async fn step(
+    pipeline: &Pipeline,
+    request: &mut Request,
+    recorder: &mut StepRecorder<'_>,
+    reply: &mut Reply,
+) -> Result<(), Stop> {
+    if let Concurrency::Fair { .. } = pipeline.concurrency {
+        recorder.enter(PipelineStep::PriorityAndFairness);
+    }
+    let (admitted, refusal) = pipeline.concurrency.admit(request, recorder.received(), &pipeline.metrics).await;
+    reply.admitted = admitted;
+    if let Some(refusal) = refusal {
+        recorder.not_admitted();
+        return Err(Stop::Response(refusal));
+    }
+    recorder.passed();
+    if let Some(admitted) = &mut reply.admitted {
+        admitted.share_with(request);
+    }
+    Ok(())
+}
+
 impl Concurrency {
     /// Creates in-flight limits, where 0 means unlimited.
     pub fn in_flight(reads: u64, writes: u64) -> Self {
@@ -79,7 +103,7 @@ impl Concurrency {
     }
 
     /// Waits until the request may run. Returns its classification, and a response if it is rejected.
-    pub(super) async fn admit(
+    async fn admit(
         &self,
         request: &Request,
         received: Instant,
@@ -131,7 +155,7 @@ async fn counted<T>(turn: impl Future<Output = T>, request: &Request, metrics: &
 
 impl Admitted {
     /// Lets a watch's handler release the seat early.
-    pub(super) fn share_with(&mut self, request: &mut Request) {
+    fn share_with(&mut self, request: &mut Request) {
         if self.watch {
             let seat = Arc::new(Mutex::new(self.place.take()));
             request.extensions.insert(WatchSeat(Arc::downgrade(&seat)));

@@ -3,6 +3,7 @@
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use regex_automata::meta::Regex;
 
+use super::{Pipeline, Stop};
 use crate::{body::Body, request::Request, response::Response};
 
 /// The parse error for an origin pattern that is not a valid regular expression.
@@ -22,17 +23,6 @@ impl Cors {
         Regex::new_many(patterns).map(Cors).map_err(|e| OriginError(e.to_string()))
     }
 
-    /// Returns the response to a preflight request.
-    pub(super) fn preflight(&self, request: &Request) -> Option<Response> {
-        let origin = request.header(header::ORIGIN)?;
-        if request.method != Method::OPTIONS || !self.0.is_match(origin) {
-            return None;
-        }
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::NO_CONTENT;
-        Some(response)
-    }
-
     /// Adds the CORS response headers if the origin is allowed.
     pub(super) fn mark(&self, origin: &str, headers: &mut HeaderMap) {
         if !self.0.is_match(origin) {
@@ -50,4 +40,16 @@ impl Cors {
         set(headers, header::ACCESS_CONTROL_EXPOSE_HEADERS, "Date");
         set(headers, header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true");
     }
+}
+
+/// Answers a preflight request from an allowed origin.
+pub(super) fn step(pipeline: &Pipeline, request: &Request) -> Result<(), Stop> {
+    let Some(Cors(allowed)) = &pipeline.cors else { return Ok(()) };
+    let is_allowed = |origin: &str| allowed.is_match(origin);
+    if request.method != Method::OPTIONS || !request.header(header::ORIGIN).is_some_and(is_allowed) {
+        return Ok(());
+    }
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    Err(Stop::Response(response))
 }

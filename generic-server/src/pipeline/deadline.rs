@@ -12,6 +12,7 @@ use apimachinery::{
 };
 use futures_util::FutureExt as _;
 
+use super::{Pipeline, Reply, StepRecorder, Stop};
 use crate::{
     request::Request,
     response::{Response, deadline_exceeded},
@@ -23,8 +24,21 @@ const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 /// Non-resource paths with long-running requests.
 const LASTING: [&str; 2] = ["/debug/pprof/", "/debug/storage/"];
 
+/// Gives the request its deadline, unless it is long-running.
+pub(super) fn step(
+    pipeline: &Pipeline,
+    request: &mut Request,
+    recorder: &mut StepRecorder<'_>,
+    reply: &mut Reply,
+) -> Result<(), Stop> {
+    set(request, pipeline.request_timeout).inspect_err(|_| recorder.refused_early(request))?;
+    recorder.set_deadline(request.deadline);
+    reply.lasts = request.deadline.is_none();
+    Ok(())
+}
+
 /// Sets the deadline from `--request-timeout`, or the client's `timeout` if shorter.
-pub(super) fn set(request: &mut Request, limit: Duration) -> Result<(), Status> {
+fn set(request: &mut Request, limit: Duration) -> Result<(), Status> {
     let info = &request.info;
     let is_stream = info.verb == Verb::Watch || info.is_resource && STREAMS.contains(&info.subresource.as_str());
     if is_stream || LASTING.iter().any(|path| info.path.starts_with(path)) {

@@ -29,7 +29,6 @@ static STEPS: Instrument = Instrument { name: "k8s.op/apiserver/pkg/endpoints/fi
 const TRUSTED: [&str; 2] = ["system:masters", "system:monitoring"];
 
 /// The spans of one request. Empty if tracing is off and the client did not request it.
-#[derive(Default)]
 pub(super) struct Trace(Option<Box<Open>>);
 
 struct Open {

@@ -24,6 +24,7 @@ use self::{
     mode::{Attempt, Mode},
     recent::Recent,
 };
+use super::{Pipeline, StepRecorder, Stop, deadline};
 use crate::{metrics::PipelineStep, request::Request};
 
 /// The settings and state for authorizing impersonation.
@@ -35,24 +36,31 @@ pub struct Impersonation {
     metrics: ImpersonationMetrics,
 }
 
+/// Continues the request as the user whom it impersonates, if any.
+pub(super) async fn step(
+    pipeline: &Pipeline,
+    request: &mut Request,
+    recorder: &mut StepRecorder<'_>,
+) -> Result<(), Stop> {
+    let Pipeline { impersonation, authorizer, .. } = pipeline;
+    recorder.enter(if impersonation.constrained {
+        PipelineStep::ConstrainedImpersonation
+    } else {
+        PipelineStep::Impersonation
+    });
+    deadline::within(request.deadline, impersonation.impersonate(&**authorizer, request)).await??;
+    recorder.passed();
+    Ok(())
+}
+
 impl Impersonation {
     /// Creates the step and registers its metrics in `registry`.
     pub fn new(constrained: bool, registry: &prometheus::Registry) -> Self {
         Impersonation { constrained, last: Recent::default(), metrics: ImpersonationMetrics::new(registry) }
     }
 
-    /// Returns the step's identifier for timing.
-    pub(super) fn step(&self) -> PipelineStep {
-        if self.constrained { PipelineStep::ConstrainedImpersonation } else { PipelineStep::Impersonation }
-    }
-
-    /// Returns the step's name.
-    pub(super) fn name(&self) -> &'static str {
-        if self.constrained { "constrainedimpersonation" } else { "impersonation" }
-    }
-
     /// Removes the impersonation headers from the request and, if authorized, replaces its user.
-    pub(super) async fn impersonate(&self, authorizer: &dyn Authorizer, request: &mut Request) -> Result<(), Status> {
+    async fn impersonate(&self, authorizer: &dyn Authorizer, request: &mut Request) -> Result<(), Status> {
         let form = if self.constrained { Form::Constrained } else { Form::Legacy };
         let Some(wanted) = headers::take(&mut request.headers, form)? else { return Ok(()) };
         let started = Instant::now();
