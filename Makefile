@@ -2,6 +2,7 @@
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
+.PHONY: public-api
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -79,6 +80,13 @@ operator:
 # Builds and tests a crate outside the checkout that uses both libraries by a git URL (docs/library.md).
 outside-crate:
 	integration-tests/outside-crate
+
+# Fails if a public Rust item of the last release, documented or hidden, is gone or changed. Not part of CI, because it
+# compiles that release.
+LAST_RELEASE = 0724b831
+public-api:
+	python3 -B -m unittest discover integration-tests/public-api
+	tools/public-api $(LAST_RELEASE)
 
 # Compares the start of a control plane in process with that of a process, and measures its memory.
 bench-in-process:
