@@ -221,6 +221,18 @@ impl Managers {
         Some(self.0.iter().map(Entry::to_value).collect())
     }
 
+    /// Merges the entries of one manager.
+    pub(super) fn merge_repeated(&mut self) {
+        let mut places: HashMap<Identity, usize> = HashMap::new();
+        for entry in std::mem::take(&mut self.0) {
+            let place = *places.entry(entry.identity()).or_insert(self.0.len());
+            match self.0.get_mut(place) {
+                Some(first) => first.set = first.set.union(&entry.set),
+                None => self.0.push(entry),
+            }
+        }
+    }
+
     /// Merges the oldest updates of each version to get within the limit.
     pub(super) fn cap(&mut self) {
         let mut updates: Vec<Entry> = Vec::new();

@@ -14,10 +14,12 @@ mod merge;
 mod nulls;
 mod of_value;
 mod plain;
+mod rebase;
 mod reconcile;
 mod remove;
 mod scale;
 mod times;
+mod translate;
 mod types;
 mod updater;
 mod validate;
@@ -26,6 +28,7 @@ pub use field_set::{FieldSet, FieldSetError};
 pub use managers::ManagedFieldsError;
 use managers::{Entry, Managers, Operation, take_managers, without_managers};
 pub use plain::{PlainError, apply_plain};
+pub use rebase::rebase;
 pub use scale::Scale;
 pub use times::{Compared, keep_times};
 use types::Type;
@@ -46,6 +49,17 @@ pub trait Versions {
     /// # Errors
     /// The object cannot be converted.
     fn convert(&self, object: &Value, from: &str, to: &str) -> Result<Value, ConvertError>;
+
+    /// Returns whether only complete objects convert, and not each of them to every version. Converting an object to
+    /// its own version must then tell whether it is complete.
+    fn needs_whole_objects(&self) -> bool {
+        false
+    }
+
+    /// Returns the live object without the enum variants that a configuration replaces, if there are any.
+    fn without_replaced_variants(&self, _live: &Value, _config: &Value, _version: &str) -> Option<Value> {
+        None
+    }
 }
 
 /// A version conversion error, with the converter's message. It has no variants because callers treat all causes alike.

@@ -57,7 +57,7 @@ fn reconcile_node(set: &Map, ty: Type<'_>, written: Option<&Map>) -> Option<Valu
 }
 
 /// Returns the type of the child at a path element.
-fn child_type<'s>(ty: Type<'s>, key: &str) -> Option<Type<'s>> {
+pub(super) fn child_type<'s>(ty: Type<'s>, key: &str) -> Option<Type<'s>> {
     static LIST: LazyLock<Value> = LazyLock::new(|| Value::Array(Arc::default()));
     match key.strip_prefix("f:") {
         Some(name) => match ty.atom(None) {

@@ -1,6 +1,6 @@
 //! Updates the managers' field sets on update and apply, and determines which fields an applier gives up.
 
-use std::collections::{HashMap, HashSet, hash_map};
+use std::collections::{BTreeSet, HashMap, HashSet, hash_map};
 
 use super::{
     ResetFields, Versions,
@@ -12,6 +12,7 @@ use super::{
     of_value::field_set,
     reconcile::{reconcile, with_named_members},
     remove::remove,
+    translate::Translator,
     types::Type,
     validate::validate,
 };
@@ -59,9 +60,22 @@ struct Changes {
 }
 
 impl Changes {
-    fn of(found: Comparison) -> Self {
-        Changes { set: found.modified.union(&found.added), removed: found.removed }
+    fn of(found: Comparison, claim: Claim) -> Self {
+        let set = found.modified.union(&found.added);
+        let set = if claim == Claim::AlsoRemoved { set.union(&found.removed) } else { set };
+        Changes { set, removed: found.removed }
     }
+}
+
+/// The fields of other managers that a write conflicts with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    /// None, because it takes them.
+    Forced,
+    /// Those that it sets.
+    Set,
+    /// Also those that it removes, because it replaces an enum's variant.
+    AlsoRemoved,
 }
 
 /// The types of an object's versions.
@@ -125,33 +139,34 @@ impl<'a> Updater<'a> {
     }
 
     /// Removes the fields `found` to be changed from all managers except `workflow`, and returns those that the writer
-    /// gains. Without `force`, that is a conflict.
+    /// gains.
     fn update(
         &self,
         (old, new): (&Value, &Value),
         found: &Comparison,
         managers: &mut Managers,
         workflow: Option<&Entry>,
-        force: bool,
+        claim: Claim,
     ) -> Result<FieldSet, Failure> {
         if found.is_same() {
             managers.0.retain(|e| workflow.is_some_and(|w| w.same_manager(e)) || !e.set.is_empty());
             return Ok(FieldSet::new());
         }
-        let own = Changes::of(found.map(|s| self.reset.filter(s)));
+        let unknown = self.migrate((old, new), managers);
+        let own = Changes::of(found.map(|s| self.reset.filter(s)), claim);
         let gained = own.set.clone();
         let mut changes: HashMap<Str, Option<Changes>> = HashMap::from([(self.version.into(), Some(own))]);
         let mut room = MAX_CONFLICT_BYTES;
         let mut conflicts = Vec::new();
         let mut gone = HashSet::new();
         for (i, entry) in managers.0.iter_mut().enumerate() {
-            if workflow.is_some_and(|w| w.same_manager(entry)) {
+            if workflow.is_some_and(|w| w.same_manager(entry)) || unknown.contains(&entry.version) {
                 continue;
             }
             let changes = match changes.entry(entry.version.clone()) {
                 hash_map::Entry::Occupied(known) => known.into_mut(),
                 hash_map::Entry::Vacant(free) => {
-                    free.insert(self.compare_in(old, new, &entry.version)?.map(Changes::of))
+                    free.insert(self.compare_in(old, new, &entry.version)?.map(|found| Changes::of(found, claim)))
                 }
             };
             let Some(changes) = changes else {
@@ -160,7 +175,7 @@ impl<'a> Updater<'a> {
             };
             let taken = entry.set.intersection(&changes.set);
             if !taken.is_empty() {
-                if !force {
+                if claim != Claim::Forced {
                     let (identifier, manager) = (entry.identifier(), entry.shown());
                     conflicts.extend(taken.paths(&mut room).into_iter().map(|path| Conflict {
                         identifier: identifier.clone(),
@@ -182,6 +197,57 @@ impl<'a> Updater<'a> {
             !gone.contains(&(i - 1)) && !e.set.is_empty()
         });
         Ok(gained)
+    }
+
+    /// Returns a translator for the live object's fields in another version.
+    fn translator<'t>(&'t self, live: &Value, version: &'t str) -> Option<Translator<'t>> {
+        let from = (version, self.versions.schema(version)?);
+        Some(Translator::new(self.versions, live, from, (self.version, self.schema)))
+    }
+
+    /// Returns the versions of the entries, except the request's.
+    fn other_versions(&self, managers: &Managers) -> Vec<Str> {
+        let others = managers.0.iter().map(|entry| &entry.version).filter(|version| *version != self.version);
+        others.collect::<BTreeSet<_>>().into_iter().cloned().collect()
+    }
+
+    /// Moves the entries of versions that cannot hold the object to the request's. If the new object is incomplete,
+    /// which validation will report, returns those versions instead.
+    fn migrate(&self, (old, new): (&Value, &Value), managers: &mut Managers) -> Vec<Str> {
+        if !self.versions.needs_whole_objects() {
+            return Vec::new();
+        }
+        let converts = |object: &Value, to: &str| self.versions.convert(object, self.version, to).is_ok();
+        let mut versions = self.other_versions(managers);
+        versions.retain(|version| !converts(old, version) || !converts(new, version));
+        if versions.is_empty() || !converts(new, self.version) {
+            return versions;
+        }
+        for version in &versions {
+            let Some(mut translator) = self.translator(old, version) else { continue };
+            for entry in managers.0.iter_mut().filter(|entry| entry.version == *version) {
+                (entry.set, entry.version) = (translator.translate(&entry.set), self.version.into());
+            }
+        }
+        managers.merge_repeated();
+        Vec::new()
+    }
+
+    /// Returns the managers and the applier's last entry with all their fields in the request's version, so that
+    /// pruning converts nothing.
+    fn translated(&self, live: &Value, managers: &Managers, last: &Entry) -> (Managers, Entry) {
+        let here = |set| Entry { set, version: self.version.into(), ..last.clone() };
+        let in_version = |version: &str| {
+            let entries = managers.0.iter().filter(|entry| entry.version == version);
+            FieldSet::union_of(entries.map(|entry| entry.set.clone()).collect())
+        };
+        let translate = |set: &FieldSet, version: &str| match version == self.version {
+            true => set.clone(),
+            false => self.translator(live, version).map(|mut found| found.translate(set)).unwrap_or_default(),
+        };
+        let versions = self.other_versions(managers).into_iter().chain([Str::from(self.version)]);
+        let owned = versions.map(|version| here(translate(&in_version(&version), &version)));
+        (Managers(owned.collect()), here(translate(&last.set, &last.version)))
     }
 
     fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Comparison>, Failure> {
@@ -207,7 +273,7 @@ impl<'a> Updater<'a> {
         let found = self.compare(old, new)?;
         let changed = found.modified.union(&found.added).union(&found.removed);
         self.reconcile(managers, Some(&changed));
-        self.update((old, new), &found, managers, None, true)
+        self.update((old, new), &found, managers, None, Claim::Forced)
     }
 
     /// Merges a configuration into the live object, prunes fields that no manager applies anymore, and updates the
@@ -221,7 +287,9 @@ impl<'a> Updater<'a> {
         force: bool,
     ) -> Result<Option<Value>, Failure> {
         self.reconcile(managers, None);
-        let merged = merge(live, config, self.ty()).map_err(|e| format!("failed to merge config: {e}"))?;
+        let switched = self.versions.without_replaced_variants(live, config, self.version);
+        let merged = merge(switched.as_ref().unwrap_or(live), config, self.ty())
+            .map_err(|e| format!("failed to merge config: {e}"))?;
         applier.set = self.reset.filter(&field_set(config, self.ty()));
         let mut last = None;
         match managers.0.iter_mut().find(|e| e.same_manager(&applier)) {
@@ -229,12 +297,23 @@ impl<'a> Updater<'a> {
             None => managers.0.push(applier.clone()),
         }
         // An applier usually sends the same fields as last time.
-        let keeps_all = managers.0.iter().chain(&last).all(|entry| entry.version == self.version)
-            && last.as_ref().is_some_and(|last| last.set.difference(&applier.set).is_empty());
-        let last = last.filter(|_| !keeps_all);
-        let new =
-            self.prune(&merged, config, managers, last.as_ref()).map_err(|e| format!("failed to prune fields: {e}"))?;
-        self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), force)?;
+        let (is_here, is_whole) = (|entry: &Entry| entry.version == self.version, self.versions.needs_whole_objects());
+        let keeps_all = (is_whole || managers.0.iter().all(is_here))
+            && last.as_ref().is_some_and(|last| is_here(last) && last.set.difference(&applier.set).is_empty());
+        let new = match last.filter(|_| !keeps_all) {
+            Some(last) if is_whole => {
+                let (managers, last) = self.translated(live, managers, &last);
+                self.prune(&merged, config, &managers, Some(&last))
+            }
+            last => self.prune(&merged, config, managers, last.as_ref()),
+        };
+        let new = new.map_err(|e| format!("failed to prune fields: {e}"))?;
+        let claim = match switched {
+            _ if force => Claim::Forced,
+            Some(_) => Claim::AlsoRemoved,
+            None => Claim::Set,
+        };
+        self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), claim)?;
         managers.0.retain(|e| !e.set.is_empty());
         Ok((!super::compare::equal(live, &new)).then_some(new))
     }

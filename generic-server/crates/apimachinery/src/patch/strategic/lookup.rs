@@ -1,5 +1,7 @@
 //! Looks up the schema and patch strategy of a field.
 
+use std::sync::LazyLock;
+
 use crate::{
     patch::PatchError,
     schema::{PatchStrategy, Schema, Shape},
@@ -7,12 +9,19 @@ use crate::{
 
 pub(super) type Strategy<'s> = Option<&'s PatchStrategy>;
 
-/// Returns the schema and strategy of the object member `key`.
+/// The schema of a value whose objects are merged and whose lists are replaced.
+static OPEN: LazyLock<Schema> = LazyLock::new(|| Schema { preserve_unknown_fields: true, ..Schema::default() });
+
+/// Returns the schema and strategy of the object member `key`. As in upstream, only a struct's fields have one, unless
+/// the schema preserves unknown fields, which no built-in type does.
 pub(super) fn field<'s>(schema: &'s Schema, key: &str) -> Result<(&'s Schema, Strategy<'s>), PatchError> {
     let schema = schema.resolve();
     match &schema.shape {
+        Shape::Map(values) if schema.preserve_unknown_fields => Ok((values, values.patch.as_deref())),
+        Shape::Any if schema.preserve_unknown_fields => Ok((schema, None)),
         Shape::Object(object) => match object.field(key) {
             Some(field) => Ok((&field.schema, field.schema.patch.as_deref())),
+            None if schema.preserve_unknown_fields => Ok((&OPEN, None)),
             None => {
                 let name = object.message.as_deref().and_then(|m| m.rsplit('.').next()).unwrap_or_default();
                 Err(unknown_field(name, key))
@@ -31,6 +40,7 @@ pub(super) fn list_field<'s>(schema: &'s Schema, key: &str) -> Result<(&'s Schem
     let (member, strategy) = field(schema, key)?;
     match &member.resolve().shape {
         Shape::List(items) => Ok((items, strategy)),
+        _ if member.preserve_unknown_fields => Ok((&OPEN, None)),
         _ => {
             let parent = kind(schema.resolve());
             Err(PatchError::Internal(format!("expected slice or array type, but got: {parent}")))
