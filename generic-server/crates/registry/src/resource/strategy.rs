@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, Value, meta::field_error::FieldError, patch::apply::ResetFields};
+use apimachinery::{
+    Str, Value,
+    meta::field_error::FieldError,
+    patch::apply::{ResetFields, Versions},
+    schema::Schema,
+};
 use auth::User;
 
 use super::KindTraits;
@@ -135,6 +140,16 @@ pub trait Strategy: Send + Sync {
             "status" => ResetFields::exclude(&[&["spec"]]),
             _ => ResetFields::None,
         }
+    }
+
+    /// Returns the kind's versions, if it converts them itself, in this process.
+    fn versions(&self) -> Option<&dyn Versions> {
+        None
+    }
+
+    /// Returns the schema by which a kind that is not built in takes strategic merge patches, if it does.
+    fn strategic_schema(&self, _version: &str) -> Option<&Schema> {
+        None
     }
 
     /// Returns why objects cannot currently be created.

@@ -162,9 +162,14 @@ impl Registry {
         if let Some(change) = change {
             change.may_create().await?;
         }
+        let completed = match &self.complete {
+            Some(step) => Some(step.complete(write, &object, None).await?),
+            None => None,
+        };
         let shown_name = if asked_name.is_empty() { name.as_str() } else { asked_name };
         let attributes = write.attributes(Operation::Create, shown_name, None);
         self.admission.validate(&attributes, &object, write.warnings).await?;
+        let mut object = completed.unwrap_or(object);
         // Upstream leaves this to the store, which a dry run does not reach, and which ignores an invalid value.
         if !write.options.dry_run {
             if change.is_none() && matches!(metadata::asked_version(&object), Ok(1..)) {

@@ -126,7 +126,7 @@ fn with_write<T>(
         kind: &kind,
         now: &now,
         reset: &row.strategy.reset_fields(&row.version, subresource),
-        versions: siblings,
+        versions: row.strategy.versions().unwrap_or(siblings),
     })
 }
 

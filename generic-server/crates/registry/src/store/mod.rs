@@ -2,6 +2,7 @@
 
 mod backing;
 mod codec;
+mod complete;
 mod consult;
 mod corrupt;
 mod create;
@@ -32,6 +33,7 @@ use auth::User;
 pub use backing::{Backing, Placement, RegistrySettings};
 use bytes::Bytes;
 pub use codec::StoredForm;
+pub use complete::{Complete, Previous};
 pub use consult::{Consult, ValidationRequest};
 pub use delete::Deleted;
 pub use internal_writes::Place;
@@ -71,6 +73,8 @@ pub struct Registry {
     reserve: Option<Arc<dyn Reserve>>,
     /// Rules that look beyond the object, if the kind has any.
     consult: Option<Arc<dyn Consult>>,
+    /// The kind's own last step of a write, if it has one.
+    complete: Option<Arc<dyn Complete>>,
 }
 
 /// A registry delegates reads to its lister.
@@ -145,7 +149,7 @@ pub struct Written {
 impl Registry {
     /// Creates the write side of a lister, guarded by `admission`.
     pub fn new(lister: Arc<Lister>, admission: Arc<dyn Admission>) -> Self {
-        Registry { lister, admission, reserve: None, consult: None }
+        Registry { lister, admission, reserve: None, consult: None, complete: None }
     }
 
     /// Sets the pools that objects reserve from.
@@ -156,6 +160,11 @@ impl Registry {
     /// Sets additional rules that validate writes.
     pub fn consulting(self, rules: Arc<dyn Consult>) -> Self {
         Registry { consult: Some(rules), ..self }
+    }
+
+    /// Sets the step that turns a valid object into the one to store.
+    pub fn completing(self, step: Arc<dyn Complete>) -> Self {
+        Registry { complete: Some(step), ..self }
     }
 
     /// Returns the lister.

@@ -17,7 +17,7 @@ use storage::{Error as StoreError, Expect};
 use traces::Span;
 
 use super::{
-    Registry, Write, Written,
+    Previous, Registry, Write, Written,
     backing::check_size,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
@@ -180,9 +180,13 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
         self.prepare(write, &mut new, old);
-        let settled = self.note_change(write, &mut new, old);
+        let mut settled = self.note_change(write, &mut new, old);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
-        self.validate(write, verb, name, (&new, old)).await?;
+        self.validate(write, verb, (&new, old)).await?;
+        if let Some(step) = &self.complete {
+            settled = step.complete(write, &settled, Some(Previous { shown: old, stored: &current.value })).await?;
+        }
+        self.admission.validate(&write.attributes(Operation::Update, name, Some(old)), &new, write.warnings).await?;
         drop(new); // lets encoding change the settled state in place
         traces::event("About to Encode", |_| {});
         let (stored, new) = self.to_be_stored(write.row, settled).await?;
@@ -291,13 +295,7 @@ impl Registry {
         settled
     }
 
-    async fn validate(
-        &self,
-        write: &mut Write<'_>,
-        verb: Verb,
-        name: &str,
-        (new, old): (&Value, &Value),
-    ) -> Result<(), Status> {
+    async fn validate(&self, write: &mut Write<'_>, verb: Verb, (new, old): (&Value, &Value)) -> Result<(), Status> {
         let strategy = &self.row.strategy;
         let mut errors = validation::validate_common_update(Meta::of(new), Meta::of(old), self.row.namespaced);
         errors.extend(self.consult(write, verb, new, Some(old)).await);
@@ -317,8 +315,7 @@ impl Registry {
             "status" => write.warnings.extend((strategy.traits().warnings_on_status_update)(new)),
             _ => {}
         }
-        let attributes = write.attributes(Operation::Update, name, Some(old));
-        self.admission.validate(&attributes, new, write.warnings).await
+        Ok(())
     }
 
     /// Revalidates the metadata under the kind's rules. Errors from both passes reach the client.
