@@ -50,7 +50,8 @@ def _step(number: int, block: list[str]) -> Step:
 
 def write(title: str, exchanges: list[Exchange]) -> str:
     """Returns a scenario that expects the Go server's answers. The lines above its title show the differences."""
-    exchanges = [exchange for exchange in exchanges if not exchange.step.is_setup]
+    # A replay has pauses in place of the steps that only wait or save waiting.
+    exchanges = [it for it in exchanges if not it.step.is_setup or (it.step.is_stored and not it.step.pause)]
     lines = [f"# {title}"]
     for difference in exchanges[-1].unexplained[:6]:
         same = len(commonprefix([difference.ours, difference.go]))

@@ -41,7 +41,7 @@ class Step:
     headers: dict[str, str] = field(default_factory=dict)
     # A watch is read up to the event with this text. Any other request is repeated until its response has it.
     until: str = ""
-    # The step only brings the Go server into a steady state. It is not compared, shrunk or printed.
+    # The step only brings the Go server into a steady state. It is not compared or shrunk.
     is_setup: bool = False
     # A scenario's expectation, which binds its variables.
     expected: Any = None
