@@ -111,16 +111,15 @@ def interrupt(*_: object) -> None:
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
-    if not arguments.go:
-        peers = subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
-        arguments.go = Path(peers) / "kube-apiserver"
     if arguments.merge:
         reach = Reach()
         for file in arguments.merge:
             reach.merge(file)
-        reach.set_apart(arguments.go)
         print(*reach.missing(), reach.summary(), sep="\n")
         return 0
+    if not arguments.go:
+        peers = subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
+        arguments.go = Path(peers) / "kube-apiserver"
     if not arguments.isolated:
         return run_isolated(arguments.go)
     on_interruption(interrupt)

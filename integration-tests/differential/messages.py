@@ -1,8 +1,8 @@
-"""Finds this server's validation messages in its source, and those among them that a Go server cannot give."""
+"""Finds this server's validation messages in its source, and those among them that no comparison can show."""
 
 import functools
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -70,14 +70,15 @@ def pieces(message: str) -> list[str]:
     return [part.replace("{{", "{").replace("}}", "}") for part in parts if part]
 
 
-def lacking(program: Path, messages: Iterable[str]) -> set[str]:
-    """Returns the messages with a word that is nowhere in a Go program's file, such as the name of a newer field.
+def why_unreachable(line: str) -> str:
+    """Returns the reason that `unreachable.tsv` gives for a message and its place, if it has one."""
+    return next((reason for pattern, reason in _unreachable() if re.search(pattern, line)), "")
 
-    Phrases would be no proof, since the two servers assemble theirs from different parts.
-    """
-    content = program.read_bytes()
-    has = functools.cache(lambda word: word.encode() in content)
-    return {it for it in messages if not all(map(has, re.findall(r"[A-Za-z]{5,}", " ".join(pieces(it)))))}
+
+@functools.cache
+def _unreachable() -> list[list[str]]:
+    rows = Path(__file__).with_name("unreachable.tsv").read_text().splitlines()
+    return [row.split("\t") for row in rows if not row.startswith("#")]
 
 
 def _items(source: Path) -> Iterator[Item]:

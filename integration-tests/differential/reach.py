@@ -18,7 +18,6 @@ class Reach:
     def __init__(self) -> None:
         self.fields, self.sent, self.returned, self.messages = set[str](), Fields(), Fields(), set[str]()
         self._texts = set[str]()
-        self._lacking = set[str]()
 
     def note(self, ours: Answer) -> None:
         """Notes the messages of an answer."""
@@ -39,35 +38,26 @@ class Reach:
         for name, members in json.loads(file.read_text()).items():
             getattr(self, name).update(members)
 
-    def set_apart(self, go: Path) -> None:
-        """Finds the messages that were not seen and that this Go server lacks."""
-        self._lacking = messages.lacking(go, self._unseen())
-
     def summary(self) -> str:
         """Returns the totals."""
-        total = len(messages.in_source())
-        seen = total - len(self._unseen())
-        text = (
+        total, unseen = len(messages.in_source()), self._unseen()
+        seen, apart = total - len(unseen), sum(bool(messages.why_unreachable(line)) for line in unseen)
+        return (
             f"Of {len(self.fields)} fields, {len(self.sent & self.fields)} were sent, and "
             f"{len(self.returned & self.fields)} returned by a write. Of {total} validation messages, "
-            f"{seen} were seen ({seen / total:.0%})."
+            f"{seen} were seen ({seen / total:.1%}, or {seen / (total - apart):.1%} without {apart} unreachable ones)."
         )
-        if apart := len(self._lacking):
-            text += (
-                f" Without {apart} that name something which the Go server lacks, that is {seen / (total - apart):.0%}."
-            )
-        return text
 
     def missing(self) -> Iterator[str]:
         """Yields a line for each field and message that was not reached."""
         for name in sorted(self.fields - (self.returned & self.sent)):
             yield f"{name}: never {'returned' if name in self.sent else 'sent'}"
-        for text in self._unseen():
-            yield f"{messages.in_source()[text]}: {text!r}{' (not in the Go server)' * (text in self._lacking)}"
+        for line in self._unseen():
+            yield f"{line} (unreachable: {why})" if (why := messages.why_unreachable(line)) else line
 
     def _unseen(self) -> list[str]:
         self._match()
-        return [text for text in messages.in_source() if text not in self.messages]
+        return [f"{place}: {text!r}" for text, place in messages.in_source().items() if text not in self.messages]
 
     def _match(self) -> None:
         seen = "\0".join(self._texts)
