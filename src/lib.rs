@@ -23,10 +23,5 @@ mod version;
 
 pub use commands::main;
 pub use control_plane::ControlPlane;
+use generic_server::config_files::plain_io_error;
 pub use version::VERSION;
-
-/// Returns the OS error message without its code.
-fn plain_io_error(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split_once(" (os error").map_or(text.clone(), |(plain, _)| plain.to_owned())
-}

@@ -22,6 +22,8 @@
 
 mod activity;
 mod body;
+#[doc(hidden)]
+pub mod config_files;
 pub mod custom;
 mod delegated;
 mod delegation;

@@ -6,14 +6,14 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::meta::go_url::GoUrl;
+use apimachinery::{Str, meta::go_url::GoUrl};
 use authn::webhook;
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
 use outbound::KubeconfigWebhook;
 use registry::features::GateState;
 
-use super::{Authorization, Findings, IdentityProviders};
+use super::{Authorization, Findings, IdentityProviders, values};
 use crate::flags::Parsed;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -129,7 +129,7 @@ fn token_webhook(flags: &Parsed, findings: &mut Findings) -> Option<TokenWebhook
     let read = KubeconfigWebhook::validate(&file).map_err(|why| format!("--{flag}: {why}"));
     let version = webhook::check_version(&flags.text("authentication-token-webhook-version"));
     let version = version.map_err(|why| why.to_string());
-    let cache_ttl = flags.duration("authentication-token-webhook-cache-ttl").positive();
+    let cache_ttl = values::token_cache_ttl(flags);
     match read.and(version) {
         Ok(version) => Some(TokenWebhook { file, version, cache_ttl }),
         Err(why) => {
@@ -161,22 +161,18 @@ fn request_header(flags: &Parsed, findings: &mut Findings) -> RequestHeader {
              proxy headers for arbitrary users",
         );
     }
-    let mut headers = |flag: &str, usual: &str| {
-        let names = flags.list(flag);
-        for name in &names {
-            if http::HeaderName::from_bytes(name.as_bytes()).is_err() {
-                findings.error(format!("--{flag}: {name:?} is not a valid header name"));
-            }
-        }
-        if names.is_empty() && !usual.is_empty() { vec![usual.to_owned()] } else { names }
+    let given = values::request_header(flags, findings);
+    let headers = |names: &[Str], usual: &str| match names {
+        [] if !usual.is_empty() => vec![usual.to_owned()],
+        _ => names.iter().map(Str::to_string).collect(),
     };
     RequestHeader {
         client_ca,
         allowed_names,
-        username_headers: headers("requestheader-username-headers", "X-Remote-User"),
-        uid_headers: headers("requestheader-uid-headers", ""),
-        group_headers: headers("requestheader-group-headers", "X-Remote-Group"),
-        extra_header_prefixes: headers("requestheader-extra-headers-prefix", "X-Remote-Extra-"),
+        username_headers: headers(&given.username_headers, "X-Remote-User"),
+        uid_headers: headers(&given.uid_headers, ""),
+        group_headers: headers(&given.group_headers, "X-Remote-Group"),
+        extra_header_prefixes: headers(&given.extra_prefixes, "X-Remote-Extra-"),
     }
 }
 

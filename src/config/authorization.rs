@@ -9,7 +9,7 @@ use authz::{
 };
 use registry::features::GateState;
 
-use super::Findings;
+use super::{Findings, values};
 use crate::flags::Parsed;
 
 /// Authorization settings.
@@ -124,10 +124,11 @@ fn webhook(flags: &Parsed, kubeconfig: Option<PathBuf>, findings: &mut Findings)
     if kubeconfig.is_none() {
         findings.error("authorization-mode Webhook's authorization config file not passed");
     }
+    let (authorized_ttl, unauthorized_ttl) = values::authorization_ttls(flags, findings);
     let settings = WebhookSettings {
         name: "default".into(),
-        authorized_ttl: findings.duration(flags, "authorization-webhook-cache-authorized-ttl"),
-        unauthorized_ttl: findings.duration(flags, "authorization-webhook-cache-unauthorized-ttl"),
+        authorized_ttl,
+        unauthorized_ttl,
         timeout: WEBHOOK_TIMEOUT,
         version: version?,
         on_failure: Verdict::NoOpinion,

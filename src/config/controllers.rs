@@ -36,7 +36,7 @@ impl Controllers {
             false => Ok(Selection::default()),
         };
         let selection = selection.unwrap_or_else(|unknown| {
-            findings.errors.extend(unknown.iter().map(ToString::to_string));
+            unknown.iter().for_each(|name| findings.error(name.to_string()));
             Selection::default()
         });
         let signing_duration = findings.duration(flags, "cluster-signing-duration");

@@ -193,9 +193,9 @@ mod tests {
         let gates = gates.iter().map(|(gate, on)| ((*gate).to_owned(), *on)).collect();
         let features = GateState::new(Versions::emulating(minor), &gates).expect("gates that may be set");
         let parsed = crate::flags::parse(arguments.iter().map(OsString::from)).expect("parses");
-        let mut findings = Findings::default();
+        let mut findings = Findings::checking_files();
         let providers = IdentityProviders::from_flags(&parsed, &features, &mut findings);
-        (providers, findings.errors)
+        (providers, findings.into_messages())
     }
 
     #[test]

@@ -4,18 +4,11 @@ use apimachinery::meta::Quantity;
 use generic_server::logging::{LogFormat, Logging};
 use registry::features::GateState;
 
-use super::Findings;
+use super::{Findings, values};
 use crate::flags::Parsed;
 
 pub(super) fn settings(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Logging {
-    let format = match flags.text("logging-format").as_str() {
-        "text" => LogFormat::Text,
-        "json" => LogFormat::Json,
-        other => {
-            findings.error(format!("format: Invalid value: {other:?}: Unsupported log format"));
-            LogFormat::Text
-        }
-    };
+    let Logging { format, verbosity, .. } = values::logging(flags, findings);
     // The parser has checked that the levels are numbers.
     let level = |(module, level): (String, String)| Some((module, level.parse().ok()?));
     let flush_every = flags.duration("log-flush-frequency");
@@ -25,7 +18,7 @@ pub(super) fn settings(flags: &Parsed, features: &GateState, findings: &mut Find
     let streams = ["text", "json"].map(|name| streams(name, flags, features, findings));
     let (split, buffer) = streams[usize::from(format == LogFormat::Json)];
     Logging {
-        verbosity: flags.int("v"),
+        verbosity,
         modules: flags.map("vmodule").into_iter().filter_map(level).collect(),
         format,
         split,

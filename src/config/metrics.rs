@@ -70,9 +70,9 @@ mod tests {
 
     fn check(arguments: &[&str]) -> (MetricsFilter, Vec<String>) {
         let flags = parse(arguments.iter().map(Into::into)).expect("flags");
-        let mut findings = Findings::default();
+        let mut findings = Findings::checking_files();
         let shown = shown(&flags, &mut findings);
-        (shown, findings.errors)
+        (shown, findings.into_messages())
     }
 
     #[test]

@@ -27,7 +27,6 @@ mod storage;
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub use admission::Admission;
-use apimachinery::config::redact_urls;
 pub use audit::{Audit, AuditLog, AuditWebhook};
 pub use authentication::{Authentication, RequestHeader, ServiceAccounts, TokenWebhook};
 pub use authorization::Authorization;
@@ -37,10 +36,13 @@ pub use controllers::Controllers;
 pub(crate) use early_log::collect as collect_warnings;
 pub use egress::Selections as EgressSelections;
 pub(crate) use egress::ca_files as egress_ca_files;
-use generic_server::metrics::MetricsFilter;
 pub use generic_server::{
     logging::{LogFormat, Logging},
     tracer::Tracing,
+};
+use generic_server::{
+    metrics::MetricsFilter,
+    options::{Findings, values},
 };
 pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;
@@ -123,85 +125,12 @@ pub struct Config {
 #[error("{}", if self.0.len() == 1 { self.0[0].clone() } else { format!("[{}]", self.0.join(", ")) })]
 pub struct ConfigError(pub Vec<String>);
 
-/// Errors and warnings collected while reading the configuration.
-#[derive(Default)]
-struct Findings {
-    errors: Vec<String>,
-    warnings: Vec<String>,
-}
-
-impl Findings {
-    fn error(&mut self, message: impl Into<String>) {
-        self.errors.push(redact_urls(&message.into()));
-    }
-
-    fn warn(&mut self, message: impl Into<String>) {
-        self.warnings.push(redact_urls(&message.into()));
-    }
-
-    /// Reads a non-negative duration.
-    fn duration(&mut self, flags: &Parsed, name: &str) -> std::time::Duration {
-        let duration = flags.duration(name);
-        if duration.nanoseconds < 0 {
-            self.error(format!("--{name} can not be negative value"));
-        }
-        duration.positive()
-    }
-
-    /// Reads a non-negative integer.
-    fn count(&mut self, flags: &Parsed, name: &str) -> u64 {
-        u64::try_from(flags.int(name)).unwrap_or_else(|_| {
-            self.error(format!("--{name} can not be negative value"));
-            0
-        })
-    }
-
-    /// Reads an optional path to a file that must exist.
-    fn file(&mut self, flags: &Parsed, name: &str) -> Option<PathBuf> {
-        let path = PathBuf::from(Some(flags.text(name)).filter(|text| !text.is_empty())?);
-        self.check_file(name, &path);
-        Some(path)
-    }
-
-    fn check_file(&mut self, name: &str, path: &std::path::Path) {
-        if let Err(error) = std::fs::File::open(path) {
-            self.error(format!("--{name}: {}: {}", path.display(), crate::plain_io_error(&error)));
-        } else if path.is_dir() {
-            self.error(format!("--{name}: {}: Is a directory", path.display()));
-        }
-    }
-
-    /// Reads two file flags that must be set together.
-    fn pair(
-        &mut self,
-        flags: &Parsed,
-        certificate: &str,
-        key: &str,
-    ) -> Option<generic_server::transport::CertificateFiles> {
-        match (self.file(flags, certificate), self.file(flags, key)) {
-            (Some(certificate), Some(key)) => Some(generic_server::transport::CertificateFiles { certificate, key }),
-            (None, None) => None,
-            _ => {
-                self.error(format!("--{certificate} and --{key} must be given together"));
-                None
-            }
-        }
-    }
-}
-
 /// Returns `--data-dir`. If it is unset and etcd stores the objects (as in test environments), the remaining files go
 /// in `--cert-dir`.
 pub(crate) fn data_dir(flags: &Parsed) -> PathBuf {
     let beside_certificates =
         !flags.is_given("data-dir") && flags.is_given("cert-dir") && flags.is_given("etcd-servers");
     PathBuf::from(flags.text(if beside_certificates { "cert-dir" } else { "data-dir" }))
-}
-
-/// Reads `--tracing-config-file`, which is ignored if the feature is disabled.
-fn tracing_config(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Option<Tracing> {
-    let path = Some(flags.text("tracing-config-file"))
-        .filter(|path| !path.is_empty() && features.is_on("APIServerTracing"))?;
-    Tracing::load(path.as_ref()).map_err(|error| findings.error(error.to_string())).ok()
 }
 
 impl Config {
@@ -223,11 +152,9 @@ impl Config {
     }
 
     fn read(flags: &Parsed) -> (Self, Vec<String>) {
-        let mut findings = Findings::default();
+        let mut findings = Findings::checking_files();
         let data_dir = data_dir(flags);
-        if data_dir.as_os_str().is_empty() {
-            findings.error("--data-dir must not be empty");
-        }
+        values::check_data_dir(&data_dir, &mut findings);
         let requests = Requests::from_flags(flags, &mut findings);
         let serving = Serving::from_flags(flags, &requests, &mut findings);
         let versions = compatibility::versions(flags, &mut findings);
@@ -262,7 +189,7 @@ impl Config {
             shown_metrics: metrics::shown(flags, &mut findings),
             version: Some(flags.text("version")).filter(|v| !v.is_empty()).unwrap_or_else(|| VERSION.to_owned()),
             egress: egress::selections(flags, &mut findings),
-            tracing: tracing_config(flags, &features, &mut findings),
+            tracing: features.is_on("APIServerTracing").then(|| values::tracing(flags, &mut findings)).flatten(),
             features,
             logging,
             profiling: flags.bool("profiling"),
@@ -271,9 +198,9 @@ impl Config {
             shows_logs: flags.bool("enable-logs-handler"),
             flags: flags.all(),
             without_effect: flags.without_effect().collect(),
-            warnings: findings.warnings,
+            warnings: std::mem::take(&mut findings.warnings),
         };
-        (config, findings.errors)
+        (config, findings.into_messages())
     }
 }
 

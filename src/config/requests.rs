@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use generic_server::pipeline::Cors;
+use generic_server::{options::RequestOptions, pipeline::Cors};
 
-use super::Findings;
+use super::{Findings, values};
 use crate::flags::Parsed;
 
 /// Limits and headers of requests.
@@ -48,11 +48,12 @@ impl Requests {
         if livez_grace_period.nanoseconds < 0 {
             findings.error("--livez-grace-period can not be a negative value");
         }
+        let RequestOptions { max_reads, max_writes, timeout, .. } = values::requests(flags, findings);
         Self {
-            max_reads: findings.count(flags, "max-requests-inflight"),
-            max_writes: findings.count(flags, "max-mutating-requests-inflight"),
+            max_reads,
+            max_writes,
             priority_and_fairness: flags.bool("enable-priority-and-fairness"),
-            timeout: findings.duration(flags, "request-timeout"),
+            timeout,
             min_watch_timeout: Duration::from_secs(findings.count(flags, "min-request-timeout")),
             cors_allowed_origins,
             refused_until_ready: flags.bool("send-retry-after-while-not-ready-once"),

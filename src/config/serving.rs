@@ -8,7 +8,7 @@ use generic_server::transport::{
 };
 use http::{HeaderValue, header};
 
-use super::{Config, Findings, Requests};
+use super::{Config, Findings, Requests, values};
 use crate::flags::Parsed;
 
 /// Cipher suites that Go supports but this server does not. They are accepted and ignored.
@@ -82,17 +82,17 @@ impl Serving {
         check_sans(flags, findings);
         let (external_hostname, external_port) = split_port(&flags.text("external-hostname"));
         Self {
-            bind: bind(flags, findings),
-            certificate: findings.pair(flags, "tls-cert-file", "tls-private-key-file"),
+            bind: BindOptions { share_port: flags.bool("permit-port-sharing"), ..values::bind(flags, findings) },
+            certificate: values::serving_certificate(flags, findings),
             certificate_dir: flags.is_given("cert-dir").then(|| flags.text("cert-dir").into()),
             sni: sni(flags, findings),
-            only_tls13: only_tls13(flags, findings),
+            only_tls13: values::only_tls13(flags, findings),
             cipher_suites: cipher_suites(flags, findings),
             curves: curves(flags, findings),
             http2: !flags.bool("disable-http2-serving"),
             connection: connection(flags, findings),
             shutdown: ShutdownOptions {
-                delay: findings.duration(flags, "shutdown-delay-duration"),
+                delay: values::shutdown_delay(flags, findings),
                 drain: requests.timeout,
                 stream_grace: stream_grace(flags, findings),
                 retry_after: flags.bool("shutdown-send-retry-after"),
@@ -161,16 +161,6 @@ fn host_address(bound: IpAddr) -> Option<IpAddr> {
     if bound.is_ipv6() { v6.or(v4) } else { v4.or(v6) }
 }
 
-fn bind(flags: &Parsed, findings: &mut Findings) -> BindOptions {
-    let port = flags.int("secure-port");
-    let port = u16::try_from(port).unwrap_or_else(|_| {
-        findings.error(format!("--secure-port {port} must be between 0 and 65535, inclusive"));
-        0
-    });
-    let address = flags.ip("bind-address").unwrap_or(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED));
-    BindOptions { address, port, share_port: flags.bool("permit-port-sharing") }
-}
-
 fn sni(flags: &Parsed, findings: &mut Findings) -> Vec<SniCertificate> {
     let pairs = flags.pairs("tls-sni-cert-key").into_iter();
     pairs
@@ -181,21 +171,6 @@ fn sni(flags: &Parsed, findings: &mut Findings) -> Vec<SniCertificate> {
             SniCertificate { files, names: pair.names }
         })
         .collect()
-}
-
-fn only_tls13(flags: &Parsed, findings: &mut Findings) -> bool {
-    match flags.text("tls-min-version").as_str() {
-        "VersionTLS13" => true,
-        "" | "VersionTLS12" => false,
-        old @ ("VersionTLS10" | "VersionTLS11") => {
-            findings.warn(format!("--tls-min-version={old}: TLS older than 1.2 is never spoken"));
-            false
-        }
-        other => {
-            findings.error(format!("unknown tls version {other:?}"));
-            false
-        }
-    }
 }
 
 fn cipher_suites(flags: &Parsed, findings: &mut Findings) -> Vec<String> {

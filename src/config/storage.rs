@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use generic_server::transport::CertificateFiles;
 
-use super::Findings;
+use super::{Findings, values};
 use crate::flags::Parsed;
 
 /// Storage settings.
@@ -75,7 +75,7 @@ pub struct Etcd {
 
 impl Storage {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
-        let servers = addresses("etcd-servers", &flags.list("etcd-servers"), findings);
+        let servers = values::etcd_servers(flags, findings);
         if !["", "etcd3"].contains(&flags.text("storage-backend").as_str()) {
             findings.error(
                 "--storage-backend invalid, allowed values: etcd3. If not specified, it will default to 'etcd3'",
@@ -116,12 +116,11 @@ impl Storage {
             findings.error("--history is for the embedded store, and --etcd-servers chooses etcd");
         }
         super::backup::validate(flags, findings);
-        let ca = findings.file(flags, "etcd-cafile");
-        let certificate = findings.pair(flags, "etcd-certfile", "etcd-keyfile");
+        let (ca, certificate) = values::etcd_tls(flags, findings);
         Self {
             etcd: (!servers.is_empty()).then_some(Etcd { servers, ca, certificate }),
             prefix: format!("/{}", flags.text("etcd-prefix").trim_matches('/')),
-            compaction_interval: findings.duration(flags, "etcd-compaction-interval"),
+            compaction_interval: values::compaction_interval(flags, findings),
             event_ttl: findings.duration(flags, "event-ttl"),
             lease_reuse: Duration::from_secs(findings.count(flags, "lease-reuse-duration-seconds")),
             health_timeout: findings.duration(flags, "etcd-healthcheck-timeout"),
@@ -148,7 +147,7 @@ fn overrides(flags: &Parsed, findings: &mut Findings) -> Vec<Override> {
             );
             continue;
         };
-        read.servers = addresses("etcd-servers-overrides", &read.servers, findings);
+        read.servers = values::etcd_addresses("etcd-servers-overrides", &read.servers, findings);
         all.push(read);
     }
     all
@@ -160,23 +159,4 @@ fn read_override(text: &str) -> Option<Override> {
     let (group, resource) = resource.split_once('/').filter(|(_, resource)| !resource.contains('/'))?;
     let servers: Vec<String> = servers.split(';').map(str::to_owned).collect();
     Some(Override { group: group.to_owned(), resource: resource.to_owned(), servers })
-}
-
-/// Returns the addresses in their normal form. Neither that nor an error holds a password.
-fn addresses(flag: &str, given: &[String], findings: &mut Findings) -> Vec<String> {
-    let mut all = Vec::new();
-    for (index, text) in given.iter().enumerate().filter(|(_, text)| !text.is_empty()) {
-        #[cfg(feature = "etcd")]
-        let address = text.parse::<storage::etcd::Address>();
-        #[cfg(not(feature = "etcd"))]
-        let address = Err::<&String, _>("this build lacks the cargo feature `etcd`").and(Ok(text));
-        match address {
-            Ok(address) => all.push(address.to_string()),
-            Err(error) => findings.error(format!("--{flag}: address {} is invalid: {error}", index + 1)),
-        }
-    }
-    if all.is_empty() && !given.is_empty() && given.iter().all(String::is_empty) {
-        findings.error(format!("--{flag}: the address is missing"));
-    }
-    all
 }

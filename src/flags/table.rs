@@ -1,11 +1,13 @@
 //! The flag table: every flag of upstream's kube-apiserver v1.36, and the few of our own. The parser, the help and the
-//! warnings all read it; `config` reads the values by name.
+//! warnings all read it; `config` reads the values by name. A `generic` flag is declared by the library, and has only
+//! its differences here.
 
 use flags::{
     Effect::{self, Ignored, Used},
     Flag,
     ValueKind::{self, *},
 };
+use generic_server::options::declared as generic;
 
 /// The help section of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +25,6 @@ pub(crate) enum Section {
     Admission,
     Metrics,
     Logs,
-    Traces,
     Misc,
     /// Upstream accepts these flags but hides them from its help.
     Deprecated,
@@ -47,7 +48,6 @@ impl Section {
             Self::Admission => "Admission",
             Self::Metrics => "Metrics",
             Self::Logs => "Logs",
-            Self::Traces => "Traces",
             Self::Misc => "Misc",
             Self::Deprecated => "Deprecated",
             Self::Global => "Global",
@@ -72,7 +72,7 @@ use Section::*;
 #[rustfmt::skip]
 pub(crate) static FLAGS: &[Flag] = &[
     // Ours: upstream has no such flags.
-    row(Ours, "data-dir", String, "data", Used, "Directory for the embedded store, generated certificates and keys, and admin.kubeconfig. If unset while --etcd-servers and --cert-dir are set, --cert-dir is used."),
+    Flag { section: Ours.title(), default: "data", help: "Directory for the embedded store, generated certificates and keys, and admin.kubeconfig. If unset while --etcd-servers and --cert-dir are set, --cert-dir is used.", ..generic("data-dir") },
     row(Ours, "controllers", Strings, "[*]", Used, "Controllers to run in this process, as in kube-controller-manager: '*' enables all, 'name' enables one, and '-name' disables one. With --etcd-servers or --service-account-issuer, none run by default, as in the Go server. They pause while a kube-controller-manager holds its leader election lease. The controllers are: certificatesigningrequest-approving-controller, certificatesigningrequest-cleaner-controller, certificatesigningrequest-signing-controller, clusterrole-aggregation-controller, disruption-controller, endpoints-controller, endpointslice-controller, endpointslice-mirroring-controller, garbage-collector-controller, kube-apiserver-serving-clustertrustbundle-publisher-controller, legacy-serviceaccount-token-cleaner-controller, namespace-controller, persistentvolume-protection-controller, persistentvolumeclaim-protection-controller, podcertificaterequest-cleaner-controller, resourcequota-controller, root-ca-certificate-publisher-controller, serviceaccount-controller, serviceaccount-token-controller, storage-version-migrator-controller, storageversion-garbage-collector-controller, token-cleaner-controller (not included in '*'), ttl-after-finished-controller, volumeattributesclass-protection-controller."),
     row(Ours, "cluster-signing-cert-file", String, "", Used, "PEM file with the CA certificate that signs CertificateSigningRequests for all built-in signers, as in kube-controller-manager. If unset, the generated CA signs, unless --client-ca-file is set."),
     row(Ours, "cluster-signing-key-file", String, "", Used, "PEM file with the private key for --cluster-signing-cert-file."),
@@ -101,14 +101,14 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Generic, "feature-gates", FeatureGates, "", Used, "Feature gates to enable or disable, as Name=true,Other=false. An unknown or locked gate is an error. The gates are:"),
     row(Generic, "goaway-chance", Float, "", Used, "Probability, from 0 to 0.02, of answering an HTTP/2 request with GOAWAY, so that clients reconnect and spread across servers behind a load balancer."),
     row(Generic, "livez-grace-period", Duration, "", Used, "Time after startup during which /livez reports unfinished startup tasks as healthy."),
-    row(Generic, "max-mutating-requests-inflight", Int, "200", Used, "Maximum number of concurrent write requests; 0 for no limit. With priority and fairness, it is added to --max-requests-inflight to give the total concurrency limit."),
-    row(Generic, "max-requests-inflight", Int, "400", Used, "Maximum number of concurrent read requests; 0 for no limit. With priority and fairness, it is added to --max-mutating-requests-inflight to give the total concurrency limit."),
+    Flag { help: "Maximum number of concurrent write requests; 0 for no limit. With priority and fairness, it is added to --max-requests-inflight to give the total concurrency limit.", ..generic("max-mutating-requests-inflight") },
+    Flag { help: "Maximum number of concurrent read requests; 0 for no limit. With priority and fairness, it is added to --max-mutating-requests-inflight to give the total concurrency limit.", ..generic("max-requests-inflight") },
     row(Generic, "min-compatibility-version", Strings, "", Used, "Oldest Kubernetes version in the control plane, or to roll back to. Objects are stored in API versions that it can read. From 1.33 to the emulated version; if unset, one minor version below that."),
     row(Generic, "min-request-timeout", Int, "1800", Used, "Minimum watch timeout in seconds. Each watch without its own timeout ends at a random time between this and twice this."),
-    row(Generic, "request-timeout", Duration, "1m0s", Used, "Timeout for requests, except watches and other long-running requests."),
+    generic("request-timeout"),
     row(Generic, "runtime-config-emulation-forward-compatible", Bool, "", Used, "With --emulated-version, allow --runtime-config to enable APIs that are newer than that version."),
     row(Generic, "send-retry-after-while-not-ready-once", Bool, "", Used, "Reject requests with 503 and Retry-After until the server first becomes ready. Health checks and metrics are still served."),
-    row(Generic, "shutdown-delay-duration", Duration, "", Used, "Time to keep serving after SIGTERM while /readyz fails, so that load balancers can remove the server."),
+    generic("shutdown-delay-duration"),
     row(Generic, "shutdown-send-retry-after", Bool, "", Used, "During graceful shutdown, keep the port open and reject new requests with 429 and Retry-After until in-flight requests finish."),
     row(Generic, "shutdown-watch-termination-grace-period", Duration, "", Used, "Time over which open watches are closed gradually during graceful shutdown."),
     row(Generic, "storage-initialization-timeout", Duration, "1m0s", Used, "Maximum time that startup waits for the watch caches to sync."),
@@ -118,16 +118,16 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Etcd, "enable-garbage-collector", Bool, "true", Used, "Add the finalizers that the garbage collector needs for foreground and orphan deletion. Use the same value as in kube-controller-manager."),
     row(Etcd, "encryption-provider-config", String, "", Used, "EncryptionConfiguration file with the providers and keys for encryption at rest. Once objects are encrypted, they cannot be read without it."),
     row(Etcd, "encryption-provider-config-automatic-reload", Bool, "", Used, "Reload --encryption-provider-config when the file changes, for key rotation without a restart."),
-    row(Etcd, "etcd-cafile", String, "", Used, "PEM file with the CA bundle that verifies etcd's serving certificates."),
-    row(Etcd, "etcd-certfile", String, "", Used, "PEM file with the client certificate for etcd."),
-    row(Etcd, "etcd-compaction-interval", Duration, "5m0s", Used, "Interval between compactions of old revisions, in etcd or the embedded store; 0 disables compaction."),
+    generic("etcd-cafile"),
+    generic("etcd-certfile"),
+    generic("etcd-compaction-interval"),
     row(Etcd, "etcd-count-metric-poll-period", Duration, "1m0s", Used, "Interval between updates of the object count metrics; 0 disables them."),
     row(Etcd, "etcd-db-metric-poll-interval", Duration, "30s", Used, "Interval between updates of the database size metric; 0 disables it."),
     row(Etcd, "etcd-healthcheck-timeout", Duration, "2s", Used, "Timeout for the storage check of /healthz and /livez."),
-    row(Etcd, "etcd-keyfile", String, "", Used, "PEM file with the private key for --etcd-certfile."),
-    row(Etcd, "etcd-prefix", String, "/registry", Used, "Prefix of all keys, in etcd or the embedded store."),
+    generic("etcd-keyfile"),
+    generic("etcd-prefix"),
     row(Etcd, "etcd-readycheck-timeout", Duration, "2s", Used, "Timeout for the storage check of /readyz."),
-    row(Etcd, "etcd-servers", Strings, "", Used, "Endpoints of the etcd cluster: http://host:port, https://host:port, host:port, unix://path or unixs://path. If empty, the embedded store in --data-dir is used."),
+    generic("etcd-servers"),
     row(Etcd, "etcd-servers-overrides", Strings, "", Used, "Separate etcd clusters for individual resources, as group/resource#server1;server2. Requires --etcd-servers, and uses the same certificates."),
     row(Etcd, "lease-reuse-duration-seconds", Int, "60", Used, "Time in seconds for which an etcd lease is reused for new objects with a TTL, such as Events."),
     row(Etcd, "storage-backend", String, "", Used, "Storage backend for --etcd-servers. The only value is etcd3."),
@@ -135,18 +135,18 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Etcd, "watch-cache", Bool, "true", Used, "The watch cache is always enabled. With false, lists at resourceVersion 0 are paginated, as in a Go server without the cache."),
     row(Etcd, "watch-cache-sizes", Strings, "", Used, "Watch cache settings per resource, as resource.group#size. Size 0 means --watch-cache=false for that resource. Other sizes are ignored, since caches are sized automatically."),
     // Secure serving
-    row(SecureServing, "bind-address", Ip, "0.0.0.0", Used, "IP address to listen on. Both 0.0.0.0 and :: mean all IPv4 and IPv6 addresses."),
-    row(SecureServing, "cert-dir", String, "/var/run/kubernetes", Used, "Directory for the generated serving certificate. Unlike the Go server, this one uses --data-dir unless the flag is set."),
+    generic("bind-address"),
+    Flag { default: "/var/run/kubernetes", help: "Directory for the generated serving certificate. Unlike the Go server, this one uses --data-dir unless the flag is set.", ..generic("cert-dir") },
     row(SecureServing, "disable-http2-serving", Bool, "", Used, "Disable HTTP/2 and serve only HTTP/1.1."),
     row(SecureServing, "http2-max-streams-per-connection", Int, "", Used, "Maximum number of concurrent streams on an HTTP/2 connection; 0 means 100."),
     row(SecureServing, "permit-address-sharing", Bool, "", Ignored, "Set SO_REUSEADDR on the port. This server always sets it."),
     row(SecureServing, "permit-port-sharing", Bool, "", Used, "Set SO_REUSEPORT, so that several servers can listen on the same port."),
-    row(SecureServing, "secure-port", Int, "6443", Used, "HTTPS port to listen on. Unlike in the Go server, 0 picks a free port."),
-    row(SecureServing, "tls-cert-file", String, "", Used, "PEM file with the serving certificate, followed by any intermediate CAs. Reloaded when it changes. If unset, a certificate is generated."),
+    Flag { default: "6443", ..generic("secure-port") },
+    generic("tls-cert-file"),
     row(SecureServing, "tls-cipher-suites", Strings, "", Used, "Allowed TLS 1.2 cipher suites, by IANA name. If empty, all secure suites are allowed."),
     row(SecureServing, "tls-curve-preferences", Int32Slice, "[]", Used, "Allowed TLS key exchange groups, by IANA number, in order of preference."),
-    row(SecureServing, "tls-min-version", String, "", Used, "Minimum TLS version: VersionTLS12 or VersionTLS13. Older versions are not supported."),
-    row(SecureServing, "tls-private-key-file", String, "", Used, "PEM file with the private key for --tls-cert-file."),
+    Flag { default: "", ..generic("tls-min-version") },
+    generic("tls-private-key-file"),
     row(SecureServing, "tls-sni-cert-key", NamedCertKey, "[]", Used, "Additional serving certificate, selected by SNI: cert.pem,key.pem or cert.pem,key.pem:name1,name2. Can be repeated."),
     // Auditing
     row(Auditing, "audit-log-batch-buffer-size", Int, "10000", Used, "Number of events buffered for the audit log in batch mode. Further events are dropped."),
@@ -184,15 +184,15 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Features, "contention-profiling", Bool, "", Ignored, "Enable block profiling of the Go runtime, which this server does not have."),
     row(Features, "debug-socket-path", String, "", Used, "Unix socket that serves /debug/pprof and /debug/flags without authentication or authorization."),
     row(Features, "enable-priority-and-fairness", Bool, "true", Used, "Enable API Priority and Fairness, which queues requests by FlowSchema and priority level instead of applying the two in-flight limits separately."),
-    row(Features, "profiling", Bool, "true", Used, "Serve CPU and heap profiles at /debug/pprof."),
+    generic("profiling"),
     // Authentication
     row(Authentication, "anonymous-auth", Bool, "true", Used, "Treat requests without credentials as the user system:anonymous instead of rejecting them with 401. Always off with the AlwaysAllow authorization mode."),
     row(Authentication, "api-audiences", Strings, "", Used, "Audiences that the server accepts in tokens, and issues tokens for by default. If empty, the values of --service-account-issuer."),
     row(Authentication, "authentication-config", String, "", Used, "AuthenticationConfiguration file for JWT (OIDC) issuers and anonymous requests. Reloaded when it changes. Cannot be combined with the --oidc-* flags."),
-    row(Authentication, "authentication-token-webhook-cache-ttl", Duration, "2m0s", Used, "Time to cache responses from the token authentication webhook."),
+    Flag { default: "2m0s", ..generic("authentication-token-webhook-cache-ttl") },
     row(Authentication, "authentication-token-webhook-config-file", String, "", Used, "Kubeconfig file for the webhook that authenticates bearer tokens."),
     row(Authentication, "authentication-token-webhook-version", String, "v1beta1", Used, "API version of the TokenReviews sent to the token authentication webhook: v1 or v1beta1."),
-    row(Authentication, "client-ca-file", String, "", Used, "PEM file with the CA bundle that verifies client certificates. The common name is the user, and the organizations are the groups. If unset, the generated CA in --data-dir is used."),
+    Flag { help: "PEM file with the CA bundle that verifies client certificates. The common name is the user, and the organizations are the groups. If unset, the generated CA in --data-dir is used.", ..generic("client-ca-file") },
     row(Authentication, "enable-bootstrap-token-auth", Bool, "", Used, "Authenticate bootstrap tokens, which are Secrets in kube-system, as kubeadm join requires."),
     row(Authentication, "oidc-ca-file", String, "", Used, "PEM file with the CA bundle that verifies the OIDC issuer. If unset, the system's CAs are used."),
     row(Authentication, "oidc-client-id", String, "", Used, "Client ID that OIDC tokens must have as their audience."),
@@ -203,12 +203,12 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Authentication, "oidc-signing-algs", Strings, "[RS256]", Used, "Allowed signing algorithms for OIDC tokens."),
     row(Authentication, "oidc-username-claim", String, "sub", Used, "OIDC claim that holds the username."),
     row(Authentication, "oidc-username-prefix", String, "", Used, "Prefix added to usernames from OIDC tokens, or - for none. If unset, it is the issuer URL and #, unless the claim is email."),
-    row(Authentication, "requestheader-allowed-names", Strings, "", Used, "Common names of the front proxy client certificates that may set the user in request headers. If empty, any certificate from --requestheader-client-ca-file may."),
-    row(Authentication, "requestheader-client-ca-file", String, "", Used, "PEM file with the CA bundle that verifies front proxy client certificates."),
-    row(Authentication, "requestheader-extra-headers-prefix", Strings, "", Used, "Prefixes of the request headers in which a front proxy passes extra user attributes. If empty, X-Remote-Extra-."),
-    row(Authentication, "requestheader-group-headers", Strings, "", Used, "Request headers in which a front proxy passes the user's groups. If empty, X-Remote-Group."),
-    row(Authentication, "requestheader-uid-headers", Strings, "", Used, "Request headers in which a front proxy passes the user's UID."),
-    row(Authentication, "requestheader-username-headers", Strings, "", Used, "Request headers in which a front proxy passes the username. If empty, X-Remote-User."),
+    generic("requestheader-allowed-names"),
+    Flag { help: "PEM file with the CA bundle that verifies front proxy client certificates.", ..generic("requestheader-client-ca-file") },
+    Flag { default: "", help: "Prefixes of the request headers in which a front proxy passes extra user attributes. If empty, X-Remote-Extra-.", ..generic("requestheader-extra-headers-prefix") },
+    Flag { default: "", help: "Request headers in which a front proxy passes the user's groups. If empty, X-Remote-Group.", ..generic("requestheader-group-headers") },
+    generic("requestheader-uid-headers"),
+    Flag { default: "", help: "Request headers in which a front proxy passes the username. If empty, X-Remote-User.", ..generic("requestheader-username-headers") },
     row(Authentication, "service-account-extend-token-expiration", Bool, "true", Used, "Extend the lifetime of pods' projected service account tokens to one year, and record their use after the requested expiration."),
     row(Authentication, "service-account-issuer", StringArray, "", Used, "Issuer (iss claim) of service account tokens. Can be repeated: the first is used for new tokens, and all are accepted."),
     row(Authentication, "service-account-jwks-uri", String, "", Used, "URL of the JSON Web Key Set to publish in the OpenID discovery document, in place of this server's own."),
@@ -220,8 +220,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Authorization, "authorization-config", String, "", Used, "AuthorizationConfiguration file that lists the authorizers. Reloaded when it changes. Cannot be combined with --authorization-mode or the --authorization-webhook-* flags."),
     row(Authorization, "authorization-mode", Strings, "", Used, "Authorizers to consult, in order: Node, RBAC, Webhook, ABAC, AlwaysAllow, AlwaysDeny. Use Node,RBAC for a new installation. If unset, AlwaysAllow, which lets every authenticated user do everything."),
     row(Authorization, "authorization-policy-file", String, "", Used, "Policy file for the ABAC mode, with one JSON object per line."),
-    row(Authorization, "authorization-webhook-cache-authorized-ttl", Duration, "5m0s", Used, "Time to cache responses from the authorization webhook that allow a request."),
-    row(Authorization, "authorization-webhook-cache-unauthorized-ttl", Duration, "30s", Used, "Time to cache responses from the authorization webhook that do not allow a request."),
+    Flag { default: "5m0s", ..generic("authorization-webhook-cache-authorized-ttl") },
+    Flag { default: "30s", ..generic("authorization-webhook-cache-unauthorized-ttl") },
     row(Authorization, "authorization-webhook-config-file", String, "", Used, "Kubeconfig file for the authorization webhook. Requires the Webhook mode."),
     row(Authorization, "authorization-webhook-version", String, "v1beta1", Used, "API version of the SubjectAccessReviews sent to the authorization webhook: v1 or v1beta1."),
     // API enablement
@@ -233,7 +233,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Admission, "admission-control-config-file", String, "", Used, "AdmissionConfiguration file with settings for admission plugins."),
     row(Admission, "default-not-ready-toleration-seconds", Int, "300", Used, "tolerationSeconds of the node.kubernetes.io/not-ready toleration that is added to pods without one."),
     row(Admission, "default-unreachable-toleration-seconds", Int, "300", Used, "tolerationSeconds of the node.kubernetes.io/unreachable toleration that is added to pods without one."),
-    row(Admission, "disable-admission-plugins", Strings, "", Used, "Admission plugins to disable. These are enabled by default: CertificateApproval, CertificateSigning, CertificateSubjectRestriction, ClusterTrustBundleAttest, DefaultIngressClass, DefaultStorageClass, DefaultTolerationSeconds, JobValidation, LimitRanger, MutatingAdmissionPolicy, MutatingAdmissionWebhook, NamespaceLifecycle, NodeDeclaredFeatureValidator, PersistentVolumeClaimResize, PodGroupProtection, PodGroupWorkloadExists, PodResizeValidator, PodSecurity, PodTopologyLabels, Priority, ResourceQuota, RuntimeClass, ServiceAccount, StorageObjectInUseProtection, TaintNodesByCondition, ValidatingAdmissionPolicy, ValidatingAdmissionWebhook."),
+    Flag { help: "Admission plugins to disable. These are enabled by default: CertificateApproval, CertificateSigning, CertificateSubjectRestriction, ClusterTrustBundleAttest, DefaultIngressClass, DefaultStorageClass, DefaultTolerationSeconds, JobValidation, LimitRanger, MutatingAdmissionPolicy, MutatingAdmissionWebhook, NamespaceLifecycle, NodeDeclaredFeatureValidator, PersistentVolumeClaimResize, PodGroupProtection, PodGroupWorkloadExists, PodResizeValidator, PodSecurity, PodTopologyLabels, Priority, ResourceQuota, RuntimeClass, ServiceAccount, StorageObjectInUseProtection, TaintNodesByCondition, ValidatingAdmissionPolicy, ValidatingAdmissionWebhook.", ..generic("disable-admission-plugins") },
     row(Admission, "enable-admission-plugins", Strings, "", Used, "Admission plugins to enable in addition to the default ones: AlwaysAdmit, AlwaysDeny, AlwaysPullImages, DenyServiceExternalIPs, EventRateLimit, ExtendedResourceToleration, ImagePolicyWebhook, LimitPodHardAntiAffinityTopology, NamespaceAutoProvision, NamespaceExists, NodeRestriction, OwnerReferencesPermissionEnforcement, PodNodeSelector, PodTolerationRestriction."),
     // Metrics
     row(Metrics, "allow-metric-labels", StringToString, "[]", Used, "Allowed values of metric labels, as metric,label=value1,value2. Other values are reported as \"unexpected\"."),
@@ -246,11 +246,11 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Logs, "log-json-split-stream", Bool, "", Used, "With the json log format, write errors to standard error and other lines to standard output. Requires the LoggingAlphaOptions feature gate."),
     row(Logs, "log-text-info-buffer-size", Quantity, "", Used, "Buffer size in bytes for info lines with --log-text-split-stream; 0 disables buffering. Requires the LoggingAlphaOptions feature gate."),
     row(Logs, "log-text-split-stream", Bool, "", Used, "With the text log format, write errors to standard error and other lines to standard output. Requires the LoggingAlphaOptions feature gate."),
-    row(Logs, "logging-format", String, "text", Used, "Log format: text or json."),
-    row(Logs, "v", Level, "", Used, "Log verbosity: 0 to 3 for info, 4 and 5 for debug, 6 and above for trace."),
+    generic("logging-format"),
+    generic("v"),
     row(Logs, "vmodule", Pattern, "", Used, "Log verbosity per module, such as storage=6,authn=4."),
     // Traces
-    row(Traces, "tracing-config-file", String, "", Used, "TracingConfiguration file with the sampling rate and the OpenTelemetry collector (OTLP over gRPC)."),
+    generic("tracing-config-file"),
     // Misc
     row(Misc, "aggregator-reject-forwarding-redirect", Bool, "true", Used, "Return an error instead of forwarding a redirect from an aggregated API server to the client."),
     row(Misc, "allow-privileged", Bool, "", Used, "Allow pods with privileged containers."),
@@ -284,6 +284,6 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Deprecated, "kubelet-port", Int, "10250", Used, "Kubelet port for nodes that do not report one."),
     row(Deprecated, "kubelet-read-only-port", Int, "10255", Ignored, "Read-only kubelet port, which the server never uses."),
     // Global
-    row(Global, "help", Help, "", Used, "Print this help and exit."),
+    generic("help"),
     row(Global, "version", Version, "", Used, "Print the version and exit; --version=raw prints build details."),
 ];

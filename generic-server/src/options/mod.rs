@@ -6,13 +6,20 @@
 //! options.authorization.always_allow_paths.push("/metrics".into());
 //! ```
 
+mod findings;
 mod parse;
 mod table;
+#[doc(hidden)]
+pub mod values;
 
 use std::{path::PathBuf, time::Duration};
 
 use authn::RequestHeaderOptions;
+#[doc(hidden)]
+pub use findings::Findings;
 pub use parse::OptionsError;
+#[doc(hidden)]
+pub use table::declared;
 
 use crate::{
     logging::Logging,
@@ -46,6 +53,8 @@ pub struct Options {
     pub tracing: Option<crate::tracer::Tracing>,
     /// `--v` and `--logging-format`, for [`Builder::run`](crate::server::Builder::run).
     pub logging: Logging,
+    /// What is doubtful in the flags. It is logged at the start.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The port, TLS and shutdown.

@@ -2,22 +2,19 @@
 
 use std::{
     ffi::OsString,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use apimachinery::Str;
-use authn::RequestHeaderOptions;
 use flags::{Flag, FlagError, Parsed, Parser};
 
 use super::{
-    AuthenticationOptions, AuthorizationOptions, HealthOptions, Options, RequestOptions, ServingOptions,
-    StorageOptions, table::FLAGS,
+    AuthenticationOptions, AuthorizationOptions, Findings, HealthOptions, Options, ServingOptions, StorageOptions,
+    table::FLAGS, values,
 };
 use crate::{
-    logging::{self, LogFormat, Logging},
-    transport::{BindOptions, CertificateFiles, ShutdownOptions},
+    logging::{self, Logging},
+    transport::ShutdownOptions,
 };
 
 /// A command line that gives no options.
@@ -50,6 +47,9 @@ pub enum OptionsError {
     #[cfg(feature = "tracing")]
     #[error(transparent)]
     Tracing(#[from] crate::tracer::TracingError),
+    /// A value is not allowed, for the reason that this message gives.
+    #[error("{0}")]
+    Value(String),
 }
 
 impl Default for Options {
@@ -110,12 +110,14 @@ impl Options {
         }
         let program = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
         let program = program.file_name().map_or(Path::new("apiserver"), Path::new).display().to_string();
-        let flags = Parser::new(&program, FLAGS).with(own).parse(arguments.into_iter().map(Into::into));
+        let flags = Parser::new(&program, &FLAGS).with(own).parse(arguments.into_iter().map(Into::into));
         if flags.bool("help") {
             return Err(OptionsError::Help(help(&program, own)));
         }
         let flags = flags.valid()?;
-        Ok((Values(&flags).options(program)?, flags))
+        let mut findings = Findings::default();
+        let options = options(&flags, program, &mut findings);
+        findings.errors.into_iter().next().map_or(Ok((options, flags)), Err)
     }
 }
 
@@ -125,152 +127,95 @@ fn help(program: &str, own: &[Flag]) -> String {
             if flags[0].section.is_empty() { "Flags".to_owned() } else { format!("{} flags", flags[0].section) };
         format!("\n{title}:\n\n{}", flags.iter().map(Flag::help_entry).collect::<String>())
     };
-    let sections = [own, FLAGS].into_iter().flat_map(|flags| flags.chunk_by(|a, b| a.section == b.section));
+    let sections = [own, &FLAGS[..]].into_iter().flat_map(|flags| flags.chunk_by(|a, b| a.section == b.section));
     format!("Usage: {program} [flags]\n{}", sections.map(section).collect::<String>())
 }
 
-/// Reads and checks the values of flags.
-struct Values<'a>(&'a Parsed);
-
-impl Values<'_> {
-    fn options(&self, program: String) -> Result<Options, OptionsError> {
-        let requests = RequestOptions {
-            timeout: self.duration("request-timeout")?,
-            max_reads: self.count("max-requests-inflight")?,
-            max_writes: self.count("max-mutating-requests-inflight")?,
-            refused_until_ready: false,
-        };
-        Ok(Options {
-            serving: self.serving(requests.timeout())?,
-            requests,
-            kubeconfig: self.path("kubeconfig"),
-            authentication: self.authentication()?,
-            authorization: AuthorizationOptions {
-                kubeconfig: self.path("authorization-kubeconfig"),
-                always_allow_paths: self.0.list("authorization-always-allow-paths"),
-                authorized_ttl: self.duration("authorization-webhook-cache-authorized-ttl")?,
-                unauthorized_ttl: self.duration("authorization-webhook-cache-unauthorized-ttl")?,
-            },
-            disabled_admission_plugins: self.0.list("disable-admission-plugins"),
-            storage: self.storage()?,
-            health: HealthOptions {
-                store_timeout: Duration::from_secs(2),
-                store_ready_timeout: Duration::from_secs(2),
-                livez_grace_period: Duration::ZERO,
-                cache_sync_timeout: Duration::from_secs(60),
-                object_count_period: Duration::from_secs(60),
-                store_size_period: Duration::from_secs(30),
-            },
-            profiling: cfg!(feature = "profiling") && self.0.bool("profiling"),
-            #[cfg(feature = "tracing")]
-            tracing: self.path("tracing-config-file").map(|path| crate::tracer::Tracing::load(&path)).transpose()?,
-            logging: self.logging(program)?,
-        })
-    }
-
-    fn serving(&self, drain: Duration) -> Result<ServingOptions, OptionsError> {
-        let invalid = OptionsError::Invalid { flag: "secure-port", rule: "must be between 0 and 65535" };
-        let port = u16::try_from(self.0.int("secure-port")).map_err(|_| invalid)?;
-        let address = self.0.ip("bind-address").unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let certificate = self.pair("tls-cert-file", "tls-private-key-file")?;
-        Ok(ServingOptions {
-            bind: BindOptions { address, port, share_port: false },
-            certificate: certificate.map(|(certificate, key)| CertificateFiles { certificate, key }),
-            cert_dir: self.0.text("cert-dir").into(),
-            only_tls13: match self.0.text("tls-min-version").as_str() {
-                "VersionTLS13" => true,
-                "" | "VersionTLS12" => false,
-                _ => {
-                    return Err(OptionsError::Invalid {
-                        flag: "tls-min-version",
-                        rule: "must be VersionTLS12 or VersionTLS13",
-                    });
-                }
-            },
-            connection: Default::default(),
-            shutdown: ShutdownOptions { delay: self.duration("shutdown-delay-duration")?, drain, ..Default::default() },
-        })
-    }
-
-    fn authentication(&self) -> Result<AuthenticationOptions, OptionsError> {
-        let request_header_ca = self.path("requestheader-client-ca-file");
-        let list = |flag| match self.0.is_given(flag) && request_header_ca.is_none() {
-            // The cluster's value would silently win, which for allowed names is less strict than was asked.
-            true if flag == "requestheader-allowed-names" => {
-                Err(OptionsError::Incomplete { flag, missing: "requestheader-client-ca-file" })
-            }
-            _ => Ok(self.0.list(flag).into_iter().map(Str::from).collect()),
-        };
-        Ok(AuthenticationOptions {
-            kubeconfig: self.path("authentication-kubeconfig"),
-            skip_lookup: self.0.bool("authentication-skip-lookup"),
-            tolerate_lookup_failure: self.0.bool("authentication-tolerate-lookup-failure"),
-            token_cache_ttl: self.duration("authentication-token-webhook-cache-ttl")?,
-            client_ca: self.path("client-ca-file"),
-            request_header: RequestHeaderOptions {
-                allowed_names: list("requestheader-allowed-names")?,
-                username_headers: list("requestheader-username-headers")?,
-                uid_headers: list("requestheader-uid-headers")?,
-                group_headers: list("requestheader-group-headers")?,
-                extra_prefixes: list("requestheader-extra-headers-prefix")?,
-            },
-            request_header_ca,
-        })
-    }
-
-    fn storage(&self) -> Result<StorageOptions, OptionsError> {
-        Ok(StorageOptions {
-            data_dir: self
-                .path("data-dir")
-                .ok_or(OptionsError::Invalid { flag: "data-dir", rule: "must not be empty" })?,
-            #[cfg(feature = "etcd")]
-            etcd: self.etcd()?,
-            prefix: self.0.text("etcd-prefix"),
-            compaction_interval: self.duration("etcd-compaction-interval")?,
-        })
-    }
-
-    #[cfg(feature = "etcd")]
-    fn etcd(&self) -> Result<Option<storage::etcd::EtcdOptions>, OptionsError> {
-        let (servers, ca) = (self.0.list("etcd-servers"), self.path("etcd-cafile"));
-        let identity = self.pair("etcd-certfile", "etcd-keyfile")?;
-        if servers.is_empty() {
-            let given = ["etcd-cafile", "etcd-certfile"].into_iter().find(|flag| self.path(flag).is_some());
-            return given.map_or(Ok(None), |flag| Err(OptionsError::Incomplete { flag, missing: "etcd-servers" }));
-        }
-        Ok(Some(storage::etcd::EtcdOptions { servers, ca, identity, ..Default::default() }))
-    }
-
-    fn logging(&self, program: String) -> Result<Logging, OptionsError> {
-        let format = match self.0.text("logging-format").as_str() {
-            "text" => LogFormat::Text,
-            "json" => LogFormat::Json,
-            _ => return Err(OptionsError::Invalid { flag: "logging-format", rule: "must be text or json" }),
-        };
+fn options(flags: &Parsed, program: String, findings: &mut Findings) -> Options {
+    let requests = values::requests(flags, findings);
+    let (authorized_ttl, unauthorized_ttl) = values::authorization_ttls(flags, findings);
+    let logging = values::logging(flags, findings);
+    Options {
+        serving: serving(flags, requests.timeout(), findings),
+        requests,
+        kubeconfig: findings.file(flags, "kubeconfig"),
+        authentication: authentication(flags, findings),
+        authorization: AuthorizationOptions {
+            kubeconfig: findings.file(flags, "authorization-kubeconfig"),
+            always_allow_paths: flags.list("authorization-always-allow-paths"),
+            authorized_ttl,
+            unauthorized_ttl,
+        },
+        disabled_admission_plugins: flags.list("disable-admission-plugins"),
+        storage: storage(flags, findings),
+        health: HealthOptions {
+            store_timeout: Duration::from_secs(2),
+            store_ready_timeout: Duration::from_secs(2),
+            livez_grace_period: Duration::ZERO,
+            cache_sync_timeout: Duration::from_secs(60),
+            object_count_period: Duration::from_secs(60),
+            store_size_period: Duration::from_secs(30),
+        },
+        profiling: cfg!(feature = "profiling") && flags.bool("profiling"),
+        #[cfg(feature = "tracing")]
+        tracing: values::tracing(flags, findings),
         // A binary's crate has the binary's name.
-        let verbosity = self.0.int("v");
-        Ok(Logging { verbosity, modules: [(program, verbosity)].into(), format, ..Logging::default() })
+        logging: Logging { modules: [(program, logging.verbosity)].into(), ..logging },
+        warnings: std::mem::take(&mut findings.warnings),
     }
+}
 
-    fn path(&self, flag: &str) -> Option<PathBuf> {
-        Some(self.0.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from)
+fn serving(flags: &Parsed, drain: Duration, findings: &mut Findings) -> ServingOptions {
+    ServingOptions {
+        bind: values::bind(flags, findings),
+        certificate: values::serving_certificate(flags, findings),
+        cert_dir: flags.text("cert-dir").into(),
+        only_tls13: values::only_tls13(flags, findings),
+        connection: Default::default(),
+        shutdown: ShutdownOptions { delay: values::shutdown_delay(flags, findings), drain, ..Default::default() },
     }
+}
 
-    fn pair(&self, first: &'static str, second: &'static str) -> Result<Option<(PathBuf, PathBuf)>, OptionsError> {
-        match (self.path(first), self.path(second)) {
-            (Some(_), None) => Err(OptionsError::Incomplete { flag: first, missing: second }),
-            (None, Some(_)) => Err(OptionsError::Incomplete { flag: second, missing: first }),
-            (first, second) => Ok(first.zip(second)),
-        }
+fn authentication(flags: &Parsed, findings: &mut Findings) -> AuthenticationOptions {
+    let (flag, missing) = ("requestheader-allowed-names", "requestheader-client-ca-file");
+    let request_header_ca = findings.file(flags, missing);
+    // The cluster's names would silently win, which is less strict than was asked.
+    if flags.is_given(flag) && request_header_ca.is_none() {
+        findings.errors.push(OptionsError::Incomplete { flag, missing });
     }
+    AuthenticationOptions {
+        kubeconfig: findings.file(flags, "authentication-kubeconfig"),
+        skip_lookup: flags.bool("authentication-skip-lookup"),
+        tolerate_lookup_failure: flags.bool("authentication-tolerate-lookup-failure"),
+        token_cache_ttl: values::token_cache_ttl(flags),
+        client_ca: findings.file(flags, "client-ca-file"),
+        request_header: values::request_header(flags, findings),
+        request_header_ca,
+    }
+}
 
-    fn duration(&self, flag: &'static str) -> Result<Duration, OptionsError> {
-        self.0.duration(flag).to_std().ok_or(OptionsError::Invalid { flag, rule: "must not be negative" })
+fn storage(flags: &Parsed, findings: &mut Findings) -> StorageOptions {
+    let data_dir = PathBuf::from(flags.text("data-dir"));
+    values::check_data_dir(&data_dir, findings);
+    StorageOptions {
+        data_dir,
+        #[cfg(feature = "etcd")]
+        etcd: etcd(flags, findings),
+        prefix: flags.text("etcd-prefix"),
+        compaction_interval: values::compaction_interval(flags, findings),
     }
+}
 
-    fn count(&self, flag: &'static str) -> Result<u64, OptionsError> {
-        u64::try_from(self.0.int(flag)).map_err(|_| OptionsError::Invalid { flag, rule: "must not be negative" })
+#[cfg(feature = "etcd")]
+fn etcd(flags: &Parsed, findings: &mut Findings) -> Option<storage::etcd::EtcdOptions> {
+    let (servers, (ca, certificate)) = (values::etcd_servers(flags, findings), values::etcd_tls(flags, findings));
+    if servers.is_empty() {
+        let given = ["etcd-cafile", "etcd-certfile"].into_iter().find(|flag| !flags.text(flag).is_empty());
+        findings.errors.extend(given.map(|flag| OptionsError::Incomplete { flag, missing: "etcd-servers" }));
+        return None;
     }
+    let identity = certificate.map(|files| (files.certificate, files.key));
+    Some(storage::etcd::EtcdOptions { servers, ca, identity, ..Default::default() })
 }
 
 #[cfg(test)]
@@ -282,9 +227,9 @@ mod tests {
     #[test]
     fn mistakes_name_their_flag() {
         for (argument, expected) in [
-            ("--secure-port=70000", "--secure-port must be between 0 and 65535"),
-            ("--tls-cert-file=a", "--tls-cert-file needs --tls-private-key-file"),
-            ("--request-timeout=-1s", "--request-timeout must not be negative"),
+            ("--secure-port=70000", "--secure-port 70000 must be between 0 and 65535, inclusive"),
+            ("--tls-cert-file=a", "--tls-cert-file and --tls-private-key-file must be given together"),
+            ("--request-timeout=-1s", "--request-timeout can not be negative value"),
             ("--requestheader-allowed-names=a", "--requestheader-allowed-names needs --requestheader-client-ca-file"),
             ("--kubeconfi=a", "unknown flag: --kubeconfi; did you mean --kubeconfig?"),
         ] {

@@ -146,6 +146,7 @@ impl Builder {
 
     pub(super) async fn prepare_with(mut self, contents: Contents) -> Result<PreparedServer, ServerError> {
         let mut front = std::mem::take(&mut self.front);
+        front.options.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let (metrics, shown_metrics) = front.metrics.take().unwrap_or_else(|| (Metrics::new(), Default::default()));
         let registry = metrics.registry();
         register_discovery(registry);
