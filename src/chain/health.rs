@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use generic_server::{
-    health::{Check, KmsProvider},
-    server::Builder,
-};
+use generic_server::server::{Builder, encryption::kms_checks};
 use storage::encrypt::Encryption;
 
 use crate::config::Config;
@@ -69,12 +66,13 @@ const AUTOREGISTRATION: &str = "kube-apiserver-autoregistration";
 
 /// Adds the checks of the KMS providers, and one for each upstream hook.
 pub(super) fn add(mut front: Builder, config: &Config, encryption: Option<&Arc<Encryption>>) -> Builder {
-    for (name, check) in kms_checks(config, encryption) {
+    let reloads = config.storage.encryption.as_ref().is_some_and(|options| options.reload);
+    for (name, check) in encryption.into_iter().flat_map(|encryption| kms_checks(encryption, reloads)) {
         front = front.health_check(name, check);
     }
     for (name, tasks) in HOOKS {
         let is_enabled = match name {
-            ENCRYPTION_RELOAD => config.storage.encryption.as_ref().is_some_and(|options| options.reload),
+            ENCRYPTION_RELOAD => reloads,
             MAX_IN_FLIGHT => !config.requests.priority_and_fairness,
             _ => true,
         };
@@ -86,16 +84,4 @@ pub(super) fn add(mut front: Builder, config: &Config, encryption: Option<&Arc<E
         }
     }
     front
-}
-
-/// Returns a single check if the KMS providers are reloadable or all use v2, otherwise one per provider.
-fn kms_checks(config: &Config, encryption: Option<&Arc<Encryption>>) -> Vec<(String, Arc<dyn Check>)> {
-    let Some(encryption) = encryption else { return Vec::new() };
-    let check = |at| Arc::new(KmsProvider(encryption.clone(), at)) as Arc<dyn Check>;
-    let plugins = encryption.kms_health().len();
-    let follows = config.storage.encryption.as_ref().is_some_and(|options| options.reload);
-    if follows || (plugins > 0 && !encryption.has_first_kms()) {
-        return vec![("kms-providers".to_owned(), check(None))];
-    }
-    (0..plugins).map(|at| (format!("kms-provider-{at}"), check(Some(at)))).collect()
 }

@@ -3,7 +3,6 @@
 
 mod admission;
 mod admission_file;
-mod audit;
 mod authentication;
 mod authorization;
 mod backup;
@@ -27,7 +26,6 @@ mod storage;
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub use admission::Admission;
-pub use audit::{Audit, AuditLog, AuditWebhook};
 pub use authentication::{Authentication, RequestHeader, ServiceAccounts, TokenWebhook};
 pub use authorization::Authorization;
 pub(crate) use backup::Backups;
@@ -38,6 +36,7 @@ pub use egress::Selections as EgressSelections;
 pub(crate) use egress::ca_files as egress_ca_files;
 pub use generic_server::{
     logging::{LogFormat, Logging},
+    options::{Audit, AuditLog, AuditWebhook, Encryption},
     tracer::Tracing,
 };
 use generic_server::{
@@ -51,7 +50,7 @@ pub use peers::Peers;
 use registry::features::{GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
-pub use storage::{Encryption, Etcd, Override, Storage};
+pub use storage::{Etcd, Override, Storage};
 
 use crate::{VERSION, flags::Parsed};
 

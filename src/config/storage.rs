@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use generic_server::transport::CertificateFiles;
 
-use super::{Findings, values};
+use super::{Encryption, Findings, values};
 use crate::flags::Parsed;
 
 /// Storage settings.
@@ -53,15 +53,6 @@ pub struct Override {
     pub servers: Vec<String>,
 }
 
-/// Encryption at rest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Encryption {
-    /// `--encryption-provider-config`.
-    pub file: PathBuf,
-    /// `--encryption-provider-config-automatic-reload`.
-    pub reload: bool,
-}
-
 /// Connection settings for etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Etcd {
@@ -85,12 +76,7 @@ impl Storage {
         if !overrides.is_empty() && servers.is_empty() {
             findings.error("--etcd-servers-overrides must be set with --etcd-servers");
         }
-        let reload = flags.bool("encryption-provider-config-automatic-reload");
-        let encryption = findings.file(flags, "encryption-provider-config").map(|file| Encryption { file, reload });
-        if reload && encryption.is_none() {
-            findings
-                .error("--encryption-provider-config-automatic-reload must be set with --encryption-provider-config");
-        }
+        let encryption = values::encryption(flags, findings);
         let media_type = flags.text("storage-media-type");
         let known = ["application/json", "application/yaml", "application/vnd.kubernetes.protobuf", ""];
         if !known.contains(&media_type.as_str()) {

@@ -6,6 +6,7 @@
 //! options.authorization.always_allow_paths.push("/metrics".into());
 //! ```
 
+mod audit;
 mod findings;
 mod parse;
 mod table;
@@ -21,6 +22,7 @@ pub use parse::OptionsError;
 #[doc(hidden)]
 pub use table::declared;
 
+pub use self::audit::{Audit, AuditLog, AuditWebhook};
 use crate::{
     logging::Logging,
     transport::{BindOptions, CertificateFiles, ConnectionOptions, ShutdownOptions},
@@ -44,6 +46,8 @@ pub struct Options {
     pub disabled_admission_plugins: Vec<String>,
     /// The store, which is opened only if a resource is stored.
     pub storage: StorageOptions,
+    /// The `--audit-*` flags.
+    pub audit: Audit,
     /// The health checks.
     pub health: HealthOptions,
     /// `--profiling`.
@@ -142,6 +146,17 @@ pub struct StorageOptions {
     pub prefix: String,
     /// `--etcd-compaction-interval`.
     pub compaction_interval: Duration,
+    /// `--encryption-provider-config`, and whether it is reloaded.
+    pub encryption: Option<Encryption>,
+}
+
+/// Encryption at rest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Encryption {
+    /// `--encryption-provider-config`.
+    pub file: PathBuf,
+    /// `--encryption-provider-config-automatic-reload`.
+    pub reload: bool,
 }
 
 /// The timing of health checks, and of the metrics that poll the store.

@@ -9,8 +9,8 @@ use std::{
 use flags::{Flag, FlagError, Parsed, Parser};
 
 use super::{
-    AuthenticationOptions, AuthorizationOptions, Findings, HealthOptions, Options, ServingOptions, StorageOptions,
-    table::FLAGS, values,
+    Audit, AuthenticationOptions, AuthorizationOptions, Findings, HealthOptions, Options, ServingOptions,
+    StorageOptions, table::FLAGS, values,
 };
 use crate::{
     logging::{self, Logging},
@@ -86,7 +86,8 @@ impl Options {
         Self::parse_with(arguments, &[]).map(|(options, _)| options)
     }
 
-    /// Like [`Self::parse`], for a program with flags of its own. Also returns the values of all flags.
+    /// Like [`Self::parse`], for a program with flags of its own. Also returns the values of all flags. A program that
+    /// defines one of the `--audit-*` or `--encryption-*` flags takes the place of that whole group.
     ///
     /// ```
     /// use generic_server::{Options, flags::{Flag, ValueKind}};
@@ -102,7 +103,8 @@ impl Options {
         arguments: impl IntoIterator<Item = impl Into<OsString>>,
         own: &'static [Flag],
     ) -> Result<(Self, Parsed), OptionsError> {
-        if let Some(flag) = own.iter().find(|flag| FLAGS.iter().any(|known| known.name == flag.name)) {
+        let built_in = || FLAGS.iter().filter(|flag| !is_replaced(flag.name, own));
+        if let Some(flag) = own.iter().find(|flag| built_in().any(|known| known.name == flag.name)) {
             return Err(OptionsError::Invalid { flag: flag.name, rule: "is defined twice" });
         }
         if let Some(flag) = own.iter().find(|flag| !flag.has_valid_default()) {
@@ -112,26 +114,39 @@ impl Options {
         let program = program.file_name().map_or(Path::new("apiserver"), Path::new).display().to_string();
         let flags = Parser::new(&program, &FLAGS).with(own).parse(arguments.into_iter().map(Into::into));
         if flags.bool("help") {
-            return Err(OptionsError::Help(help(&program, own)));
+            return Err(OptionsError::Help(help(&program, own, &built_in().copied().collect::<Vec<_>>())));
         }
         let flags = flags.valid()?;
+        let is_unread = |name: &str| is_replaced(name, own) && own.iter().all(|flag| flag.name != name);
+        if let Some((name, _)) = flags.arguments().find(|(name, _)| is_unread(name)) {
+            return Err(FlagError::Unknown(name.to_owned(), String::new()).into());
+        }
         let mut findings = Findings::default();
-        let options = options(&flags, program, &mut findings);
+        let options = options(&flags, own, program, &mut findings);
         findings.errors.into_iter().next().map_or(Ok((options, flags)), Err)
     }
 }
 
-fn help(program: &str, own: &[Flag]) -> String {
+/// Returns whether a flag belongs to auditing or encryption, and the program defines one of those flags itself. It
+/// then implements that feature, as programs had to before the library did.
+fn is_replaced(name: &str, own: &[Flag]) -> bool {
+    let is_defined = |prefix| {
+        own.iter().any(|flag| flag.name.starts_with(prefix) && FLAGS.iter().any(|known| known.name == flag.name))
+    };
+    ["audit-", "encryption-"].into_iter().any(|prefix| name.starts_with(prefix) && is_defined(prefix))
+}
+
+fn help(program: &str, own: &[Flag], built_in: &[Flag]) -> String {
     let section = |flags: &[Flag]| {
         let title =
             if flags[0].section.is_empty() { "Flags".to_owned() } else { format!("{} flags", flags[0].section) };
         format!("\n{title}:\n\n{}", flags.iter().map(Flag::help_entry).collect::<String>())
     };
-    let sections = [own, &FLAGS[..]].into_iter().flat_map(|flags| flags.chunk_by(|a, b| a.section == b.section));
+    let sections = [own, built_in].into_iter().flat_map(|flags| flags.chunk_by(|a, b| a.section == b.section));
     format!("Usage: {program} [flags]\n{}", sections.map(section).collect::<String>())
 }
 
-fn options(flags: &Parsed, program: String, findings: &mut Findings) -> Options {
+fn options(flags: &Parsed, own: &[Flag], program: String, findings: &mut Findings) -> Options {
     let requests = values::requests(flags, findings);
     let (authorized_ttl, unauthorized_ttl) = values::authorization_ttls(flags, findings);
     let logging = values::logging(flags, findings);
@@ -147,7 +162,12 @@ fn options(flags: &Parsed, program: String, findings: &mut Findings) -> Options 
             unauthorized_ttl,
         },
         disabled_admission_plugins: flags.list("disable-admission-plugins"),
-        storage: storage(flags, findings),
+        storage: storage(flags, own, findings),
+        audit: if is_replaced("audit-policy-file", own) {
+            Audit::default()
+        } else {
+            Audit::from_flags(flags, findings)
+        },
         health: HealthOptions {
             store_timeout: Duration::from_secs(2),
             store_ready_timeout: Duration::from_secs(2),
@@ -194,7 +214,7 @@ fn authentication(flags: &Parsed, findings: &mut Findings) -> AuthenticationOpti
     }
 }
 
-fn storage(flags: &Parsed, findings: &mut Findings) -> StorageOptions {
+fn storage(flags: &Parsed, own: &[Flag], findings: &mut Findings) -> StorageOptions {
     let data_dir = PathBuf::from(flags.text("data-dir"));
     values::check_data_dir(&data_dir, findings);
     StorageOptions {
@@ -203,6 +223,11 @@ fn storage(flags: &Parsed, findings: &mut Findings) -> StorageOptions {
         etcd: etcd(flags, findings),
         prefix: flags.text("etcd-prefix"),
         compaction_interval: values::compaction_interval(flags, findings),
+        encryption: if is_replaced("encryption-provider-config", own) {
+            None
+        } else {
+            values::encryption(flags, findings)
+        },
     }
 }
 
@@ -247,5 +272,16 @@ mod tests {
         assert_eq!(message(INVALID), "--size has a default that is not of its kind");
         assert!(message(OWN).contains("--size int\n          How large. (default 3)"));
         assert!(FLAGS.iter().all(Flag::has_valid_default));
+    }
+
+    #[test]
+    fn a_programs_audit_flag_replaces_the_group() {
+        static OWN: &[Flag] = &[Flag::new("audit-log-path", ValueKind::Int, "", "")];
+        let parse = |argument| Options::parse_with([argument], OWN);
+        let (options, flags) = parse("--audit-log-path=7").expect("valid");
+        assert!(options.audit.log.is_none() && flags.int("audit-log-path") == 7);
+        assert_eq!(parse("--audit-log-maxage=1").expect_err("unread").to_string(), "unknown flag: --audit-log-maxage");
+        assert!(!parse("--help").expect_err("the help").to_string().contains("--audit-policy-file"));
+        assert!(parse("--encryption-provider-config=a").expect("valid").0.storage.encryption.is_some());
     }
 }

@@ -11,7 +11,7 @@ use apimachinery::Str;
 use authn::RequestHeaderOptions;
 use flags::Parsed;
 
-use super::{Findings, OptionsError, RequestOptions};
+use super::{Encryption, Findings, OptionsError, RequestOptions};
 use crate::{
     logging::{LogFormat, Logging},
     transport::{BindOptions, CertificateFiles},
@@ -134,6 +134,16 @@ pub fn etcd_tls(flags: &Parsed, findings: &mut Findings) -> (Option<PathBuf>, Op
 /// Reads `--etcd-compaction-interval`.
 pub fn compaction_interval(flags: &Parsed, findings: &mut Findings) -> Duration {
     findings.duration(flags, "etcd-compaction-interval")
+}
+
+/// Reads the flags of encryption at rest.
+pub fn encryption(flags: &Parsed, findings: &mut Findings) -> Option<Encryption> {
+    let reload = flags.bool("encryption-provider-config-automatic-reload");
+    let encryption = findings.file(flags, "encryption-provider-config").map(|file| Encryption { file, reload });
+    if reload && encryption.is_none() {
+        findings.error("--encryption-provider-config-automatic-reload must be set with --encryption-provider-config");
+    }
+    encryption
 }
 
 /// Reads the log's format and verbosity.

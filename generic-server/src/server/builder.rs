@@ -185,7 +185,7 @@ impl Builder {
         self
     }
 
-    /// Sets the auditor. Its backends are flushed after the last request.
+    /// Sets the auditor, for a server without `--audit-*` flags. Its backends are flushed after the last request.
     #[must_use]
     pub fn auditor(mut self, auditor: Option<Arc<Auditor>>) -> Self {
         self.front("auditor").auditor = auditor;

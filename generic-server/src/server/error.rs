@@ -56,6 +56,20 @@ pub enum ServerError {
         /// The cause.
         source: storage::Error,
     },
+    /// Auditing cannot be set up.
+    #[error(transparent)]
+    Audit(#[from] super::AuditError),
+    /// The encryption configuration is unreadable or invalid.
+    #[error("--encryption-provider-config")]
+    Encryption(#[from] storage::encrypt::EncryptionError),
+    /// A flag is set that this server cannot honor.
+    #[error("--{flag} has no effect, because {reason}")]
+    UnusedFlag {
+        /// The flag.
+        flag: &'static str,
+        /// Why.
+        reason: &'static str,
+    },
     /// The tasks' names or dependencies are wrong.
     #[error("cannot start background tasks")]
     Tasks(#[from] TasksError),

@@ -15,8 +15,12 @@
 //! }
 //! ```
 
+#[doc(hidden)]
+pub mod auditing;
 mod builder;
 mod checks;
+#[doc(hidden)]
+pub mod encryption;
 mod error;
 mod pages;
 mod prepare;
@@ -27,6 +31,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
+pub use auditing::AuditError;
 pub use builder::Builder;
 pub use error::ServerError;
 pub use prepare::PreparedServer;

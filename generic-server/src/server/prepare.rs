@@ -159,8 +159,10 @@ impl Builder {
         let (tracer, exporting) = front.take_tracing(self.server.name, registry)?.unzip();
         #[cfg(not(feature = "tracing"))]
         let tracer = None;
+        front.open_auditor(&contents.resources().map(Compiled::row).collect(), registry)?;
         let listener = front.take_listener()?;
-        let stores = front.take_stores(needs_store).await?;
+        let encryption = front.open_encryption(stored().collect(), registry).await?;
+        let stores = front.take_stores(needs_store).await?.map(|stores| stores.encrypted(encryption));
         let started = contents.start(&front, stores, &access, registry)?;
 
         let health = started.health(&front);

@@ -6,6 +6,7 @@ use registry::Backing;
 use storage::{
     Store,
     embedded::{Embedded, EmbeddedOptions},
+    encrypt::Encryption,
 };
 
 use super::ServerError;
@@ -37,6 +38,12 @@ pub(super) struct Stores {
 }
 
 impl Stores {
+    /// Adds the options' encryption, if there is any.
+    pub(super) fn encrypted(mut self, encryption: Option<Arc<Encryption>>) -> Self {
+        self.backing.encryption = encryption.or(self.backing.encryption);
+        self
+    }
+
     /// Returns the main store, then the others.
     pub(super) fn into_all(self) -> impl Iterator<Item = Arc<dyn Store>> {
         [self.backing.store].into_iter().chain(self.overrides)

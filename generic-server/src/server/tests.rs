@@ -1,5 +1,7 @@
 //! Tests servers from the builder, through their whole pipeline.
 
+mod recommended;
+
 use std::sync::Arc;
 
 use apimachinery::Value as Object;
@@ -69,8 +71,12 @@ fn group<T: crate::resource::Object>(resource: Resource<T>) -> ApiGroup {
 
 /// Returns a builder for a server without a cluster, whose files are in `directory`.
 fn standalone(directory: &TempDir) -> Builder {
+    standalone_with(directory, &[])
+}
+
+fn standalone_with(directory: &TempDir, more: &[&str]) -> Builder {
     let flags = ["--bind-address=127.0.0.1", "--secure-port=0", "--disable-admission-plugins=NamespaceLifecycle"];
-    let mut options = Options::parse(flags).expect("valid flags");
+    let mut options = Options::parse(flags.iter().chain(more)).expect("valid flags");
     options.serving.cert_dir = directory.path().join("certificates");
     options.storage.data_dir = directory.path().to_owned();
     let tokens = StaticTokens::parse("tokens", "", Arc::new([])).expect("no tokens");

@@ -3,12 +3,12 @@
 use std::{path::PathBuf, time::Duration};
 
 use audit::backend::{Batching, Format, Limits, LogFile, Mode};
+use flags::Parsed;
 
 use super::Findings;
-use crate::flags::Parsed;
 
 /// Audit settings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Audit {
     /// `--audit-policy-file`.
     pub policy_file: Option<PathBuf>,
@@ -49,7 +49,9 @@ const VERSION: &str = "audit.k8s.io/v1";
 const MEGABYTE: u64 = 1 << 20;
 
 impl Audit {
-    pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
+    /// Reads the `--audit-*` flags.
+    #[doc(hidden)]
+    pub fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
         let policy_file = findings.file(flags, "audit-policy-file");
         let path = flags.text("audit-log-path");
         let log = (!path.is_empty()).then(|| AuditLog::from_flags(flags, &path, findings));
@@ -172,12 +174,18 @@ fn check_version(version: &str, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use crate::{config::Config, flags};
+    use super::*;
+    use crate::options::table::FLAGS;
 
     fn check(arguments: &[&str], expect: &str) {
-        let given = arguments.iter().map(|argument| (*argument).into());
-        let found = Config::from_flags(&flags::parse(given).expect("flags"));
-        assert_eq!(found.map(drop).map_err(|e| e.to_string()), Err(expect.to_owned()), "{arguments:?}");
+        let flags = flags::Parser::new("test", &FLAGS).parse(arguments.iter().map(Into::into));
+        let mut findings = Findings::checking_files();
+        Audit::from_flags(&flags.valid().expect("flags"), &mut findings);
+        let found = match &findings.into_messages()[..] {
+            [only] => only.clone(),
+            all => format!("[{}]", all.join(", ")),
+        };
+        assert_eq!(found, expect, "{arguments:?}");
     }
 
     #[test]
