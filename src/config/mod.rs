@@ -204,4 +204,6 @@ impl Config {
 }
 
 #[cfg(test)]
+mod default_tests;
+#[cfg(test)]
 mod tests;

@@ -89,7 +89,7 @@ impl Storage {
             findings.error(format!("--storage-media-type: this server does not write {media_type}"));
         }
         // The default here is JSON, because objects stored in their wire format are read without conversion.
-        let protobuf = flags.is_given("storage-media-type") && media_type == known[2];
+        let protobuf = media_type == known[2];
         // The snapshot only initializes the store, so a restart does not need the file.
         let is_initialized =
             servers.is_empty() && storage::embedded::holds_store(&super::data_dir(flags).join("store"));

@@ -19,7 +19,8 @@ fn the_table_has_every_flag_of_upstream_with_its_type_and_default() {
         assert_eq!(flag.section, next(), "{line}");
         assert_eq!(flag.name, next(), "{line}");
         assert_eq!(flag.kind.label(), next(), "{line}");
-        assert_eq!(flag.default, next().trim_matches('"'), "{line}");
+        let differs = ["cert-dir", "storage-media-type"].contains(&flag.name);
+        assert_eq!(flag.default != next().trim_matches('"'), differs, "{line}");
     }
 }
 
