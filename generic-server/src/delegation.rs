@@ -15,7 +15,7 @@ use http::header::WARNING;
 use registry::resource::Resource;
 
 use crate::{
-    endpoint::{Endpoint, VersionEndpoints},
+    endpoint::{Endpoint, VersionEndpoints, WILDCARD},
     handlers,
     metrics::Metrics,
     request::Request,
@@ -112,6 +112,10 @@ enum Claim {
     NoSuchResource,
 }
 
+fn wildcard_of(entry: &TableEntry) -> Option<Claim> {
+    entry.endpoints.get(WILDCARD).cloned().map(Claim::Endpoint)
+}
+
 impl GenericServer {
     pub(crate) fn new(name: &'static str, claims: ServerScope) -> Self {
         GenericServer {
@@ -154,7 +158,30 @@ impl GenericServer {
     }
 
     fn route(&self, request: &Request) -> Option<Claim> {
-        self.chain().find_map(|server| server.claim(request))
+        let claim = self.chain().find_map(|server| server.claim(request));
+        match &claim {
+            Some(Claim::Resource(entry)) if !entry.row.built_in => wildcard_of(entry).or(claim),
+            Some(_) => claim,
+            None => self.chain().find_map(|server| server.wildcard(&request.info)),
+        }
+    }
+
+    /// Returns the endpoint for a resource name that no row of its group version has.
+    fn wildcard(&self, info: &RequestInfo) -> Option<Claim> {
+        let table = self.table.load();
+        let rows = table.group(&info.group).filter(|_| info.is_resource && info.route != Route::Malformed)?;
+        rows.given().filter(|entry| entry.row.version == info.version).find_map(|entry| wildcard_of(entry))
+    }
+
+    /// Returns whether a request is for a subresource whose endpoint says that it may last without end.
+    pub(crate) fn is_long_running(&self, info: &RequestInfo) -> bool {
+        let lasts = |server: &GenericServer| {
+            let table = server.table.load();
+            table
+                .get(info.gvr())
+                .and_then(|entry| entry.endpoints.get(&info.subresource)?.is_long_running().then_some(()))
+        };
+        !matches!(info.subresource.as_str(), "" | "status") && self.chain().find_map(lasts).is_some()
     }
 
     /// Brings the chain's tables up to date for a request that has no route.

@@ -7,11 +7,19 @@ use async_trait::async_trait;
 
 use crate::{request::Request, response::Response};
 
+/// The key of a row's endpoint for every resource name of its group version that has no row of its own.
+pub(crate) const WILDCARD: &str = "*";
+
 /// A handler for requests routed to it by its server: a path, a virtual resource, or a subresource with custom logic.
 #[async_trait]
 pub trait Endpoint: Send + Sync {
     /// Serves the request.
     async fn serve(&self, request: Request) -> Result<Response, Status>;
+
+    /// Returns whether a subresource's responses may last without end, so that they have no deadline and take no seat.
+    fn is_long_running(&self) -> bool {
+        false
+    }
 
     /// Returns the subpaths that the index lists.
     fn listed(&self) -> Vec<String> {

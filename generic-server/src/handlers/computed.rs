@@ -39,41 +39,13 @@ impl<S: ComputedSource> Computed<S> {
 #[async_trait]
 impl<S: ComputedSource> Endpoint for Computed<S> {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
-        let read = Read::of(&request, &self.entry)?;
-        if read.is_get() {
-            read.one(&self.source.one(&request.info.name).await?)
-        } else {
-            read.list(self.source.all().await)
+        let view = View::of_request(&request, &self.entry)?;
+        if request.info.verb == Verb::Get {
+            return view.document(StatusCode::OK, &self.source.one(&request.info.name).await?);
         }
-    }
-}
-
-/// A valid get or list of computed objects.
-pub(crate) struct Read {
-    view: View,
-    /// The options of a list.
-    options: Option<ListOptions>,
-}
-
-impl Read {
-    pub(crate) fn of(request: &Request, entry: &Arc<TableEntry>) -> Result<Self, Status> {
-        let view = View::of_request(request, entry)?;
-        let options = || ListOptions::read_whole(request, &entry.row, false, &Features::default());
-        Ok(Read { view, options: (request.info.verb != Verb::Get).then(options).transpose()? })
-    }
-
-    pub(crate) fn is_get(&self) -> bool {
-        self.options.is_none()
-    }
-
-    /// Responds with the object.
-    pub(crate) fn one(&self, object: &Value) -> Result<Response, Status> {
-        self.view.document(StatusCode::OK, object)
-    }
-
-    /// Responds with the objects that the selectors match.
-    pub(crate) fn list(&self, mut objects: Vec<Value>) -> Result<Response, Status> {
-        objects.retain(|object| self.options.iter().all(|options| options.selection.matches_value(object)));
-        self.view.documents(objects)
+        let options = ListOptions::read_whole(&request, &self.entry.row, false, &Features::default())?;
+        let mut objects = self.source.all().await;
+        objects.retain(|object| options.selection.matches_value(object));
+        view.documents(objects)
     }
 }

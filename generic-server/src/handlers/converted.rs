@@ -83,7 +83,8 @@ pub(super) async fn seen(
     Ok(event.entering_or_leaving(before, now))
 }
 
-fn is_selected(
+/// Returns whether an object matches, given its JSON in the requested version.
+pub(super) fn is_selected(
     lister: &Lister,
     row: &Resource,
     selection: &Selection,

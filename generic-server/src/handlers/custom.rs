@@ -5,6 +5,7 @@ use apimachinery::{
     meta::{gvk::GroupResource, names, status::Status},
     request::{Verb, Verbs},
 };
+use registry::resource::SubresourceKind;
 
 use super::patch::PatchType;
 use crate::{
@@ -22,17 +23,19 @@ pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Optio
         return Ok(Some(page_not_found()));
     }
     let resource = GroupResource::new(row.group.clone(), row.plural.clone());
+    // A proxy takes every method, with any body.
+    let is_proxy = row.subresource(&info.subresource).is_some_and(|sub| sub.kind == SubresourceKind::Proxy);
     let verbs = if info.subresource.is_empty() {
         if row.is_stored() { Verbs::STANDARD } else { row.verbs }
     } else {
         row.subresource(&info.subresource).ok_or_else(|| Status::not_found(&resource, &info.name))?.verbs
     };
-    if !verbs.contains(info.verb) {
+    if !is_proxy && !verbs.contains(info.verb) {
         // Methods that map to no verb get an empty name.
         let verb = if info.verb == Verb::Other { String::new() } else { info.verb.to_string() };
         return Err(Status::method_not_supported(&resource, &verb));
     }
-    if info.verb == Verb::Patch {
+    if info.verb == Verb::Patch && !is_proxy {
         PatchType::read(request, row)?;
     }
     if matches!(info.verb, Verb::Update | Verb::Patch | Verb::Delete) && info.name.is_empty() {

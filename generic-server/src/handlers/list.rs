@@ -14,7 +14,7 @@ use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Sn
 use super::{
     Target,
     continue_token::ContinueToken,
-    converted,
+    converted, external,
     list_options::ListOptions,
     point_in_time, span,
     transform::{ListMeta, View},
@@ -36,6 +36,10 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let view = View::of_request(&target.request, &target.entry)?;
     let features = &target.registry.settings().features;
     let options = ListOptions::read(&target.request, &target.entry.row, false, features)?;
+    if let Some(keeper) = target.registry.external() {
+        let page = Box::pin(external::read_page(keeper, &target, &view, &options)).await?;
+        return Box::pin(view.list(target.registry.lister(), page.objects, &page.meta)).await;
+    }
     let namespace = target.request.info.namespace.clone();
     let audit = &target.request.audit;
     let span = span::of_cache("cacher.GetList", &target.request, || target.registry.group_resource());

@@ -10,6 +10,7 @@ mod custom;
 mod delete;
 mod delete_collection;
 mod delete_options;
+mod external;
 mod get;
 mod list;
 mod list_options;
@@ -207,6 +208,17 @@ async fn dispatch(request: Request, entry: Arc<TableEntry>) -> Result<Response, 
         };
     }
     serve_object(target).await
+}
+
+/// Serves a request for an object that is not in the store, or for its status or scale.
+pub(crate) async fn serve_external(target: Target) -> Result<Response, Status> {
+    if target.request.query.get("at").is_some_and(|time| !time.is_empty()) {
+        return Err(Status::bad_request("at is only for resources that this server stores"));
+    }
+    match target.entry.row.subresource(&target.request.info.subresource).map(|s| &s.kind) {
+        Some(SubresourceKind::Scale { .. }) => Box::pin(scale::serve(target)).await,
+        _ => serve_object(target).await,
+    }
 }
 
 /// Dispatches by verb, boxing all but the most frequent and smallest future, because a request's future is as large as

@@ -13,14 +13,14 @@ use apimachinery::{
     object, schema,
 };
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use registry::{Lister, read_error};
 use storage::cache::{CacheError, EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions, Watcher};
 use streaming::websocket::is_websocket;
 
 use super::{
-    Target, converted,
+    Target, converted, external,
     list_options::{ListOptions, Selection},
     span,
     transform::View,
@@ -53,7 +53,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         return Err(Status::bad_request("fieldSelector metadata.name doesn't match requested name"));
     }
     let start = start_of(&options)?;
-    let selected = view.remote_version().is_some() && options.selection.looks_into_objects();
+    let keeper = target.registry.external();
+    let selected = keeper.is_none() && view.remote_version().is_some() && options.selection.looks_into_objects();
     let selection = selected.then(|| options.selection.clone());
     let options = match &selection {
         Some(selection) => ListOptions { selection: Arc::new(selection.of_names()), ..options },
@@ -84,15 +85,25 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let frames = Frames { view, entry, lister, selection, columns: true, failed: false };
     frames.prepare(start, &watch.scope).await;
     let span = span::of_cache("cacher.Watch", &target.request, || target.registry.group_resource());
-    let watcher = span.within(pin!(target.registry.cache().watch(start, watch))).await;
-    drop(span);
-    let body = match watcher {
-        Ok(watcher) => events(watcher, frames, &target.request, listing),
-        // The request was well-formed, so report an unusable starting point as an event, as upstream does.
-        Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => {
-            Body::full(frames.status(&read_error(&error)))
+    // The request was well-formed, so an unusable starting point is reported as an event, as upstream does.
+    let feed = match keeper {
+        Some(keeper) => {
+            let opened = external::open(keeper, (&target, &frames.view), &options.selection, (start, watch));
+            match Box::pin(opened).await {
+                Err(status) if status.code != 410 => return Err(status),
+                opened => opened.map(Feed::External),
+            }
         }
-        Err(error) => return Err(read_error(&error)),
+        None => match span.within(pin!(target.registry.cache().watch(start, watch))).await {
+            Ok(watcher) => Ok(Feed::Cache(watcher)),
+            Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Err(read_error(&error)),
+            Err(error) => return Err(read_error(&error)),
+        },
+    };
+    drop(span);
+    let body = match feed {
+        Ok(feed) => events(feed, frames, &target.request, listing),
+        Err(status) => Body::full(frames.status(&status)),
     };
     if is_websocket(&target.request.headers) {
         return websocket::watch(&mut target.request, body, media);
@@ -143,8 +154,27 @@ fn scope(target: &Target, options: &ListOptions) -> Scope {
     }
 }
 
+/// The source of a watch's events.
+#[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
+enum Feed {
+    Cache(Watcher),
+    External(external::Events),
+}
+
+impl Feed {
+    /// Returns the next event. A failure has a status if the client must be told.
+    async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
+        Some(match self {
+            Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
+                watcher.is_void().then(|| Status::expired("the storage was restored to an earlier state"))
+            }),
+            Feed::External(events) => events.next().await?.map_err(Some),
+        })
+    }
+}
+
 /// Streams the events as a body, until the watch ends or the server shuts down.
-fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(Instant, &'static str)>) -> Body {
+fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Instant, &'static str)>) -> Body {
     let metrics = request.extensions.get::<Arc<Metrics>>();
     let counted =
         metrics.map(|metrics| (metrics.long_running(request), metrics.watches.of(&frames.entry.row, listing)));
@@ -179,9 +209,9 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
                 break (frames.status(&Status::expired("the resource's schema has changed")), false);
             }
             let event = match next? {
-                Err(_) if watcher.is_void() => {
+                Err(Some(status)) => {
                     frames.failed = true;
-                    break (frames.status(&Status::expired("the storage was restored to an earlier state")), false);
+                    break (frames.status(&status), false);
                 }
                 // The watcher is too slow or disconnected from the store; the client resumes or lists again.
                 next => next.ok().filter(|_| shows)?,

@@ -6,7 +6,7 @@ use apimachinery::{
     object,
     request::Verb,
 };
-use registry::resource::{Resource, Subresource};
+use registry::resource::{Resource, Subresource, SubresourceKind};
 
 use super::{parameters, schemas::Schemas};
 
@@ -168,7 +168,7 @@ impl<'a> Paths<'a> {
         let sub = place.sub.expect("a place of a subresource");
         let (kind, name) = (&place.row.kind, &sub.name);
         let connects = place.row.built_in && sub.response_kind.kind.ends_with("Options");
-        if connects {
+        if connects || (!place.row.built_in && sub.kind == SubresourceKind::Proxy) {
             return self.connect(place, sub);
         }
         let mut operations = Vec::new();
@@ -177,6 +177,10 @@ impl<'a> Paths<'a> {
             if place.row.built_in && sub.name == "log" {
                 read.parameters = parameters::query(parameters::LOG);
                 read.answers.1 = object! { "type" => "string" };
+            }
+            // A stream has no kind of its own, so it has its parent's, as a pod's log does.
+            if !place.row.built_in && sub.kind == SubresourceKind::Other && sub.response_kind.kind == *kind {
+                (read.parameters, read.answers.1) = (Vec::new(), object! { "type" => "string" });
             }
             operations.push(read);
         }
@@ -194,8 +198,9 @@ impl<'a> Paths<'a> {
 
     /// Adds a connect subresource, with one operation per supported method.
     fn connect(&mut self, place: &Place<'_>, sub: &Subresource) {
-        let proxies = sub.name == "proxy";
+        let proxies = sub.name == "proxy" || !place.row.built_in;
         let taken = match sub.name.as_str() {
+            _ if !place.row.built_in => &[],
             "attach" => &parameters::STREAMS[1..],
             "exec" => parameters::STREAMS,
             "portforward" => parameters::PORTS,

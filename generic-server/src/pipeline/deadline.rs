@@ -31,7 +31,9 @@ pub(super) fn step(
     recorder: &mut StepRecorder<'_>,
     reply: &mut Reply,
 ) -> Result<(), Stop> {
-    set(request, pipeline.request_timeout).inspect_err(|_| recorder.refused_early(request))?;
+    if !pipeline.front.is_long_running(&request.info) {
+        set(request, pipeline.request_timeout).inspect_err(|_| recorder.refused_early(request))?;
+    }
     recorder.set_deadline(request.deadline);
     reply.lasts = request.deadline.is_none();
     Ok(())

@@ -1,9 +1,6 @@
 //! Checks a definition, and turns it into rows and endpoints.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -20,23 +17,22 @@ use registry::{
 };
 
 use super::{
+    backend::Functions,
     codec::{Codec, Codecs, Object, TypeInfo},
     columns::Table,
-    computed::{Compute, ComputedObjects},
+    context::RequestContext,
     definition::Resource,
     error::DefinitionFault,
-    subresource::{Document, Handler, Parent, SubresourceEndpoint},
+    routes::{Routes, TypedRoutes, check_verbs},
+    session::{Keeper, Objects},
 };
 use crate::{
     custom::{CustomStrategy, CustomVersion, storage_hash},
-    endpoint::Endpoint,
     openapi::RowParts,
     table::TableEntry,
 };
 
 type Row = resource::Resource;
-type Endpoints = HashMap<Str, Arc<dyn Endpoint>>;
-type MakeEndpoints = Box<dyn Fn(usize, Option<&Arc<Registry>>, &Arc<dyn Admission>) -> Endpoints + Send + Sync>;
 
 /// A definition without mistakes.
 pub(crate) struct Compiled {
@@ -46,13 +42,15 @@ pub(crate) struct Compiled {
     schemas: Vec<Bytes>,
     /// The kinds and schemas of the subresources' documents that this resource publishes.
     pub(super) documents: Vec<(GroupVersionKind, Bytes)>,
-    /// Builds the endpoints of the row at an index.
-    endpoints: MakeEndpoints,
+    /// The backend, unless the objects are stored.
+    keeper: Option<Arc<Keeper>>,
+    routes: Box<dyn Routes>,
 }
 
 impl Compiled {
     pub(super) fn new<T: Object>(group: &str, mut resource: Resource<T>) -> Result<Self, DefinitionFault> {
         check_names(group, &resource)?;
+        check_verbs(&resource)?;
         let codecs = Arc::new(codecs(group, &mut resource)?);
         check_fields(&resource, &codecs)?;
         let mut subresources = Vec::new();
@@ -61,8 +59,10 @@ impl Compiled {
             check_kind(&info.name)?;
             subresources.push((Str::from(subresource.name), Arc::new(info), Arc::new(subresource.handler)));
         }
-        let compute = resource.compute.clone();
-        let mut rows = rows(resource, &codecs);
+        let connectors = std::mem::take(&mut resource.connectors).into_iter();
+        let connectors: Vec<_> = connectors.map(|(name, connector)| (Str::from(name), Arc::new(connector))).collect();
+        let (backend, wildcard, handle) = (resource.backend.take(), resource.wildcard.take(), resource.handle());
+        let mut rows = rows(resource, backend.as_ref().map(Functions::verbs), &codecs);
         let mut documents = Vec::new();
         for (row, codec) in rows.iter_mut().zip(&codecs.0) {
             for (name, info, handler) in &subresources {
@@ -76,10 +76,16 @@ impl Compiled {
                     gate: None,
                 });
             }
+            for (name, connector) in &connectors {
+                row.subresources.push(connector.describe(name, row));
+            }
         }
         let schemas = codecs.0.iter().map(|codec| json::encode(&codec.info.props).into()).collect();
-        let endpoints = endpoints(rows.clone(), codecs, compute, subresources);
-        Ok(Compiled { rows, schemas, documents, endpoints })
+        let keeper = backend.map(|backend| Arc::new(Keeper { row: rows[0].clone(), calls: backend.bind(&codecs) }));
+        let wildcard = wildcard.map(|handler| TypeInfo::of::<T>().map(|info| (Arc::new(info), Arc::new(handler))));
+        let routes =
+            Box::new(TypedRoutes { codecs, subresources, connectors, wildcard: wildcard.transpose()?, handle });
+        Ok(Compiled { rows, schemas, documents, keeper, routes })
     }
 
     /// Returns the row of the storage version.
@@ -87,14 +93,23 @@ impl Compiled {
         &self.rows[0]
     }
 
-    /// Returns the table entries. Those of a stored resource share a registry over `backing`, whose cache is started.
+    /// Returns the table entries. They share a registry, whose cache is started if the objects are stored in `backing`.
     pub(crate) fn install(self, backing: Option<&Backing>, admission: &Arc<dyn Admission>) -> Vec<Arc<TableEntry>> {
-        let registry = backing.filter(|_| self.row().is_stored()).map(|backing| {
-            // Any object may have been written by a program with another schema.
-            let lister = Lister::custom(self.row().clone(), &self.rows, u64::MAX, backing);
-            lister.cache();
-            Arc::new(Registry::new(lister, admission.clone()))
-        });
+        let lister = match &self.keeper {
+            Some(keeper) => {
+                let settings = backing.map(|backing| backing.settings.clone()).unwrap_or_default();
+                let as_server = keeper.session(RequestContext::of_server(self.row()));
+                Lister::of_external(self.row().clone(), &self.rows, settings, as_server)
+            }
+            None => {
+                let backing = backing.expect("a server with a stored resource has a store");
+                // Any object may have been written by a program with another schema.
+                Lister::custom(self.row().clone(), &self.rows, u64::MAX, backing)
+            }
+        };
+        lister.cache();
+        let registry = Arc::new(Registry::new(lister, admission.clone()));
+        let objects = Objects { registry: registry.clone(), keeper: self.keeper.clone() };
         let entry = |(index, row): (usize, &Row)| {
             let mut schemas = self.documents.clone();
             schemas.push((row.gvk().to_owned(), self.schemas[index].clone()));
@@ -102,42 +117,14 @@ impl Compiled {
                 schemas.iter().find(|(kind, _)| kind.as_ref() == row.gvk()).map(|(_, schema)| schema.clone())
             };
             Arc::new(TableEntry {
-                endpoints: (self.endpoints)(index, registry.as_ref(), admission),
-                registry: registry.clone(),
+                endpoints: self.routes.endpoints(row, &objects, admission),
+                registry: Some(registry.clone()),
                 openapi: RowParts::of(Arc::new(published)),
                 ..TableEntry::unstored(row.clone())
             })
         };
         self.rows.iter().enumerate().map(entry).collect()
     }
-}
-
-fn endpoints<T: Object>(
-    rows: Vec<Row>,
-    codecs: Arc<Codecs<T>>,
-    compute: Option<Compute<T>>,
-    subresources: Vec<(Str, Arc<TypeInfo>, Arc<Handler<T>>)>,
-) -> MakeEndpoints {
-    Box::new(move |index, registry, admission| {
-        let computed = |at: usize| Some(ComputedObjects::new(&rows[at], codecs.0[at].clone(), compute.clone()?));
-        let mut endpoints = Endpoints::new();
-        endpoints.extend(computed(index).map(|objects| (Str::default(), Arc::new(objects) as Arc<dyn Endpoint>)));
-        let parent = computed(0).map(Parent::Computed).or_else(|| registry.cloned().map(Parent::Stored));
-        let Some(parent) = parent.map(Arc::new) else { return endpoints };
-        for (name, info, handler) in &subresources {
-            let kind = GroupVersionKind { kind: Str::from(&*info.name), ..codecs.0[index].kind.clone() };
-            let endpoint = SubresourceEndpoint {
-                row: rows[index].clone(),
-                document: Arc::new(Document { info: info.clone(), kind }),
-                handler: handler.clone(),
-                parent: parent.clone(),
-                codecs: codecs.clone(),
-                admission: admission.clone(),
-            };
-            endpoints.insert(name.clone(), Arc::new(endpoint));
-        }
-        endpoints
-    })
 }
 
 fn check_name(what: &'static str, name: &str, problems: Vec<String>) -> Result<(), DefinitionFault> {
@@ -165,6 +152,7 @@ fn check_names<T>(group: &str, resource: &Resource<T>) -> Result<(), DefinitionF
     labels.extend(resource.short_names.iter().map(|name| ("short name", name)));
     labels.extend(resource.categories.iter().map(|name| ("category", name)));
     labels.extend(resource.subresources.iter().map(|subresource| ("subresource", &subresource.name)));
+    labels.extend(resource.connectors.iter().map(|(name, _)| ("subresource", name)));
     let mut taken = HashSet::from([("subresource", "status"), ("subresource", "scale")]);
     for (what, name) in labels {
         check_name(what, name, names::dns1035_label(name))?;
@@ -190,18 +178,8 @@ fn codecs<T>(group: &str, resource: &mut Resource<T>) -> Result<Codecs<T>, Defin
     Ok(Codecs(codecs))
 }
 
-/// Checks that the fields which the definition names exist, and that it has nothing that it cannot use.
+/// Checks that the fields which the definition names exist.
 fn check_fields<T>(resource: &Resource<T>, codecs: &Codecs<T>) -> Result<(), DefinitionFault> {
-    let of_writes = [
-        ("a status subresource", resource.has_status),
-        ("a scale subresource", resource.scale.is_some()),
-        ("defaulting", resource.defaulting.is_some()),
-        ("validation", resource.validation.is_some()),
-        ("an update subresource", resource.subresources.iter().any(|sub| matches!(sub.handler, Handler::Update(_)))),
-    ];
-    if let Some((what, _)) = of_writes.iter().find(|(_, is_set)| *is_set && resource.compute.is_some()) {
-        return Err(DefinitionFault::NotStored(what));
-    }
     for TypeInfo { name, props, .. } in codecs.0.iter().map(|codec| &codec.info).filter(|_| resource.has_status) {
         let required = props.get("required").and_then(Value::as_array).unwrap_or_default();
         if props.at(&["properties", "status"]).is_none() || required.contains(&Value::from("status")) {
@@ -227,7 +205,8 @@ fn check_fields<T>(resource: &Resource<T>, codecs: &Codecs<T>) -> Result<(), Def
     scale.selector.iter().try_for_each(|path| check(path, "a string", |shape| matches!(shape, Shape::String(_))))
 }
 
-fn rows<T: Object>(resource: Resource<T>, codecs: &Arc<Codecs<T>>) -> Vec<Row> {
+/// Builds the rows. `verbs` are those of the backend, unless the objects are stored.
+fn rows<T: Object>(resource: Resource<T>, verbs: Option<Verbs>, codecs: &Arc<Codecs<T>>) -> Vec<Row> {
     let rules = |(index, codec): (usize, &Arc<Codec<T>>)| {
         let props = codec.info.props.clone();
         let mut rules =
@@ -237,8 +216,10 @@ fn rows<T: Object>(resource: Resource<T>, codecs: &Arc<Codecs<T>>) -> Vec<Row> {
         rules.hooks = Some(codec.clone());
         rules
     };
-    let strategy = Arc::new(CustomStrategy::new(codecs.0.iter().enumerate().map(rules).collect(), || None));
-    let (stored, is_stored) = (&codecs.0[0].kind, resource.compute.is_none());
+    let (stored, is_stored, verbs) = (&codecs.0[0].kind, verbs.is_none(), verbs.unwrap_or(Verbs::STANDARD));
+    // An apply would otherwise create.
+    let refuse_create = move || (!verbs.contains(Verb::Create)).then_some("the resource has no create");
+    let strategy = Arc::new(CustomStrategy::new(codecs.0.iter().enumerate().map(rules).collect(), refuse_create));
     let columns: Arc<[_]> = resource.columns.into();
     let texts = |names: &[String]| names.iter().map(|name| Str::from(&**name)).collect();
     let row = |(index, codec): (usize, &Arc<Codec<T>>)| {
@@ -257,11 +238,11 @@ fn rows<T: Object>(resource: Resource<T>, codecs: &Arc<Codecs<T>>) -> Vec<Row> {
             short_names: texts(&resource.short_names),
             categories: texts(&resource.categories),
             namespaced: resource.namespaced,
-            verbs: if is_stored { Verbs::STANDARD } else { Verbs::of(&[Verb::Get, Verb::List]) },
+            verbs,
             subresources: strategy.subresources(codec.kind.clone()),
             schema: codec.info.schema.clone(),
             built_in: false,
-            conversion: (is_stored && codecs.0.len() > 1).then(|| Converter::Remote(codecs.clone())),
+            conversion: (codecs.0.len() > 1).then(|| Converter::Remote(codecs.clone())),
             strategy: strategy.clone(),
             printer: Arc::new(Table::new(columns.clone(), codec.clone())),
             selectable_fields: resource.selectable_fields.iter().map(field).collect(),

@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
-use apimachinery::request::Query;
+use apimachinery::{
+    Str,
+    meta::{GroupResource, status::Status},
+    request::Query,
+};
 use auth::User;
+use registry::resource::Resource;
 
 use crate::request::Request;
 
@@ -21,6 +26,11 @@ pub struct RequestContext {
     pub dry_run: bool,
     /// The URL's query parameters.
     pub query: Query,
+    /// The resource's name in the URL.
+    pub resource: String,
+    /// The subresource in the URL, if any.
+    pub subresource: Option<String>,
+    pub(super) group: Str,
 }
 
 impl RequestContext {
@@ -32,6 +42,42 @@ impl RequestContext {
             name: given(&request.info.name),
             dry_run: false,
             query: request.query.clone(),
+            resource: request.info.resource.to_string(),
+            subresource: given(&request.info.subresource),
+            group: request.info.group.clone(),
         }
+    }
+
+    /// Returns the context in which the server itself uses a resource.
+    pub(super) fn of_server(row: &Resource) -> Self {
+        RequestContext {
+            user: Arc::new(User::loopback()),
+            namespace: None,
+            name: None,
+            dry_run: false,
+            query: Query::parse(""),
+            resource: row.plural.to_string(),
+            subresource: None,
+            group: row.group.clone(),
+        }
+    }
+
+    /// Returns the namespace and the name, each of which is empty if there is none.
+    pub fn key(&self) -> (&str, &str) {
+        (self.namespace.as_deref().unwrap_or_default(), self.name.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the 404 for the object.
+    pub fn not_found(&self) -> Status {
+        Status::not_found(&self.group_resource(), self.key().1)
+    }
+
+    /// Returns the 409 for a write that finds the object in another state than it expects.
+    pub fn conflict(&self) -> Status {
+        Status::stale(&self.group_resource(), self.key().1)
+    }
+
+    fn group_resource(&self) -> GroupResource {
+        GroupResource::new(self.group.clone(), self.resource.as_str())
     }
 }

@@ -2,15 +2,21 @@
 
 use std::sync::Arc;
 
-use apimachinery::meta::{field_error::FieldError, status::Status};
-use futures_util::FutureExt as _;
+use apimachinery::{
+    meta::{field_error::FieldError, status::Status},
+    request::Verb,
+};
+use bytes::Bytes;
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 
 use super::{
+    backend::{Backend, Functions, Page},
     codec::{Conversions, Defaulting, Object, Validation},
     columns::{Cell, TypedColumn},
-    computed::Compute,
+    connect::{Connector, ProxyTarget},
     context::RequestContext,
-    subresource::Subresource,
+    handle::Handle,
+    subresource::{Handler, Subresource},
 };
 use crate::custom::ScalePaths;
 
@@ -28,8 +34,11 @@ pub struct Resource<T> {
     pub(super) namespaced: bool,
     /// The first is the version of `T`.
     pub(super) versions: Vec<(String, Conversions<T>)>,
-    /// The source of the objects, unless they are stored.
-    pub(super) compute: Option<Compute<T>>,
+    /// The keeper of the objects, unless they are stored.
+    pub(super) backend: Option<Functions<T>>,
+    /// The handler of every resource name that the group version does not have.
+    pub(super) wildcard: Option<Handler<T>>,
+    pub(super) handle: Handle<T>,
     pub(super) has_status: bool,
     pub(super) scale: Option<ScalePaths>,
     pub(super) defaulting: Option<Defaulting<T>>,
@@ -37,6 +46,7 @@ pub struct Resource<T> {
     pub(super) columns: Vec<TypedColumn<T>>,
     pub(super) selectable_fields: Vec<String>,
     pub(super) subresources: Vec<Subresource<T>>,
+    pub(super) connectors: Vec<(String, Connector)>,
 }
 
 impl<T: Object> Resource<T> {
@@ -49,7 +59,9 @@ impl<T: Object> Resource<T> {
             categories: Vec::new(),
             namespaced: true,
             versions: vec![(version.to_owned(), Conversions::of::<T>())],
-            compute: None,
+            backend: None,
+            wildcard: None,
+            handle: Handle::unbound(),
             has_status: false,
             scale: None,
             defaulting: None,
@@ -57,6 +69,7 @@ impl<T: Object> Resource<T> {
             columns: Vec::new(),
             selectable_fields: Vec::new(),
             subresources: Vec::new(),
+            connectors: Vec::new(),
         }
     }
 
@@ -87,10 +100,37 @@ impl<T: Object> Resource<T> {
     where
         F: Future<Output = Result<Vec<T>, Status>> + Send + 'static,
     {
-        Resource {
-            compute: Some(Arc::new(move |request| compute(request).boxed())),
-            ..Self::stored(version, kind, plural)
-        }
+        let mut backend = Backend::new(()).list(move |_, request, _| compute(request).map(|all| all.map(Page::new)));
+        backend.functions.verbs.push(Verb::Get);
+        backend.functions.is_computed = true;
+        Self::backed(version, kind, plural, backend)
+    }
+
+    /// Defines a resource whose objects a [`Backend`] keeps, and which has that backend's verbs.
+    pub fn backed<S>(version: &str, kind: &str, plural: &str, backend: Backend<S, T>) -> Self {
+        Resource { backend: Some(backend.functions), ..Self::stored(version, kind, plural) }
+    }
+
+    /// Defines a resource that answers a GET of any resource name that its group version does not otherwise have, as
+    /// `external.metrics.k8s.io` does for the name of a metric. `get` finds that name in [`RequestContext::resource`],
+    /// and applies any selectors itself. The response is its document, of the given kind. Discovery shows `plural`.
+    pub fn wildcard<F>(
+        version: &str,
+        kind: &str,
+        plural: &str,
+        get: impl Fn(RequestContext) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<T, Status>> + Send + 'static,
+    {
+        let mut backend = Backend::new(());
+        backend.functions.verbs.push(Verb::Get);
+        Resource { wildcard: Some(Handler::computed(get)), ..Self::backed(version, kind, plural, backend) }
+    }
+
+    /// Returns a handle with which the server's own functions and tasks read and write the objects.
+    pub fn handle(&self) -> Handle<T> {
+        self.handle.clone()
     }
 
     /// Makes the resource cluster-scoped.
@@ -210,6 +250,56 @@ impl<T: Object> Resource<T> {
         update: impl Fn(&RequestContext, &mut T, &B) -> Result<(), Status> + Send + Sync + 'static,
     ) -> Self {
         self.subresources.push(Subresource::update(name, update));
+        self
+    }
+
+    /// Like [`Self::get_subresource`], but the server does not look for the object, so the resource needs no verbs.
+    pub fn computed_subresource<R: Object, F>(
+        mut self,
+        name: &str,
+        get: impl Fn(RequestContext) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<R, Status>> + Send + 'static,
+    {
+        self.subresources.push(Subresource::computed(name, get));
+        self
+    }
+
+    /// Adds a subresource whose GET sends a stream as it is produced, as `pods/log` does. The request has no timeout, and
+    /// an error in the stream aborts the response. The server does not look for the object; a [`Handle`] does.
+    pub fn stream_subresource<F, W, B>(
+        mut self,
+        name: &str,
+        content_type: &str,
+        open: impl Fn(RequestContext) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<W, Status>> + Send + 'static,
+        W: Stream<Item = Result<B, Status>> + Send + 'static,
+        B: Into<Bytes>,
+    {
+        let open = move |request| {
+            let opened = open(request);
+            async move { Ok(opened.await?.map(|piece| piece.map(Into::into)).boxed()) }.boxed()
+        };
+        let connector = Connector::Stream { content_type: content_type.to_owned(), open: Box::new(open) };
+        self.connectors.push((name.to_owned(), connector));
+        self
+    }
+
+    /// Adds a subresource that forwards any method, path below it, body and upgrade to the server that `target` names,
+    /// as `pods/proxy` does. The request has no timeout, and is admitted as a CONNECT. The server does not look for the
+    /// object; a [`Handle`] does.
+    pub fn proxy_subresource<F>(
+        mut self,
+        name: &str,
+        target: impl Fn(RequestContext) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<ProxyTarget, Status>> + Send + 'static,
+    {
+        self.connectors.push((name.to_owned(), Connector::Proxy(Box::new(move |request| target(request).boxed()))));
         self
     }
 }

@@ -63,4 +63,12 @@ pub enum DefinitionFault {
     /// A computed resource has something that only writes use.
     #[error("a computed resource cannot have {0}")]
     NotStored(&'static str),
+    /// A resource has something that needs a function which its backend lacks.
+    #[error("{what} needs a backend with {verbs}")]
+    MissingVerb {
+        /// What the resource has.
+        what: &'static str,
+        /// The functions that it needs.
+        verbs: &'static str,
+    },
 }

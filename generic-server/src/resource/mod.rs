@@ -25,25 +25,34 @@
 //! assert!(ApiGroup::new("house.example.com").resource(lamps).check().is_ok());
 //! ```
 
+mod backend;
 mod codec;
 mod columns;
 mod compile;
-mod computed;
+mod connect;
 mod context;
 mod definition;
 mod error;
 mod group;
+mod handle;
+mod routes;
+mod session;
 mod structural;
 mod subresource;
 #[cfg(test)]
 mod tests;
 
 pub use apimachinery::meta::{field_error::FieldError, status::Status};
+pub use backend::{Backend, Metadata, Page};
 pub use codec::{Object, ObjectMeta};
 pub use columns::Cell;
 pub(crate) use compile::Compiled;
+pub use connect::ProxyTarget;
 pub use context::RequestContext;
 pub use definition::Resource;
 pub use error::{DefinitionError, DefinitionFault};
 pub use group::ApiGroup;
 pub(crate) use group::claim_names;
+pub use handle::Handle;
+pub use outbound::{HttpsClient, Identity, Trust, client as https_client};
+pub use registry::external::{Event, ListQuery};

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::StatusCode;
 use registry::{
-    Change, Registry, Write,
+    Change, Write,
     admission::{Admission, Attributes, Operation, OperationOptions},
     options::{WriteKind, WriteOptions},
     resource::Resource,
@@ -21,9 +21,9 @@ use registry::{
 
 use super::{
     codec::{Codecs, Object, TypeInfo},
-    computed::ComputedObjects,
     context::RequestContext,
     error::DefinitionFault,
+    session::Objects,
 };
 use crate::{
     endpoint::Endpoint,
@@ -44,6 +44,7 @@ pub(super) struct Subresource<T> {
 type Answer = BoxFuture<'static, Result<Value, Status>>;
 type Edit<T> = Box<dyn Fn(&RequestContext, &mut T) -> Result<(), Status> + Send + Sync>;
 type Respond<T> = Box<dyn Fn(Arc<Document>, RequestContext, T, Value) -> Answer + Send + Sync>;
+type Compute = Box<dyn Fn(Arc<Document>, RequestContext) -> Answer + Send + Sync>;
 type PrepareEdit<T> = Box<dyn Fn(&Document, &Value) -> Result<Edit<T>, Status> + Send + Sync>;
 
 /// The user's function, behind the conversions of its document type.
@@ -51,6 +52,8 @@ pub(super) enum Handler<T> {
     Get(Respond<T>),
     Post(Respond<T>),
     Update(PrepareEdit<T>),
+    /// A GET that needs no object.
+    Computed(Compute),
 }
 
 /// The type and kind of a subresource's documents.
@@ -83,6 +86,13 @@ impl<T: Object> Subresource<T> {
         Subresource { name: name.to_owned(), describe: TypeInfo::of::<R>, handler: Handler::Get(respond) }
     }
 
+    pub(super) fn computed<R: Object, F>(name: &str, get: impl Fn(RequestContext) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<R, Status>> + Send + 'static,
+    {
+        Subresource { name: name.to_owned(), describe: TypeInfo::of::<R>, handler: Handler::computed(get) }
+    }
+
     pub(super) fn post<B: Object, F>(
         name: &str,
         post: impl Fn(RequestContext, T, B) -> F + Send + Sync + 'static,
@@ -111,15 +121,18 @@ impl<T: Object> Subresource<T> {
 }
 
 impl<T> Handler<T> {
-    pub(super) fn verbs(&self) -> Verbs {
-        if let Handler::Get(_) = self { Verbs::of(&[Verb::Get]) } else { Verbs::CREATE }
+    pub(super) fn computed<R: Object, F>(get: impl Fn(RequestContext) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<R, Status>> + Send + 'static,
+    {
+        Handler::Computed(Box::new(move |document, context| {
+            get(context).map(move |response| document.info.encode(&response?, &document.kind)).boxed()
+        }))
     }
-}
 
-/// Where a subresource finds its object.
-pub(super) enum Parent<T> {
-    Stored(Arc<Registry>),
-    Computed(ComputedObjects<T>),
+    pub(super) fn verbs(&self) -> Verbs {
+        if let Handler::Get(_) | Handler::Computed(_) = self { Verbs::of(&[Verb::Get]) } else { Verbs::CREATE }
+    }
 }
 
 /// A subresource in one version.
@@ -127,7 +140,7 @@ pub(super) struct SubresourceEndpoint<T> {
     pub(super) row: Resource,
     pub(super) document: Arc<Document>,
     pub(super) handler: Arc<Handler<T>>,
-    pub(super) parent: Arc<Parent<T>>,
+    pub(super) parent: Objects,
     pub(super) codecs: Arc<Codecs<T>>,
     pub(super) admission: Arc<dyn Admission>,
 }
@@ -145,18 +158,24 @@ impl<T: Object> SubresourceEndpoint<T> {
     async fn answer(&self, request: &mut Request, warnings: &mut Vec<String>) -> Result<Response, Status> {
         let accepted = response::accepted(request, &Offer::CUSTOM)?.whole();
         let mut context = RequestContext::of(request);
-        let (code, answer) = match (&*self.handler, &*self.parent) {
-            (Handler::Get(respond), _) => {
+        let (code, answer) = match &*self.handler {
+            // No route has checked the verb of a wildcard.
+            Handler::Computed(_) if !matches!(request.info.verb, Verb::Get | Verb::List) => {
+                return Err(Status::method_not_allowed());
+            }
+            Handler::Computed(compute) => (StatusCode::OK, compute(self.document.clone(), context).await?),
+            Handler::Get(respond) => {
                 let object = self.object(&context).await?;
                 (StatusCode::OK, respond(self.document.clone(), context, object, Value::Null).await?)
             }
-            (Handler::Post(respond), _) => {
+            Handler::Post(respond) => {
                 let (options, body) = self.admitted_body(request, warnings).await?;
                 context.dry_run = options.dry_run;
                 let object = self.object(&context).await?;
                 (StatusCode::CREATED, respond(self.document.clone(), context, object, body).await?)
             }
-            (Handler::Update(prepare), Parent::Stored(registry)) => {
+            Handler::Update(prepare) => {
+                let registry = self.parent.registry_for(&context);
                 let (options, body) = self.admitted_body(request, warnings).await?;
                 context.dry_run = options.dry_run;
                 let change = Update { edit: prepare(&self.document, &body)?, context, codecs: &self.codecs };
@@ -174,17 +193,13 @@ impl<T: Object> SubresourceEndpoint<T> {
                 registry.update(&mut write, &info.name, &change).await?;
                 (StatusCode::CREATED, Status { code: 201, ..Status::success(None) }.to_value())
             }
-            (Handler::Update(_), Parent::Computed(_)) => return Err(Status::method_not_allowed()),
         };
         Ok(response::document(code, &answer, accepted))
     }
 
     async fn object(&self, context: &RequestContext) -> Result<T, Status> {
-        let [namespace, name] = [&context.namespace, &context.name].map(|text| text.as_deref().unwrap_or_default());
-        self.codecs.read(&match &*self.parent {
-            Parent::Stored(registry) => registry.get_value(namespace, name).await?,
-            Parent::Computed(objects) => objects.get(context.clone()).await?,
-        })
+        let (namespace, name) = context.key();
+        self.codecs.read(&self.parent.registry_for(context).get_value(namespace, name).await?)
     }
 
     /// Reads the body, and admits it as a create of the subresource.

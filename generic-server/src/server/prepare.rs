@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
+use apimachinery::request::Verb;
 use arc_swap::ArcSwap;
 use registry::{Backing, RegistrySettings, admission::Admission};
 use storage::{Store, cache::Cache};
@@ -96,7 +97,7 @@ impl Contents {
             for resource in resources.drain(..) {
                 let name = resource.row().group.clone();
                 let added = resource.install(backing, admission);
-                caches.extend(added[0].registry.iter().map(|registry| registry.cache().clone()));
+                caches.extend(added[0].registry.iter().filter_map(|registry| registry.running_cache().cloned()));
                 table.rcu(|table| {
                     let known = table.group(&name).into_iter().flat_map(|rows| rows.entries());
                     table.with_group(&name, known.chain(&added).cloned().collect())
@@ -151,8 +152,9 @@ impl Builder {
         let registry = metrics.registry();
         register_discovery(registry);
         outbound::register_requests(registry);
-        let stored = || contents.resources().map(Compiled::row).filter(|row| row.is_stored());
-        let (needs_store, needs_namespaces) = (stored().next().is_some(), stored().any(|row| row.namespaced));
+        let rows = || contents.resources().map(Compiled::row);
+        let needs_store = rows().any(|row| row.is_stored());
+        let needs_namespaces = rows().any(|row| row.namespaced && row.verbs.contains(Verb::Create));
 
         let access = front.take_access(needs_namespaces, registry).await?;
         #[cfg(feature = "tracing")]

@@ -61,6 +61,11 @@ impl GroupRows {
         GroupRows { given: Arc::new(Given { entries, sorted }), versions, ..GroupRows::default() }
     }
 
+    /// Iterates over the rows that no CRD defines.
+    pub(crate) fn given(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
+        self.given.entries.iter()
+    }
+
     /// Returns a copy with the rows of one custom resource replaced.
     pub(super) fn with_custom(&self, plural: &Str, entries: Vec<Arc<TableEntry>>) -> Self {
         let (mut custom, mut versions) = (self.custom.clone(), self.versions.clone());

@@ -16,6 +16,7 @@ use apimachinery::{
     codec::Media,
     meta::{status::Status, time},
     object,
+    request::Verb,
 };
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
@@ -145,6 +146,10 @@ impl View {
     fn list_meta(&self, meta: &ListMeta) -> Value {
         let mut value = object! { "resourceVersion" => meta.revision.to_string() };
         let object = value.make_object();
+        // External objects need not have versions.
+        if meta.revision == 0 && !self.entry.row.verbs.contains(Verb::Watch) {
+            object.remove("resourceVersion");
+        }
         // Custom resource lists always include this member.
         let whole = matches!(self.accepted.form, Form::Whole | Form::Aggregated { .. });
         if !meta.continuation.is_empty() || (whole && !self.entry.row.built_in) {

@@ -6,7 +6,7 @@ use apimachinery::{
     Value,
     codec::scan,
     meta::{Meta, status::Status, validation},
-    request::Verb,
+    request::{Verb, Verbs},
     schema,
 };
 use audit::Layer;
@@ -114,7 +114,11 @@ impl Registry {
     fn identify(&self, object: &mut Value) {
         metadata::fill_system_fields(object);
         if metadata::text(object, "name").is_empty() {
-            let base = metadata::text(object, "generateName").to_owned();
+            let mut base = metadata::text(object, "generateName").to_owned();
+            // What can only be created is a request, such as a review, and clients give it no name.
+            if base.is_empty() && self.external().is_some() && self.row.verbs == Verbs::CREATE {
+                base = format!("{}-", self.row.singular);
+            }
             if !base.is_empty() {
                 metadata::metadata_mut(object).insert("name", self.row.strategy.traits().generate_name(&base));
             }
@@ -193,6 +197,10 @@ impl Registry {
                 Some(taken) => Err(self.taken(&name, &object, Some(&taken))),
                 None => Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true })),
             };
+        }
+        if let Some(external) = self.external() {
+            let put = Box::pin(self.put_external(external, (&key, &stored), Expect::Absent)).await?;
+            return Ok(put.map(|kept| Written { bytes: kept.bytes().clone(), created: true }));
         }
         let then = self.encode_sequel(held.sequel(&object).await, object).await;
         held.writing();

@@ -288,6 +288,10 @@ impl Registry {
                 Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
             }
         }
+        if let Some(external) = self.external() {
+            let gone = Deleted::Gone(self.state_after(object, revision)?);
+            return Ok(Box::pin(self.delete_external(external, key, revision)).await?.map(|()| gone));
+        }
         match self.store.delete(key, revision).await {
             Ok(removed) => {
                 revision = removed;
@@ -304,6 +308,10 @@ impl Registry {
     /// Writes an object marked for deletion and returns the revision.
     async fn write_mark(&self, (key, name): (&str, &str), marked: &Value, at: u64) -> Result<Attempt<u64>, Status> {
         let (span, stored) = (self.update_span(key), self.form.encode_normalized(&mut marked.clone()));
+        if let Some(external) = self.external() {
+            let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(at))).await?;
+            return Ok(put.map(|kept| kept.revision()));
+        }
         match span.within(pin!(self.store.put(key, stored, Expect::Revision(at), None))).await {
             Ok(revision) => Ok(Attempt::Done(revision)),
             Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),

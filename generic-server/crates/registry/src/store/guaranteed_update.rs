@@ -23,6 +23,15 @@ pub(super) enum Attempt<T> {
     Conflict(Option<KeyValue>),
 }
 
+impl<T> Attempt<T> {
+    pub(super) fn map<U>(self, done: impl FnOnce(T) -> U) -> Attempt<U> {
+        match self {
+            Attempt::Done(result) => Attempt::Done(done(result)),
+            Attempt::Conflict(found) => Attempt::Conflict(found),
+        }
+    }
+}
+
 /// The state of an object that an attempt starts from.
 pub(super) struct State {
     /// The entry, or `None` if the object does not exist.
@@ -103,6 +112,12 @@ impl<'a> GuaranteedUpdate<'a> {
     }
 
     async fn stored(&self) -> Result<State, Status> {
+        if self.registry.external().is_some() {
+            return Ok(State {
+                entry: Box::pin(self.registry.entry(self.key, ReadAt::Latest)).await?,
+                is_latest: true,
+            });
+        }
         let found = self.registry.store.get(self.key).await;
         let (found, _) = found.map_err(|error| self.registry.store_error(error, self.verb, self.name))?;
         Ok(self.latest(found))

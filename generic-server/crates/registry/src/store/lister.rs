@@ -23,11 +23,15 @@ use apimachinery::{
     schema::raw,
 };
 use storage::{
-    Error as StoreError, KeyValue, Range, RangeResult, Store,
+    Error as StoreError, KeyValue, Memory, Range, RangeResult, Store,
     cache::{Cache, CacheEntry, CacheError, CacheOptions, Decode as _, DecodeError, Object, ReadAt, Snapshot},
 };
 
-use super::{Backing, RegistrySettings, StoredForm, versions::ConversionLocks};
+use super::{
+    Backing, RegistrySettings, StoredForm,
+    external::{External, Verbatim},
+    versions::ConversionLocks,
+};
 use crate::resource::Resource;
 
 /// How long a decision waits for the store to confirm what the cache says.
@@ -48,9 +52,13 @@ pub struct Lister {
     pub(super) conversion_locks: ConversionLocks,
     /// See [`Lister::is_outdated`].
     is_outdated: AtomicBool,
+    /// The keeper of the objects, if they are not in the store.
+    external: Option<Arc<dyn External>>,
 }
 
-thread_safe::prove!(Lister { row, store, cache, form, settings, prefix, versions, conversion_locks, is_outdated });
+thread_safe::prove! {
+    Lister { row, store, cache, form, settings, prefix, versions, conversion_locks, is_outdated, external }
+}
 
 impl Lister {
     /// Creates a lister for a single-version resource and starts its cache.
@@ -104,7 +112,56 @@ impl Lister {
             versions: if versions.len() > 1 { versions } else { Vec::new() },
             conversion_locks: ConversionLocks::default(),
             is_outdated: AtomicBool::new(false),
+            external: None,
         })
+    }
+
+    /// Creates a custom resource lister whose objects `external` keeps. Its cache only encodes them: it is stopped, so
+    /// a read of it fails instead of finding nothing.
+    pub fn of_external(
+        row: Resource,
+        versions: &[Resource],
+        settings: RegistrySettings,
+        external: Arc<dyn External>,
+    ) -> Arc<Self> {
+        let (store, prefix): (Arc<dyn Store>, _) = (Memory::new(), format!("/{}/", row.storage_path));
+        let options = CacheOptions { namespaced: row.namespaced, ..CacheOptions::default() };
+        let decode = Arc::new(Verbatim(row.selectable_fields.clone()));
+        let cache = Cache::start(store.clone(), prefix.clone(), decode, options);
+        cache.stop();
+        Arc::new(Lister {
+            form: Arc::new(StoredForm::of_schemas(&row, versions, None)),
+            row: Arc::new(row),
+            store,
+            cache: cache.into(),
+            settings,
+            prefix: prefix.into(),
+            versions: if versions.len() > 1 { versions.to_vec() } else { Vec::new() },
+            conversion_locks: ConversionLocks::default(),
+            is_outdated: AtomicBool::new(false),
+            external: Some(external),
+        })
+    }
+
+    /// Returns a lister of the same external objects that asks on behalf of another requester.
+    pub(super) fn with_external(&self, external: Arc<dyn External>) -> Self {
+        Lister {
+            row: self.row.clone(),
+            store: self.store.clone(),
+            cache: self.cache.clone(),
+            form: self.form.clone(),
+            settings: self.settings.clone(),
+            prefix: self.prefix.clone(),
+            versions: self.versions.clone(),
+            conversion_locks: ConversionLocks::default(),
+            is_outdated: AtomicBool::new(false),
+            external: Some(external),
+        }
+    }
+
+    /// Returns the keeper of the objects, if they are not in the store.
+    pub fn external(&self) -> Option<&dyn External> {
+        self.external.as_deref()
     }
 
     /// Returns the watch cache, for reads.
@@ -128,7 +185,7 @@ impl Lister {
 
     /// Returns the watch cache if it has been started.
     pub fn running_cache(&self) -> Option<&Arc<Cache>> {
-        self.cache.get()
+        self.cache.get().filter(|_| self.external.is_none())
     }
 
     /// Returns the positions of the selectable fields that the cache indexes.
@@ -250,6 +307,9 @@ impl Lister {
 
     /// Reads the entry at a key.
     pub(super) async fn entry(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, Status> {
+        if let Some(external) = self.external() {
+            return Box::pin(self.external_entry(external, key)).await;
+        }
         let read = self.cache().get(key, at).await;
         read.map_err(|e| read_error(&e))
     }

@@ -8,6 +8,7 @@ mod corrupt;
 mod create;
 mod delete;
 mod encoded;
+pub mod external;
 pub mod field_manager;
 mod guaranteed_update;
 mod internal_writes;

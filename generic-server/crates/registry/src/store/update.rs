@@ -199,6 +199,10 @@ impl Registry {
         if spared {
             return self.unwritten(&stored, current).map(Attempt::Done);
         }
+        if let Some(external) = self.external() {
+            let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(current.revision))).await?;
+            return Ok(put.map(|kept| Written { bytes: kept.bytes().clone(), created: false }));
+        }
         if !metadata::is_deleting(&current.value) {
             check_size(&self.row, &*self.store, &stored).map_err(|error| self.store_error(error, "update", name))?;
         }
@@ -233,7 +237,8 @@ impl Registry {
     /// Checks the new state's resourceVersion, and fills it in for an unconditional update.
     fn check_version(&self, name: &str, new: &mut Value, current: &Current) -> Result<(), Status> {
         match metadata::asked_version(new).map_err(Status::unknown_error)? {
-            0 if !self.row.strategy.traits().allows_unconditional_update => {
+            // An external object need not have a version.
+            0 if !self.row.strategy.traits().allows_unconditional_update && current.revision > 0 => {
                 let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
                 let resource = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
                 Err(Status::invalid(&resource, name, vec![error]))
@@ -371,6 +376,9 @@ impl Registry {
         if write.options.dry_run {
             return Ok(Attempt::Done(written));
         }
+        if let Some(external) = self.external() {
+            return Ok(Box::pin(self.delete_external(external, update.key, current.revision)).await?.map(|()| written));
+        }
         match write.audit.timed(Layer::Storage, self.store.delete(update.key, current.revision)).await {
             Ok(_) => {
                 self.release(&current.value).await;
@@ -387,6 +395,9 @@ impl Registry {
     /// encrypt the value, and one written in another version or with other defaults differs from what readers see.
     /// (Otherwise the object is written, and the compare-and-swap decides.)
     async fn is_stored(&self, update: &Update<'_>, current: &Current, stored: &Bytes) -> Result<bool, Status> {
+        if self.external().is_some() {
+            return Ok(true);
+        }
         let failed = |error| self.store_error(error, "update", update.name);
         if !self.form.is_verbatim() || !current.is_latest {
             let found = self.store.get(update.key).await.map_err(failed)?.0;

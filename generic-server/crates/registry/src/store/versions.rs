@@ -4,7 +4,7 @@
 
 use std::{iter::Peekable, sync::Arc, vec};
 
-use apimachinery::{Str, Value, json, meta::status::Status};
+use apimachinery::{Str, Value, codec::scan, json, meta::status::Status};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use storage::cache::{Fields, FormId, Labels, Object};
@@ -316,7 +316,10 @@ impl Lister {
         let values = batch.iter().map(bare).collect::<Result<Vec<_>, Status>>()?;
         let converted = remote.convert(values, &version.api_version).await?;
         let kept = batch.iter().zip(converted).map(|((i, object), mut value)| {
-            value.set(&RESOURCE_VERSION, object.revision().to_string());
+            // An external object's need not be a number, or be there at all.
+            if let Some(version) = scan::text(object.bytes(), &RESOURCE_VERSION) {
+                value.set(&RESOURCE_VERSION, &*version);
+            }
             Ok((*i, self.keep_in(version, object, version.encode(&value))?))
         });
         kept.collect()

@@ -1,0 +1,148 @@
+//! Lists external objects. A continue token holds the keeper's cursor. If the keeper returns all that is left at once,
+//! the server cuts the pages itself, in the order of the names.
+
+use std::sync::Arc;
+
+use apimachinery::meta::{
+    selector::{FieldSelector, LabelSelector},
+    status::Status,
+};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use registry::external::{External, ListQuery, Listed};
+use storage::cache::{FoundBy, Object, ReadAt};
+
+use super::Selector;
+use crate::{
+    handlers::{
+        Target,
+        continue_token::ContinueToken,
+        list::Page,
+        list_options::ListOptions,
+        transform::{ListMeta, View},
+    },
+    offload,
+    request::Request,
+};
+
+/// The size that an object is assumed to have, to decide whether a page is encoded off the reactor.
+const OBJECT_BYTES: usize = 1024;
+
+/// Where a list resumes.
+#[derive(Default, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
+struct Position {
+    /// The keeper's cursor.
+    cursor: Option<String>,
+    /// The namespace and name of the last object sent, if the server has cut the page at that cursor.
+    after: Option<(String, String)>,
+}
+
+impl Position {
+    fn of(token: &ContinueToken) -> Result<Self, Status> {
+        let position = URL_SAFE_NO_PAD.decode(&token.start).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        position.ok_or_else(|| Status::bad_request("invalid continue token: it is not one of this resource's"))
+    }
+
+    fn token(&self, version: u64) -> String {
+        let start = URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).expect("strings serialize"));
+        ContinueToken { revision: (version > 0).then_some(version), start }.token()
+    }
+}
+
+/// The selected objects of one or more of the keeper's pages.
+pub(super) struct Found {
+    pub(super) objects: Vec<Arc<Object>>,
+    /// The version of the first page. A watch from it misses no change to any page.
+    pub(super) version: u64,
+    next: Option<String>,
+    is_unordered: bool,
+}
+
+/// Reads the requested page.
+pub(in crate::handlers) async fn read_page(
+    external: &dyn External,
+    target: &Target,
+    view: &View,
+    options: &ListOptions,
+) -> Result<Page, Status> {
+    let (at, limit) = (options.read_at()?, (options.limit > 0).then_some(options.limit));
+    let Position { cursor, after } = options.continuation.as_ref().map(Position::of).transpose()?.unwrap_or_default();
+    let mut query = query_of(&target.request);
+    // A page that was cut is asked for whole again, so that the keeper cannot answer with another part.
+    (query.limit, query.cursor) = (limit.filter(|_| after.is_none()), cursor.clone());
+    let selector = Selector::of(target, view, &options.selection);
+    let Found { mut objects, version, next, is_unordered } = find(external, &target.request, &selector, query).await?;
+    let revision = match &options.continuation {
+        Some(token) => token.revision.unwrap_or(0),
+        None => check_version(at, version)?,
+    };
+    let cut = limit.filter(|limit| next.is_none() && objects.len() > *limit);
+    if is_unordered || cut.is_some() || after.is_some() {
+        objects.retain(|object| {
+            after.as_ref().is_none_or(|(namespace, name)| place(object) > (namespace.as_str(), name.as_str()))
+        });
+        objects.sort_by(|a, b| place(a).cmp(&place(b)));
+    }
+    let mut rest = next.map(|next| Position { cursor: Some(next), after: None });
+    if let Some(limit) = cut.filter(|limit| objects.len() > *limit) {
+        objects.truncate(limit);
+        let (namespace, name) = place(&objects[limit - 1]);
+        rest = Some(Position { cursor, after: Some((namespace.to_owned(), name.to_owned())) });
+    }
+    let continuation = rest.map(|rest| rest.token(revision)).unwrap_or_default();
+    let meta = ListMeta { revision, continuation, remaining: None, shard: options.selection.shard() };
+    Ok(Page { search: (FoundBy::Walk, objects.len()), objects, meta })
+}
+
+fn place(object: &Object) -> (&str, &str) {
+    (object.namespace().unwrap_or_default(), object.name())
+}
+
+/// Returns the query for all that a request selects. Its selectors have been validated.
+pub(super) fn query_of(request: &Request) -> ListQuery {
+    let (mut query, text) = (ListQuery::default(), |name| request.query.get(name).unwrap_or_default());
+    query.labels = LabelSelector::parse(text("labelSelector")).unwrap_or_default();
+    query.fields = FieldSelector::parse(text("fieldSelector")).unwrap_or_default();
+    query
+}
+
+/// Returns the current version if it is one that the request accepts. Past states are not available.
+pub(super) fn check_version(at: ReadAt, current: u64) -> Result<u64, Status> {
+    match at {
+        _ if current == 0 => Ok(0),
+        ReadAt::Exact(asked) | ReadAt::NotOlderThan(asked) if asked > current => {
+            Err(Status::too_large_resource_version(asked, current, 1))
+        }
+        ReadAt::Exact(asked) if asked < current => Err(Status::compacted_list()),
+        _ => Ok(current),
+    }
+}
+
+/// Reads one of the keeper's pages if the query has a limit, and otherwise all that are left.
+pub(super) async fn find(
+    external: &dyn External,
+    request: &Request,
+    selector: &Selector,
+    mut query: ListQuery,
+) -> Result<Found, Status> {
+    let (mut objects, mut first) = (Vec::new(), None);
+    loop {
+        let Listed { items, version, next, is_unordered } = external.list(query.clone()).await?;
+        let (version, size) = (*first.get_or_insert(version), items.len() * OBJECT_BYTES);
+        let encode = || items.map(|item| selector.lister.object_of(&item?)).collect::<Result<Vec<_>, _>>();
+        for object in offload::sized(&request.user.name, size, encode).await?? {
+            if selector.selects(&object).await? {
+                objects.push(object);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        if next.is_some() && next == query.cursor {
+            return Err(Status::internal_error("the backend's list returned the cursor that it was given"));
+        }
+        if next.is_none() || query.limit.is_some() {
+            return Ok(Found { objects, version, next, is_unordered });
+        }
+        query.cursor = next;
+        // A keeper that never waits must not keep the request's deadline from being noticed.
+        tokio::task::yield_now().await;
+    }
+}
