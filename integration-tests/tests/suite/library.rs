@@ -1,6 +1,7 @@
 //! The sample servers in `generic-server/samples`, behind this server's aggregator and behind the Go server's.
 
 mod cluster;
+mod notes;
 
 use std::process::Command;
 
