@@ -5,13 +5,14 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
 use crate::{
-    failure::CallError,
+    body::OutboundBody,
+    failure::{self, CallError},
     kubeconfig::{KubeconfigError, Settings},
     kubeconfig_webhook::KubeconfigWebhook,
     webhook::{self, Call},
@@ -97,6 +98,21 @@ impl ClusterClient {
         webhook::read(response, call.limit, deadline).await.map(Some)
     }
 
+    /// Opens a watch that ends after `lasting` at the latest. `call` limits the wait for its start, and each event.
+    ///
+    /// # Errors
+    /// The watch cannot be opened.
+    pub async fn watch(&self, path: &str, call: Call, lasting: Duration) -> Result<WatchLines, CallError> {
+        let deadline = Instant::now() + call.timeout;
+        let response = self.root.0.get(path, deadline).await?;
+        if !response.status().is_success() {
+            let refusal = webhook::read(response, call.limit, deadline).await.err();
+            return Err(refusal.unwrap_or_else(|| CallError::of_answer("the watch was refused")));
+        }
+        let end = Instant::now() + lasting;
+        Ok(WatchLines { body: response.into_body(), pending: BytesMut::new(), limit: call.limit, end })
+    }
+
     /// Opens a watch, and returns at its first event, at its end, or after `timeout`.
     ///
     /// # Errors
@@ -110,5 +126,37 @@ impl ClusterClient {
         }
         let _ = tokio::time::timeout_at(deadline, response.into_body().frame()).await; // each outcome ends the wait
         Ok(())
+    }
+}
+
+/// An open watch, whose events are lines of JSON.
+pub struct WatchLines {
+    body: OutboundBody,
+    /// What has arrived and has not been returned.
+    pending: BytesMut,
+    /// The size of an event, in bytes.
+    limit: usize,
+    end: Instant,
+}
+
+impl WatchLines {
+    /// Returns the next event; `None` once the watch has ended.
+    ///
+    /// # Errors
+    /// The connection fails, or an event is too large.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
+        let mut searched = 0;
+        loop {
+            if let Some(at) = self.pending[searched..].iter().position(|byte| *byte == b'\n') {
+                return Ok(Some(self.pending.split_to(searched + at + 1).freeze()));
+            }
+            searched = self.pending.len();
+            if searched > self.limit {
+                return Err(CallError::of_answer(format!("an event is larger than {} bytes", self.limit)));
+            }
+            let Ok(Some(frame)) = tokio::time::timeout_at(self.end, self.body.frame()).await else { return Ok(None) };
+            let frame = frame.map_err(|error| CallError::of_answer(failure::transport(&*error, "", "")))?;
+            self.pending.extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
     }
 }

@@ -11,8 +11,8 @@ use http::{Response, header};
 pub struct CallError {
     text: String,
     kind: ErrorKind,
-    /// Whether a response was received.
-    answered: bool,
+    /// The status code, if a response was received.
+    code: Option<u16>,
     /// The retry delay that the peer requested.
     retry_after: Option<Duration>,
 }
@@ -31,7 +31,7 @@ enum ErrorKind {
 
 impl CallError {
     fn new(text: impl Into<String>, kind: ErrorKind) -> Self {
-        CallError { text: text.into(), kind, answered: false, retry_after: None }
+        CallError { text: text.into(), kind, code: None, retry_after: None }
     }
 
     /// Creates an error for an unusable response.
@@ -74,7 +74,7 @@ impl CallError {
             "TooManyRequests" | "InternalError" | "ServerTimeout" => ErrorKind::Transient,
             _ => ErrorKind::Final,
         };
-        CallError { answered: true, retry_after, ..Self::new(text, kind) }
+        CallError { code: Some(code), retry_after, ..Self::new(text, kind) }
     }
 
     /// Returns whether a retry may succeed: after a connection reset, or a response that reports an internal error, a
@@ -82,9 +82,14 @@ impl CallError {
     pub fn is_transient(&self) -> bool {
         match self.kind {
             ErrorKind::Transient => true,
-            ErrorKind::Timeout => self.answered,
+            ErrorKind::Timeout => self.code.is_some(),
             ErrorKind::Final | ErrorKind::Empty => self.retry_after.is_some(),
         }
+    }
+
+    /// Returns the HTTP status code, if that is why the call failed.
+    pub fn code(&self) -> Option<u16> {
+        self.code
     }
 
     /// Returns whether the call timed out, locally or remotely.

@@ -62,7 +62,7 @@ pub use body::{OutboundBody, full};
 pub use certificates::{Asker, ServerCertificates};
 pub use client::{HttpsClient, ResponseBody, client, client_noting, client_through, plain_client};
 pub use client_span::ClientSpan;
-pub use cluster_client::ClusterClient;
+pub use cluster_client::{ClusterClient, WatchLines};
 pub use environment::read_environment;
 pub use failure::{CallError, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};
