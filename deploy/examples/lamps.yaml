@@ -33,14 +33,25 @@ metadata: {name: "lamps:auth-delegator"}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:auth-delegator"}
 subjects: [{kind: ServiceAccount, name: lamps, namespace: default}]
 ---
-# and checks the namespaces of new objects.
+# and follows the admission policies and webhooks. Add a rule for each kind that a policy has as its parameters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: "lamps:namespace-reader"}
-rules: [{apiGroups: [""], resources: [namespaces], verbs: [get]}]
+metadata: {name: "lamps:admission-reader"}
+rules:
+  - {apiGroups: [""], resources: [namespaces], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [services], verbs: [list, watch]}
+  - apiGroups: [admissionregistration.k8s.io]
+    resources:
+      - mutatingadmissionpolicies
+      - mutatingadmissionpolicybindings
+      - mutatingwebhookconfigurations
+      - validatingadmissionpolicies
+      - validatingadmissionpolicybindings
+      - validatingwebhookconfigurations
+    verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {name: "lamps:namespace-reader"}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "lamps:namespace-reader"}
+metadata: {name: "lamps:admission-reader"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "lamps:admission-reader"}
 subjects: [{kind: ServiceAccount, name: lamps, namespace: default}]

@@ -6,6 +6,7 @@
 //! | Cargo feature | Adds | Default |
 //! |---|---|---|
 //! | `etcd` | etcd as a store. etcd-client then needs `protoc`, or the patch that the guide shows | off |
+//! | `jemalloc` | With `profiling`, builds and links jemalloc. kube-apiserver sets it; other programs need not | off |
 //! | `profiling` | CPU and heap profiles at `/debug/pprof` | on |
 //! | `tracing` | The export of OpenTelemetry traces | on |
 //!

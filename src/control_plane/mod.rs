@@ -133,3 +133,14 @@ impl Builder {
         Ok(ControlPlane { endpoint, thread })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn start_sets_a_tls_provider() {
+        assert!(ControlPlane::builder().flag("--no-such-flag").start().await.is_err());
+        assert!(rustls::crypto::CryptoProvider::get_default().is_some());
+    }
+}

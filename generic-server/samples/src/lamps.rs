@@ -102,5 +102,6 @@ async fn main() -> anyhow::Result<()> {
             Ok(())
         });
     let group = ApiGroup::new("sample.test").resource(lamps);
-    Ok(ApiServer::builder("lamp-apiserver").options(Options::from_command_line()).group(group).run().await?)
+    let server = ApiServer::builder("lamp-apiserver").options(Options::from_command_line());
+    Ok(server.admission_plugins(admission::FromCluster).group(group).run().await?)
 }

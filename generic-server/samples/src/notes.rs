@@ -195,5 +195,6 @@ async fn main() -> anyhow::Result<()> {
         .delete(|db, request, version| async move { db.write(request, None, version).await.map(drop) });
     let notes = Resource::backed("v1", "Note", "notes", backend).status().column("Text", |note| note.spec.text.clone());
     let group = ApiGroup::new("notes.test").resource(notes);
-    Ok(ApiServer::builder("note-apiserver").options(options).group(group).run().await?)
+    let server = ApiServer::builder("note-apiserver").options(options).admission_plugins(admission::FromCluster);
+    Ok(server.group(group).run().await?)
 }

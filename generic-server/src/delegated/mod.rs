@@ -21,6 +21,9 @@ pub enum DelegationError {
     /// The server runs outside a pod, and has no kubeconfig. Holds the flag that is missing.
     #[error("not running in a pod, so {}", missing_kubeconfig(.0))]
     NoCluster(&'static str),
+    /// The server runs outside a pod, and has no kubeconfig for these admission plugins.
+    #[error("not running in a pod, so --kubeconfig is required for the admission plugins {0}")]
+    NoClusterForPlugins(String),
     /// The kubeconfig or the pod's credentials are unusable.
     #[error("cannot load the credentials for the cluster")]
     Credentials(#[from] KubeconfigError),

@@ -42,6 +42,8 @@ pub struct Options {
     pub authentication: AuthenticationOptions,
     /// Delegated authorization.
     pub authorization: AuthorizationOptions,
+    /// `--enable-admission-plugins`. A plugin that the server has is enabled anyway, so this only requires it.
+    pub enabled_admission_plugins: Vec<String>,
     /// `--disable-admission-plugins`.
     pub disabled_admission_plugins: Vec<String>,
     /// The store, which is opened only if a resource is stored.

@@ -127,13 +127,13 @@ impl Options {
     }
 }
 
-/// Returns whether a flag belongs to auditing or encryption, and the program defines one of those flags itself. It
-/// then implements that feature, as programs had to before the library did.
+/// Returns whether a flag belongs to auditing, encryption or enabling plugins, and the program defines one of those flags
+/// itself. It then implements that feature, as programs had to before the library did.
 fn is_replaced(name: &str, own: &[Flag]) -> bool {
     let is_defined = |prefix| {
         own.iter().any(|flag| flag.name.starts_with(prefix) && FLAGS.iter().any(|known| known.name == flag.name))
     };
-    ["audit-", "encryption-"].into_iter().any(|prefix| name.starts_with(prefix) && is_defined(prefix))
+    ["audit-", "enable-admission-", "encryption-"].into_iter().any(|prefix| name.starts_with(prefix) && is_defined(prefix))
 }
 
 fn help(program: &str, own: &[Flag], built_in: &[Flag]) -> String {
@@ -160,6 +160,11 @@ fn options(flags: &Parsed, own: &[Flag], program: String, findings: &mut Finding
             always_allow_paths: flags.list("authorization-always-allow-paths"),
             authorized_ttl,
             unauthorized_ttl,
+        },
+        enabled_admission_plugins: if is_replaced("enable-admission-plugins", own) {
+            Vec::new()
+        } else {
+            flags.list("enable-admission-plugins")
         },
         disabled_admission_plugins: flags.list("disable-admission-plugins"),
         storage: storage(flags, own, findings),

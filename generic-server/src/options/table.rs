@@ -71,6 +71,7 @@ const DECLARED: &[Flag] = &[
     row("Authorization", "authorization-webhook-cache-authorized-ttl", Duration, "10s", "Time to cache responses from the authorization webhook that allow a request."),
     row("Authorization", "authorization-webhook-cache-unauthorized-ttl", Duration, "10s", "Time to cache responses from the authorization webhook that do not allow a request."),
     row("Admission", "disable-admission-plugins", Strings, "", "Admission plugins to turn off, such as NamespaceLifecycle."),
+    row("Admission", "enable-admission-plugins", Strings, "", "Admission plugins that must run. Those that this server has are enabled by default."),
     row("Etcd", "data-dir", String, "apiserver.local.data", "Directory for the embedded store, which is used without --etcd-servers."),
     row("Etcd", "etcd-servers", Strings, "", "Endpoints of the etcd cluster: http://host:port, https://host:port, host:port, unix://path or unixs://path. If empty, the embedded store in --data-dir is used."),
     row("Etcd", "etcd-cafile", String, "", "PEM file with the CA bundle that verifies etcd's serving certificates."),

@@ -10,7 +10,7 @@ use authn::TokenAuthenticator;
 use registry::admission::Admission;
 use storage::cache::Cache;
 
-use super::Storage;
+use super::{PluginSet, Storage};
 use crate::{
     delegation::{Deferred, GenericServer, ServerScope},
     endpoint::{Endpoint, VersionEndpoints},
@@ -47,6 +47,7 @@ pub(super) struct Front {
     pub(super) authenticators: Vec<Arc<dyn TokenAuthenticator>>,
     pub(super) authorizer: Option<Arc<dyn Authorizer>>,
     pub(super) admission: Vec<(&'static str, Arc<dyn Admission>)>,
+    pub(super) plugin_set: Option<Box<dyn PluginSet>>,
     pub(super) auditor: Option<Arc<Auditor>>,
     #[cfg(feature = "tracing")]
     pub(super) tracing: Option<(traces::Tracer, crate::tracer::Exporting)>,
@@ -63,7 +64,11 @@ pub(super) struct Front {
 /// What this server serves.
 impl Builder {
     /// Starts building an empty server.
+    ///
+    /// If the process has no default rustls provider yet, it gets aws-lc-rs: a client library that enables `ring`, as
+    /// kube does, would otherwise find two and panic.
     pub fn new(name: &'static str, claims: ServerScope) -> Self {
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default(); // an earlier choice stands
         Builder { server: GenericServer::new(name, claims), deferred: Deferred::default(), front: Front::default() }
     }
 
@@ -182,6 +187,14 @@ impl Builder {
     #[must_use]
     pub fn admission(mut self, name: &'static str, plugin: Arc<dyn Admission>) -> Self {
         self.front("admission").admission.push((name, plugin));
+        self
+    }
+
+    /// Sets the admission plugins that depend on the cluster. They run after the others. With `admission::FromCluster`,
+    /// the cluster's admission policies and webhooks apply to the groups' resources.
+    #[must_use]
+    pub fn admission_plugins(mut self, plugins: impl PluginSet + 'static) -> Self {
+        self.front("admission_plugins").plugin_set = Some(Box::new(plugins));
         self
     }
 

@@ -22,6 +22,14 @@ pub enum ServerError {
     /// The options name an admission plugin that the server does not have.
     #[error("--disable-admission-plugins: unknown plugin {0:?}")]
     UnknownPlugin(String),
+    /// The options enable an admission plugin that cannot run.
+    #[error("--enable-admission-plugins: cannot enable {name:?}: {reason}")]
+    CannotEnablePlugin {
+        /// The plugin.
+        name: String,
+        /// Why.
+        reason: &'static str,
+    },
     /// Authentication, authorization or admission cannot be delegated to a cluster.
     #[error(transparent)]
     Delegation(#[from] DelegationError),

@@ -15,6 +15,7 @@
 //! }
 //! ```
 
+mod admission;
 #[doc(hidden)]
 pub mod auditing;
 mod builder;
@@ -31,6 +32,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
+pub use admission::{PluginContext, PluginSet, StartedPlugins};
 pub use auditing::AuditError;
 pub use builder::Builder;
 pub use error::ServerError;

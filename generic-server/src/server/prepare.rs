@@ -66,20 +66,25 @@ impl Contents {
         self.servers.iter().flat_map(|(_, resources)| resources)
     }
 
+    fn tables(&self) -> Vec<Table> {
+        self.servers.iter().map(|(table, _)| table.clone()).collect()
+    }
+
     /// Installs the resources, and starts the tasks.
     fn start(
         mut self,
         front: &Front,
         stores: Option<Stores>,
-        access: &Access,
+        access: &mut Access,
         registry: &prometheus::Registry,
     ) -> Result<Started, ServerError> {
         let (options, backing) = (&front.options, stores.as_ref().map(|stores| &stores.backing));
         let settings = backing.map_or_else(RegistrySettings::default, |backing| backing.settings.clone());
         let own_caches = self.install(backing, &access.admission);
         let caches = [&front.caches[..], &own_caches].concat();
-        let tables: Vec<Table> = self.servers.into_iter().map(|(table, _)| table).collect();
+        let tables = self.tables();
         let mut tasks = self.tasks;
+        tasks.append(&mut access.tasks);
         tasks.extend(access.trust.as_ref().and_then(ClientTrust::task));
         tasks.extend(
             stores.iter().flat_map(|stores| storage_tasks(stores, &tables, &caches, &options.health, registry)),
@@ -156,16 +161,16 @@ impl Builder {
         let needs_store = rows().any(|row| row.is_stored());
         let needs_namespaces = rows().any(|row| row.namespaced && row.verbs.contains(Verb::Create));
 
-        let access = front.take_access(needs_namespaces, registry).await?;
+        let mut access = front.take_access(needs_namespaces, &contents.tables(), registry).await?;
         #[cfg(feature = "tracing")]
         let (tracer, exporting) = front.take_tracing(self.server.name, registry)?.unzip();
         #[cfg(not(feature = "tracing"))]
         let tracer = None;
         front.open_auditor(&contents.resources().map(Compiled::row).collect(), registry)?;
         let listener = front.take_listener()?;
-        let encryption = front.open_encryption(stored().collect(), registry).await?;
+        let encryption = front.open_encryption(rows().filter(|row| row.is_stored()).collect(), registry).await?;
         let stores = front.take_stores(needs_store).await?.map(|stores| stores.encrypted(encryption));
-        let started = contents.start(&front, stores, &access, registry)?;
+        let started = contents.start(&front, stores, &mut access, registry)?;
 
         let health = started.health(&front);
         let announce = announce_readiness(health.readyz.clone(), started.tasks.clone(), started.ready.clone());

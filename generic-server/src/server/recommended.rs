@@ -2,15 +2,18 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use arc_swap::ArcSwap;
 use auth::Authorizer;
 use authn::TokenAuthenticators;
-use registry::admission::{Admission, AdmissionMetrics, Chain};
+use registry::admission::Admission;
 
 use super::{ServerError, Storage, builder::Front, self_signed, storage::Stores};
 use crate::{
-    delegated::{self, ClientTrust, NamespaceLifecycle},
+    delegated::{self, ClientTrust},
     options::{Options, ServingOptions},
     pipeline::{Anonymous, Authentication, AuthenticationMetrics},
+    table::ResourceTable,
+    tasks::Task,
     transport::{Listener, Tls, TlsOptions},
 };
 
@@ -39,18 +42,21 @@ pub(super) struct Access {
     pub(super) trust: Option<Arc<ClientTrust>>,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) admission: Arc<dyn Admission>,
+    /// The tasks of admission plugins.
+    pub(super) tasks: Vec<Task>,
 }
 
 impl Front {
     pub(super) async fn take_access(
         &mut self,
         needs_namespaces: bool,
+        tables: &[Arc<ArcSwap<ResourceTable>>],
         registry: &prometheus::Registry,
     ) -> Result<Access, ServerError> {
         let (authentication, trust) = self.take_authentication(registry).await?;
-        let (authorizer, admission) =
-            (self.take_authorizer(registry)?, self.take_admission(needs_namespaces, registry)?);
-        Ok(Access { authentication, trust, authorizer, admission })
+        let authorizer = self.take_authorizer(registry)?;
+        let (admission, tasks) = self.take_admission(needs_namespaces, &authorizer, tables, registry)?;
+        Ok(Access { authentication, trust, authorizer, admission, tasks })
     }
 
     #[cfg(feature = "tracing")]
@@ -115,26 +121,5 @@ impl Front {
         let cluster =
             delegated::connect("authorization-kubeconfig", options.kubeconfig.as_ref().or(kubeconfig.as_ref()))?;
         Ok(delegated::access_reviews(&cluster, options, registry)?)
-    }
-
-    /// Returns the admission chain of the groups' resources. NamespaceLifecycle is in it if any `needs_namespaces`.
-    fn take_admission(
-        &mut self,
-        needs_namespaces: bool,
-        registry: &prometheus::Registry,
-    ) -> Result<Arc<dyn Admission>, ServerError> {
-        let (mut plugins, disabled) = (std::mem::take(&mut self.admission), &self.options.disabled_admission_plugins);
-        let is_known = |name: &str| name == NamespaceLifecycle::NAME || plugins.iter().any(|(known, _)| *known == name);
-        if let Some(unknown) = disabled.iter().find(|name| !is_known(name)) {
-            return Err(ServerError::UnknownPlugin(unknown.clone()));
-        }
-        let is_enabled = |name: &str| !disabled.iter().any(|disabled| disabled == name);
-        plugins.retain(|(name, _)| is_enabled(name));
-        if needs_namespaces && is_enabled(NamespaceLifecycle::NAME) {
-            let cluster = delegated::connect("kubeconfig", self.options.kubeconfig.as_ref())?;
-            plugins.insert(0, (NamespaceLifecycle::NAME, Arc::new(NamespaceLifecycle(cluster))));
-        }
-        let metrics = (!plugins.is_empty()).then(|| AdmissionMetrics::new(registry));
-        Ok(Arc::new(Chain::new(plugins, metrics.as_ref())))
     }
 }

@@ -83,6 +83,12 @@ fn standalone_with(directory: &TempDir, more: &[&str]) -> Builder {
     ApiServer::builder("test").options(options).authenticator(Arc::new(tokens)).authorizer(Arc::new(Mode::AlwaysAllow))
 }
 
+#[test]
+fn builder_sets_a_tls_provider() {
+    drop(ApiServer::builder("test"));
+    assert!(rustls::crypto::CryptoProvider::get_default().is_some());
+}
+
 async fn started(builder: Builder) -> ApiServer {
     let server = builder.start().await.expect("it starts");
     server.ready().await.expect("it becomes ready");

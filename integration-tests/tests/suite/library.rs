@@ -1,5 +1,6 @@
 //! The sample servers in `generic-server/samples`, behind this server's aggregator and behind the Go server's.
 
+mod admission;
 mod cluster;
 mod notes;
 
@@ -60,6 +61,7 @@ fn samples_work(cluster: &Cluster, needs_controllers: bool) {
         rbac_decides(cluster, port, path, resource);
     }
     lamps_follow_their_owners_and_namespaces(cluster);
+    admission::follows_the_cluster(cluster);
 }
 
 fn lamps_are_applied_and_watched(cluster: &Cluster) {
@@ -269,26 +271,21 @@ fn a_sample_exports_traces() {
 
 #[test]
 fn a_server_on_the_library_compiles_neither_kube_core_nor_what_its_features_leave_out() {
-    let dependencies = |package: &str| {
+    const NONE: &str = "--no-default-features";
+    let dependencies = |package: &str, features: &str| {
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args([
-            "tree",
-            "--offline",
-            "--edges=normal",
-            "--prefix=none",
-            "--no-default-features",
-            "--package",
-            package,
-        ]);
+        cargo.args(["tree", "--offline", "--edges=normal", "--prefix=none", features, "--package", package]);
         let output = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).output().expect("cargo runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let names = String::from_utf8_lossy(&output.stdout).into_owned();
         move |name: &str| names.lines().any(|line| line.split(' ').next() == Some(name))
     };
-    let (library, control_plane) = (dependencies("samples"), dependencies("kube-apiserver"));
+    let (library, control_plane) = (dependencies("samples", NONE), dependencies("kube-apiserver", NONE));
     assert!(library("storage") && control_plane("kube-core"));
     assert_eq!(["kube-core", "apiextensions", "aggregator"].map(&library), [false; 3]);
     for optional in ["etcd-client", "profiles", "tikv-jemalloc-sys"] {
         assert!(!library(optional) && !control_plane(optional), "{optional}");
     }
+    let default = dependencies("generic-server", "--features=default");
+    assert!(default("profiles") && default("tikv-jemalloc-sys") != cfg!(target_os = "linux"));
 }

@@ -11,7 +11,7 @@ use apimachinery::{
 };
 use auth::User;
 use cel::Question;
-use registry::{admission::Attributes, resource::Resource};
+use registry::{admission::{Attributes, Operation}, resource::Resource};
 
 /// The attributes of a write that all policies share.
 pub(crate) struct WriteAttributes<'a> {
@@ -31,7 +31,7 @@ impl<'a> WriteAttributes<'a> {
         let namespace = if is_namespaces(row) { a.name } else { a.namespace };
         WriteAttributes {
             a,
-            kind: kind_through(row, a.subresource),
+            kind: kind_through(row, a.subresource, a.operation),
             resource: resource_of(row),
             namespace,
             name: a.name,
@@ -53,9 +53,16 @@ pub(crate) fn resource_of(row: &Resource) -> GroupVersionResource {
     GroupVersionResource { group: row.group.clone(), version: row.version.clone(), resource: row.plural.clone() }
 }
 
-/// Returns the kind of a subresource, or of the row itself.
-pub(crate) fn kind_through(row: &Resource, subresource: &str) -> GroupVersionKind {
-    row.subresource(subresource).map_or_else(|| row.gvk().to_owned(), |found| found.response_kind.clone())
+/// Returns the kind of a subresource, or of the row itself. An update that a posted document causes is of the object.
+pub(crate) fn kind_through(row: &Resource, subresource: &str, operation: Operation) -> GroupVersionKind {
+    let kind = row.subresource(subresource).map(|found| &found.response_kind);
+    let kind = kind.filter(|kind| operation != Operation::Update || !is_own_document(row, kind));
+    kind.map_or_else(|| row.gvk().to_owned(), Clone::clone)
+}
+
+/// Returns whether a kind is one that a program defines for a subresource. Only its handler has the schema.
+pub(crate) fn is_own_document(row: &Resource, kind: &GroupVersionKind) -> bool {
+    !row.built_in && kind.group == row.group && kind.kind != row.kind
 }
 
 /// The request, converted to a value when an expression first uses it.

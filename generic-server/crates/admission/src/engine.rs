@@ -18,10 +18,11 @@ use registry::{
 
 use crate::{
     activation::{Activation, Scene},
-    attributes::{Request, WriteAttributes},
+    attributes::{Request, WriteAttributes, is_own_document},
     authz_cache::CachingAuthorizer,
     conditions::Verdict,
     matching::{Labelled, Matched, brings_namespace, is_exempt},
+    mirror::ParamMirrors,
     params::ParamError,
     rest_mapper::RestMapper,
     source::{Binding, Hook, Policy},
@@ -30,6 +31,8 @@ use crate::{
 /// The server dependencies of both policy kinds.
 pub(crate) struct Engine {
     pub(crate) tables: RestMapper,
+    /// The parameters that the tables lack, if the server is an aggregated one.
+    pub(crate) cluster: Option<Arc<ParamMirrors>>,
     pub(crate) namespaces: Arc<Lister>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
@@ -184,8 +187,8 @@ impl Engine {
             };
             let params = match &policy.param_kind {
                 None => None,
-                Some(kind) => match kind.find(&self.tables).await {
-                    Ok(entry) => Some(entry),
+                Some(kind) => match kind.find(&self.tables, self.cluster.as_deref()).await {
+                    Ok(source) => Some(source),
                     Err(ParamError::Unavailable(status)) => return Err(status),
                     Err(ParamError::Misconfigured(why)) => {
                         steps.push(EvaluationStep::Misconfigured(policy, None, why));
@@ -201,7 +204,7 @@ impl Engine {
                 let found_params = match (is_bound, &params, &binding.param_ref) {
                     (Ok(false), ..) => continue,
                     (Err(why), ..) => Err(why.into()),
-                    (Ok(true), Some(entry), Some(param)) => param.collect(entry, found.subject.namespace).await,
+                    (Ok(true), Some(source), Some(param)) => param.collect(source, found.subject.namespace).await,
                     (Ok(true), ..) => Ok(vec![Value::Null]),
                 };
                 match found_params {
@@ -283,7 +286,13 @@ impl Engine {
     /// version, and for a scale has only the scaled object.
     async fn document(&self, row: &Resource, subresource: &str, document: &Value) -> Result<Value, Status> {
         if document.is_null() || document.str_at(&["kind"]) != Some(&row.kind) {
-            return Ok(document.clone());
+            let mut document = document.clone();
+            // Such a document is the same in every version.
+            let posted = row.subresource(subresource).filter(|posted| is_own_document(row, &posted.response_kind));
+            if posted.is_some() && !document.is_null() {
+                document.set(&["apiVersion"], row.api_version());
+            }
+            return Ok(document);
         }
         let registry = match document.str_at(&["apiVersion"]) == Some(&row.api_version()) {
             true => None,

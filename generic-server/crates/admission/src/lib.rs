@@ -9,6 +9,8 @@
 //! (`activation`). Authorizer checks in expressions go through `authz_cache`. The webhook plugins (`webhook`) match
 //! writes with the same engine. Policies and webhooks can also be loaded from files (`manifest`).
 //!
+//! [`FromCluster`] gives the same plugins to an aggregated API server, which reads its cluster through `mirror`.
+//!
 //! ```
 //! use admission::{Compiler, ExpectedType};
 //!
@@ -22,6 +24,7 @@
 mod activation;
 mod attributes;
 mod authz_cache;
+mod cluster;
 mod compile;
 mod conditions;
 mod connect_options;
@@ -29,6 +32,7 @@ mod declarations;
 mod engine;
 mod manifest;
 mod matching;
+mod mirror;
 mod params;
 mod patch;
 mod policy;
@@ -39,6 +43,7 @@ mod webhook;
 use std::{collections::HashMap, sync::Arc};
 
 use auth::Authorizer;
+pub use cluster::FromCluster;
 pub use compile::{CompileError, Compiler, ExpectedType};
 use engine::Engine;
 pub use manifest::{
@@ -80,9 +85,15 @@ impl Policies {
         services: Arc<Resolver>,
     ) -> Self {
         let own = KINDS.map(|plural| (plural, listers.of("admissionregistration.k8s.io", plural).clone()));
+        let engine = Engine { tables, cluster: None, namespaces: listers.of("", "namespaces").clone(), authorizer };
+        Self::of(engine, HashMap::from(own), services)
+    }
+
+    /// Creates the plugins whose configuration `listers` has, by plural.
+    fn of(engine: Engine, listers: HashMap<&'static str, Arc<Lister>>, services: Arc<Resolver>) -> Self {
         Policies {
-            engine: Arc::new(Engine { tables, namespaces: listers.of("", "namespaces").clone(), authorizer }),
-            listers: HashMap::from(own),
+            engine: Arc::new(engine),
+            listers,
             services,
             webhooks: webhook::Metrics::new(),
             validating: Metrics::new("validating"),
@@ -103,7 +114,7 @@ impl Policies {
     /// A manifest is invalid.
     pub fn plugin(&self, name: &str, manifests: &Manifests) -> Result<Option<Arc<dyn Admission>>, ManifestError> {
         let lister = |plural: &str| self.listers[plural].clone();
-        let selectors = source::selector_support(&self.listers[KINDS[0]]);
+        let selectors = source::selector_support(&self.engine.namespaces);
         Ok(Some(match name {
             "ValidatingAdmissionPolicy" => Arc::new(policy::validating::Validating {
                 source: PolicySource::new(

@@ -213,7 +213,7 @@ impl Matches {
         rules.iter().filter(named).find_map(|rule| {
             let found = equivalents.iter().find(|entry| rule.is_about(subject, &resource_of(&entry.row)))?;
             Some(Matched {
-                kind: kind_through(&found.row, sub),
+                kind: kind_through(&found.row, sub, subject.a.operation),
                 resource: resource_of(&found.row),
                 entry: Some(found.clone()),
             })

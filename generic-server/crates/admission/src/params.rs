@@ -5,20 +5,27 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::{GvkRef, Status, selector::LabelSelector},
+    meta::{GroupVersionKind, Status, selector::LabelSelector},
 };
 use generic_server::table::TableEntry;
-use registry::{Lister, VersionForm};
+use registry::{Lister, VersionForm, resource::Resource};
 use storage::cache::{Object, Snapshot};
 
-use crate::rest_mapper::RestMapper;
+use crate::{
+    mirror::{Mirror, NotLoaded, ParamMirrors},
+    rest_mapper::RestMapper,
+};
 
 /// The kind of a policy's parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ParamKind {
-    group: Str,
-    version: Str,
-    kind: Str,
+pub(crate) struct ParamKind(pub(crate) GroupVersionKind);
+
+/// Where the objects of a parameter kind are.
+pub(crate) enum ParamSource {
+    /// This server stores them.
+    Stored(Arc<TableEntry>),
+    /// The cluster of this aggregated server has them.
+    Cluster(Arc<Mirror>),
 }
 
 /// A binding's selection of parameter objects.
@@ -45,6 +52,14 @@ impl<T: Into<String>> From<T> for ParamError {
     }
 }
 
+impl ParamError {
+    /// A policy may name any kind, and one that this server may not read must not stop writes that the policy would let
+    /// pass on failure.
+    fn of_mirror(error: NotLoaded) -> Self {
+        if error.is_forbidden { ParamError::Misconfigured(error.message) } else { ParamError::Unavailable(error.into()) }
+    }
+}
+
 impl ParamKind {
     /// Reads the parameter kind from a policy spec.
     pub(crate) fn of(spec: &Value) -> Option<Self> {
@@ -52,14 +67,24 @@ impl ParamKind {
         let version = kind.str_at(&["apiVersion"]).unwrap_or_default();
         let (group, version) = version.split_once('/').unwrap_or(("", version));
         let kind = kind.str_at(&["kind"]).unwrap_or_default();
-        Some(ParamKind { group: group.into(), version: version.into(), kind: kind.into() })
+        Some(ParamKind(GroupVersionKind { group: group.into(), version: version.into(), kind: kind.into() }))
     }
 
-    /// Returns the table entry for this kind.
-    pub(crate) async fn find(&self, tables: &RestMapper) -> Result<Arc<TableEntry>, ParamError> {
-        let found = tables.find_kind(GvkRef::new(&self.group, &self.version, &self.kind)).await;
+    /// Looks the kind up in this server's tables, and then in its cluster, if it is an aggregated server.
+    pub(crate) async fn find(
+        &self,
+        tables: &RestMapper,
+        cluster: Option<&ParamMirrors>,
+    ) -> Result<ParamSource, ParamError> {
+        let found = match cluster {
+            None => tables.find_kind(self.0.as_ref()).await.map(|found| found.map(ParamSource::Stored)),
+            Some(cluster) => match tables.kind(self.0.as_ref()).filter(|entry| entry.row.is_stored()) {
+                Some(entry) => Ok(Some(ParamSource::Stored(entry))),
+                None => cluster.find(&self.0).await.map(|found| found.map(ParamSource::Cluster)),
+            },
+        };
         found.map_err(ParamError::Unavailable)?.ok_or_else(|| {
-            let ParamKind { group, version, kind } = self;
+            let GroupVersionKind { group, version, kind } = &self.0;
             format!("failed to find resource referenced by paramKind: '{group}/{version}, Kind={kind}'").into()
         })
     }
@@ -79,10 +104,16 @@ impl ParamRef {
         })
     }
 
-    /// Returns the parameter objects in the entry's version. `namespace` is that of the write.
-    pub(crate) async fn collect(&self, entry: &TableEntry, namespace: &str) -> Result<Vec<Value>, ParamError> {
-        let registry = entry.registry.as_ref().expect("only stored kinds are found");
-        let namespace = match (entry.row.namespaced, self.namespace.as_str()) {
+    /// Returns the parameter objects in the source's version. `namespace` is that of the write.
+    pub(crate) async fn collect(&self, source: &ParamSource, namespace: &str) -> Result<Vec<Value>, ParamError> {
+        let (registry, row): (&Lister, &Resource) = match source {
+            ParamSource::Stored(entry) => (entry.registry.as_ref().expect("only stored kinds are found"), &entry.row),
+            ParamSource::Cluster(mirror) => {
+                mirror.loaded().await.map_err(ParamError::of_mirror)?;
+                (&mirror.lister, &mirror.lister.row)
+            }
+        };
+        let namespace = match (row.namespaced, self.namespace.as_str()) {
             (false, "") => "",
             (false, _) => return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".into()),
             (true, "") if namespace.is_empty() => {
@@ -94,7 +125,8 @@ impl ParamRef {
         };
         let mut objects =
             self.select(registry, &registry.synced().await.map_err(ParamError::Unavailable)?, namespace)?;
-        if objects.is_empty() && (self.deny || self.selector.is_none()) {
+        let is_stored = matches!(source, ParamSource::Stored(_));
+        if is_stored && objects.is_empty() && (self.deny || self.selector.is_none()) {
             // Another server may have just created them.
             objects = self.select(registry, &registry.current().await.map_err(ParamError::Unavailable)?, namespace)?;
         }
@@ -103,7 +135,7 @@ impl ParamRef {
         }
         let mut params = Vec::with_capacity(objects.len());
         for object in &objects {
-            params.push(read(registry, entry, object).await?);
+            params.push(read(registry, row, object).await?);
         }
         Ok(params)
     }
@@ -128,8 +160,8 @@ fn selects(selector: &LabelSelector, object: &Object) -> bool {
     selector.is_everything() || selector.matches_with(|key| object.labels().get(key))
 }
 
-async fn read(registry: &Lister, entry: &TableEntry, object: &Arc<Object>) -> Result<Value, String> {
-    let bytes = match VersionForm::of(&entry.row, registry) {
+async fn read(registry: &Lister, row: &Resource, object: &Arc<Object>) -> Result<Value, String> {
+    let bytes = match VersionForm::of(row, registry) {
         Some(version) => registry.in_version(&version, object).await.map_err(|status| status.message)?,
         None => object.bytes().clone(),
     };

@@ -11,13 +11,14 @@ use apimachinery::{
         status::Status,
     },
     patch::{PatchError, apply::apply_plain, json_patch},
-    schema::builtin,
+    schema::{Schema, Shape, builtin},
 };
 use cel::{NotJson, Value as CelValue, json_of};
 use generic_server::handlers::conform;
 use registry::{decode, resource::Resource};
 
 use crate::{
+    attributes::is_own_document,
     compile::ExpectedType,
     connect_options,
     declarations::{JSON_PATCH, OBJECT},
@@ -66,6 +67,9 @@ pub(crate) fn conformed(
         return options.map_err(Status::internal_error);
     }
     keep_type(row, kind, &mut patched)?;
+    if is_own_document(row, kind) {
+        return Ok(patched);
+    }
     // In client input an empty list is a request to the field manager, which has already run.
     if patched.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         patched.remove_at(&["metadata", "managedFields"]);
@@ -115,8 +119,9 @@ fn applied(row: &Resource, kind: &GroupVersionKind, object: &Value, value: &CelV
     for member in ["kind", "apiVersion"] {
         config.set(&[member], object.get(member).cloned().unwrap_or_default());
     }
-    let own = kind.kind == row.kind;
-    let schema = if own { Some(&*row.schema) } else { builtin::schema_of(kind.as_ref()) };
+    let untyped = is_own_document(row, kind).then(|| Schema::of(Shape::Any));
+    let schema = if kind.kind == row.kind { Some(&*row.schema) } else { builtin::schema_of(kind.as_ref()) };
+    let schema = schema.or(untyped.as_ref());
     let schema = schema.ok_or_else(|| {
         let why = format!(
             "Resource kind {kind} not found. There can be a delay between when CustomResourceDefinitions are created and when \

@@ -105,6 +105,11 @@ impl Cluster {
         cluster
     }
 
+    /// Returns the process of [`Self::ours`].
+    pub(super) fn server(&mut self) -> &mut Server {
+        self._servers[0].downcast_mut().expect("this server")
+    }
+
     /// Starts the stock garbage collector and namespace controller. The collector looks for new groups only twice a
     /// minute, so this is best done after they are registered.
     pub(super) fn start_controller_manager(&self) -> Process {
