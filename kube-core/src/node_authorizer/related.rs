@@ -202,6 +202,21 @@ fn names_in(pod: &Value) -> Names {
     if is_mirror { Names::default() } else { references_of(pod) }
 }
 
+/// The volume sources that can name a secret, in upstream's order. A projection has a list of them.
+const SECRET_SOURCES: [&[&str]; 11] = [
+    &["azureFile", "secretName"],
+    &["cephfs", "secretRef", "name"],
+    &["cinder", "secretRef", "name"],
+    &["flexVolume", "secretRef", "name"],
+    &["projected"],
+    &["rbd", "secretRef", "name"],
+    &["secret", "secretName"],
+    &["scaleIO", "secretRef", "name"],
+    &["iscsi", "secretRef", "name"],
+    &["storageos", "secretRef", "name"],
+    &["csi", "nodePublishSecretRef", "name"],
+];
+
 /// Returns the objects that a pod references.
 pub(crate) fn references_of(pod: &Value) -> Names {
     let mut names = Names::default();
@@ -229,17 +244,16 @@ pub(crate) fn references_of(pod: &Value) -> Names {
         }
     }
     for volume in list(spec, &["volumes"]) {
-        note(&mut names.secrets, &volume, &["secret", "secretName"]);
-        note(&mut names.secrets, &volume, &["azureFile", "secretName"]);
-        for kind in ["cephfs", "cinder", "flexVolume", "rbd", "scaleIO", "iscsi", "storageos"] {
-            note(&mut names.secrets, &volume, &[kind, "secretRef", "name"]);
+        // As upstream, only the first source counts. Admission may see a volume with several, which is invalid.
+        let source = SECRET_SOURCES.into_iter().find(|path| volume.get(path[0]).is_some_and(|it| !it.is_null()));
+        for projection in list(&volume, &["projected", "sources"]) {
+            if source.is_some_and(|path| path[0] == "projected") {
+                note(&mut names.secrets, &projection, &["secret", "name"]);
+            }
+            note(&mut names.config_maps, &projection, &["configMap", "name"]);
         }
-        note(&mut names.secrets, &volume, &["csi", "nodePublishSecretRef", "name"]);
+        source.into_iter().for_each(|path| note(&mut names.secrets, &volume, path));
         note(&mut names.config_maps, &volume, &["configMap", "name"]);
-        for source in list(&volume, &["projected", "sources"]) {
-            note(&mut names.secrets, &source, &["secret", "name"]);
-            note(&mut names.config_maps, &source, &["configMap", "name"]);
-        }
         note(&mut names.claims, &volume, &["persistentVolumeClaim", "claimName"]);
         if volume.get("ephemeral").is_some_and(|ephemeral| !ephemeral.is_null()) {
             let text = |value: &Value, path: &[&str]| value.str_at(path).unwrap_or_default().to_owned();
