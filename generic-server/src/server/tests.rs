@@ -2,6 +2,8 @@
 
 mod recommended;
 
+mod backends;
+
 use std::sync::Arc;
 
 use apimachinery::Value as Object;
