@@ -1,12 +1,13 @@
 //! An aggregated API server that computes `metrics.k8s.io` for the Linux machine it runs on, so that
-//! `kubectl top node` works for that machine's Node.
+//! `kubectl top node` works for that machine's Node. Each line of `/proc/meminfo` is also an external metric.
 
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use generic_server::{
     ApiServer, Options,
     flags::{Flag, ValueKind},
-    resource::{ApiGroup, ObjectMeta, Resource, Status},
+    resource::{ApiGroup, ObjectMeta, RequestContext, Resource, Status},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,21 @@ struct Load {
     last_minute: f64,
 }
 
+/// The values of one external metric.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct MetricValues {
+    items: Vec<MetricValue>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct MetricValue {
+    metric_name: String,
+    timestamp: String,
+    /// The value, as a quantity.
+    value: String,
+}
+
 /// Returns the numbers on the first line of a file that starts with a label.
 async fn numbers(file: &str, label: &str) -> Result<Vec<f64>, Status> {
     let text = tokio::fs::read_to_string(file).await.map_err(|why| Status::internal_error(format!("{file}: {why}")))?;
@@ -71,6 +87,19 @@ async fn measure(name: String) -> Result<Vec<NodeMetrics>, Status> {
     }])
 }
 
+/// Returns the line of /proc/meminfo that the request names as its resource, such as `MemFree`.
+async fn memory(request: RequestContext) -> Result<MetricValues, Status> {
+    let found = numbers("/proc/meminfo", &format!("{}:", request.resource)).await.map_err(|_| request.not_found())?;
+    let (timestamp, value) = (format!("{:.0}", jiff::Timestamp::now()), found[0].to_string());
+    Ok(MetricValues { items: vec![MetricValue { metric_name: request.resource, timestamp, value }] })
+}
+
+/// Returns the next line of an endless log of the load.
+async fn load_line((): ()) -> Result<String, Status> {
+    tokio::time::sleep(WINDOW).await;
+    Ok(format!("{}\n", numbers("/proc/loadavg", "").await?[0]))
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let (options, flags) = Options::from_command_line_with(FLAGS);
@@ -79,7 +108,10 @@ async fn main() -> anyhow::Result<()> {
         .cluster_scoped()
         .column("CPU", |node| node.usage.cpu.clone())
         .column("Memory", |node| node.usage.memory.clone())
+        .stream_subresource("loads", "text/plain", |_| async { Ok(stream::repeat(()).then(load_line)) })
         .get_subresource("load", |_, _| async { Ok(Load { last_minute: numbers("/proc/loadavg", "").await?[0] }) });
     let group = ApiGroup::new("metrics.k8s.io").resource(nodes);
-    Ok(ApiServer::builder("host-metrics-apiserver").options(options).group(group).run().await?)
+    let external = Resource::wildcard("v1beta1", "ExternalMetricValueList", "externalmetrics", memory);
+    let external = ApiGroup::new("external.metrics.k8s.io").resource(external);
+    Ok(ApiServer::builder("host-metrics-apiserver").options(options).group(group).group(external).run().await?)
 }

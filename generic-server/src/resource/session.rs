@@ -123,6 +123,9 @@ impl Session {
         let keeper = self.keeper.clone();
         let list = self.keeper.calls.list.as_ref().ok_or_else(|| keeper.unsupported(Verb::List))?;
         let Listed { items, version, next, .. } = list(context, query).await?;
+        if keeper.calls.watch.is_some() && version == 0 && items.len() > 0 {
+            return Err(Status::internal_error("a backend with a watch must set the version of each page"));
+        }
         let is_unordered = keeper.calls.is_computed;
         Ok(Listed { items: Box::new(items.map(move |item| keeper.checked(item?))), version, next, is_unordered })
     }

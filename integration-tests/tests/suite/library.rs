@@ -45,6 +45,7 @@ fn samples_work(cluster: &Cluster, needs_controllers: bool) {
     let _metrics = cluster.start_sample("host-metrics-apiserver", metrics_port, &[&kubeconfig, "--node-name=here"]);
     cluster.register("sample.test", "v1alpha1", port);
     cluster.register("metrics.k8s.io", "v1beta1", metrics_port);
+    cluster.register("external.metrics.k8s.io", "v1beta1", metrics_port);
     // An aggregator that found the port closed may not look again for half a minute.
     cluster.kubectl("delete apiservice v1.sample.test", "");
     cluster.register("sample.test", "v1", port);
@@ -109,6 +110,14 @@ fn metrics_are_computed(cluster: &Cluster) {
     assert!(cluster.kubectl(&format!("get --raw {NODES}/here/load"), "").contains("\"lastMinute\":"));
     cluster.assert_refused("get nodes.metrics.k8s.io elsewhere", "", "NotFound");
     cluster.assert_refused(&format!("get --raw {NODES}?watch=true"), "", "MethodNotAllowed");
+
+    // The stream never ends.
+    let mut loads = Watch::open(cluster.port, &format!("{NODES}/here/loads")).expect("a stream");
+    assert!((0..2).all(|_| loads.next_event().is_some_and(|load| load.is_number())));
+    let external = "get --raw /apis/external.metrics.k8s.io/v1beta1/namespaces/default";
+    let is_served = |shown: String| shown.contains(r#""metricName":"MemFree""#);
+    wait_for("any name is a metric", || cluster.try_kubectl(&format!("{external}/MemFree"), "").is_ok_and(is_served));
+    cluster.assert_refused(&format!("{external}/Nothing"), "", "NotFound");
 }
 
 fn types_are_explained(cluster: &Cluster) {

@@ -78,6 +78,34 @@ async fn proxy_forwards_below_its_target() {
 }
 
 #[tokio::test]
+async fn proxy_passes_an_upgrade() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let target = ProxyTarget::new(format!("http://{}", listener.local_addr().expect("an address")));
+    let echo = tokio::spawn(async move {
+        let (mut connection, mut head) = (listener.accept().await.expect("a connection").0, Vec::new());
+        while !head.ends_with(b"\r\n\r\n") {
+            assert!(connection.read_buf(&mut head).await.expect("read") > 0);
+        }
+        let switch = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n";
+        connection.write_all(switch).await.expect("written");
+        let byte = connection.read_u8().await.expect("a byte");
+        connection.write_u8(byte + 1).await.expect("written");
+    });
+    let resource = jars(Backend::new(())).proxy_subresource("site", move |_| std::future::ready(Ok(target.clone())));
+    let (server, _files) = serving(group(resource)).await;
+    let url = format!("https://{}{JARS}/a/site", server.address()).parse().expect("a URL");
+    let headers = [(http::header::CONNECTION, "Upgrade"), (http::header::UPGRADE, "echo")];
+    let headers = headers.map(|(name, value)| (name, http::HeaderValue::from_static(value))).into_iter().collect();
+    let client = outbound::plain_client(None).expect("a client");
+    let answer = crate::proxy::upgrade::ask(&client, http::Method::GET, url, headers).await.expect("an answer");
+    let mut connection = answer.connection().await.expect("an upgrade");
+    connection.write_u8(1).await.expect("written");
+    connection.flush().await.expect("sent");
+    assert_eq!(connection.read_u8().await.expect("a byte"), 2);
+    echo.await.expect("it ends");
+}
+
+#[tokio::test]
 async fn handle_reads_and_writes_objects() {
     for resource in [Resource::stored("v1", "Jar", "jars"), jars(Arc::<Shelf>::default().backend(&VERBS))] {
         let (handle, counted) = (resource.handle(), resource.handle());
