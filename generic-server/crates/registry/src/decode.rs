@@ -120,7 +120,9 @@ impl Expected<'_> {
             e => self.unrecognized(&format!("couldn't get version/kind; json parse error: {e}"), bytes),
         };
         match media {
-            Media::Json if self.row.built_in => json::decode_shallow(bytes).map_err(json_error),
+            Media::Json if self.row.built_in => {
+                json::decode_shallow_as(bytes, go_type(self.row, self.gvk)).map_err(json_error)
+            }
             Media::Json if strict => {
                 let (value, repeated) = json::decode_strict(bytes).map_err(json_error)?;
                 Ok((value, repeated, false))
@@ -409,10 +411,14 @@ fn default_in_storage_version(row: &Resource, value: Value) -> Value {
 
 /// Returns the strict decoding errors of a built-in type's document, in source order.
 fn in_order_of_text(bytes: &[u8], row: &Resource, kind: GvkRef<'_>) -> Vec<String> {
-    let own = kind.kind == row.kind;
-    let shape = if own { Some(&*row.schema) } else { builtin::schema_of(kind) };
-    let findings = shape.and_then(|shape| json::strict_findings(bytes, shape).ok());
+    let findings = go_type(row, kind).and_then(|shape| json::strict_findings(bytes, shape).ok());
     findings.unwrap_or_default().iter().map(ToString::to_string).collect()
+}
+
+/// Returns the type of a built-in kind's document: the row's own, or that of a subresource.
+fn go_type<'r>(row: &'r Resource, kind: GvkRef<'_>) -> Option<&'r dyn json::Typed> {
+    let shape = if kind.kind == row.kind { &*row.schema } else { builtin::schema_of(kind)? };
+    Some(shape)
 }
 
 fn unknown_field(path: &str) -> String {

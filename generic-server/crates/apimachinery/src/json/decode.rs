@@ -6,7 +6,7 @@ use super::{
     JsonError,
     depth::{UPSTREAM_DEPTH, max_depth, max_enveloped_depth},
     lexer::{Fault, Lexer},
-    strict::{Finding, Strict, Typed},
+    strict::{Container, Finding, Strict, Typed},
 };
 use crate::{
     Map, Str, Value,
@@ -25,12 +25,17 @@ pub fn decode(bytes: &[u8]) -> Result<Value, JsonError> {
 /// upstream's depth limit. Also returns whether anything was truncated; if so, the caller must ensure that the
 /// truncated subtrees are dropped.
 pub fn decode_shallow(bytes: &[u8]) -> Result<(Value, Vec<String>, bool), JsonError> {
+    decode_shallow_as(bytes, None)
+}
+
+/// Like [`decode_shallow`]. Given the type, only the fields of structs are merged: a map's last value replaces the others.
+pub fn decode_shallow_as(bytes: &[u8], of: Option<&dyn Typed>) -> Result<(Value, Vec<String>, bool), JsonError> {
     let mut parser = Parser::new(bytes, None);
     let mut value = parser.document().map_err(|fault| *fault)?;
     let mut repeated = Vec::new();
     if parser.has_duplicates {
         repeated = duplicates(bytes)?;
-        let mut merging = Parser { merges: true, ..Parser::new(bytes, None) };
+        let mut merging = Parser { merges: true, ..Parser::new(bytes, Some(Strict::new(of))) };
         value = merging.document().map_err(|fault| *fault)?;
     }
     Ok((value, repeated, parser.too_deep.is_some()))
@@ -259,10 +264,11 @@ impl<'a, 's> Parser<'a, 's> {
     }
 
     fn close_object(&mut self, first: usize) -> Value {
+        let container = self.strict.as_ref().and_then(Strict::container);
         self.close();
         let written = self.stacks.members.len() - first;
         let members = self.stacks.members.split_off(first);
-        let map = if self.merges { merged(members) } else { Map::from_entries(members) };
+        let map = if self.merges { merged(members, container) } else { Map::from_entries(members) };
         self.has_duplicates |= map.len() < written;
         if self.open.len() >= self.max_depth { Value::Null } else { Value::Object(map) }
     }
@@ -301,7 +307,12 @@ impl<'a, 's> Parser<'a, 's> {
 
 /// Resolves duplicate members: the last wins, except that trailing objects are merged. All duplicates of a name are
 /// merged at once to avoid quadratic time on hostile input.
-fn merged(mut members: Vec<(Str, Value)>) -> Map {
+fn merged(mut members: Vec<(Str, Value)>, container: Option<Container<'_>>) -> Map {
+    let fields = match container {
+        Some(Container::Each(_) | Container::Other) => return Map::from_entries(members),
+        Some(Container::Object(fields)) => Some(fields),
+        None => None,
+    };
     members.sort_by(|a, b| a.0.cmp(&b.0)); // stable: duplicate names keep their order
     let mut entries: Vec<(Str, Value)> = Vec::with_capacity(members.len());
     let mut rest = members.into_iter().peekable();
@@ -313,9 +324,11 @@ fn merged(mut members: Vec<(Str, Value)>) -> Map {
                 _ => joined.clear(),
             }
         }
-        if let (Value::Object(last), false) = (&mut value, joined.is_empty()) {
+        let inner = fields.map(|fields| fields.field(&name).map_or(Container::Other, Typed::container));
+        if let (Value::Object(last), false) = (&mut value, joined.is_empty() || matches!(inner, Some(Container::Other)))
+        {
             joined.extend(std::mem::take(last).into_entries());
-            *last = merged(joined);
+            *last = merged(joined, inner);
         }
         entries.push((name, value));
     }

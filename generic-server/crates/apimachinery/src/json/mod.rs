@@ -14,7 +14,7 @@ mod strict;
 pub(crate) mod verbatim;
 
 pub(crate) use decode::unquote;
-pub use decode::{decode, decode_shallow, decode_strict, strict_findings};
+pub use decode::{decode, decode_shallow, decode_shallow_as, decode_strict, strict_findings};
 pub use depth::{DEEP_STACK, MAX_DEPTH, allow_upstream_depth, depth, is_deeper_than, max_depth};
 pub use encode::{encode, encode_into, encode_pretty, encode_pretty_into, encode_text, is_longer_than, write_string};
 pub use error::JsonError;

@@ -94,6 +94,14 @@ impl<'s> Strict<'s> {
         self.open.push((expect, HashSet::new()));
     }
 
+    /// Returns the type of the innermost container, if the document has one.
+    pub(super) fn container(&self) -> Option<Container<'s>> {
+        match self.open.last()?.0 {
+            Expect::Known(container) => Some(container),
+            Expect::Anything => None,
+        }
+    }
+
     /// Leaves the innermost container.
     pub(super) fn leave(&mut self) {
         self.open.pop();

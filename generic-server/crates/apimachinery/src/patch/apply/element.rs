@@ -75,6 +75,10 @@ impl Eq for Scalar {}
 impl Element {
     /// Parses a `fieldsV1` key. Returns `None` for unknown element kinds, which are dropped.
     pub(super) fn parse(text: &str) -> Result<Option<Self>, FieldSetError> {
+        Self::parse_with(text, Scalar::of)
+    }
+
+    fn parse_with(text: &str, scalar: fn(&Value) -> Option<Scalar>) -> Result<Option<Self>, FieldSetError> {
         let (kind, rest) = match text.as_bytes() {
             [kind, b':', ..] => (*kind, &text[2..]),
             [_, _, ..] => return Err(FieldSetError::NoColon(text.to_owned())),
@@ -83,10 +87,10 @@ impl Element {
         let decode = || json::decode(rest.as_bytes()).map_err(FieldSetError::Json);
         Ok(match kind {
             b'f' => Some(Element::Field(rest.into())),
-            b'v' => Scalar::of(&decode()?).map(Element::Value),
+            b'v' => scalar(&decode()?).map(Element::Value),
             b'k' => {
                 let Value::Object(members) = decode()? else { return Err(FieldSetError::NoObject(text.to_owned())) };
-                members.iter().map(|(k, v)| Some((k.clone(), Scalar::of(v)?))).collect::<Option<_>>().map(Element::Key)
+                members.iter().map(|(k, v)| Some((k.clone(), scalar(v)?))).collect::<Option<_>>().map(Element::Key)
             }
             b'i' => Some(Element::Index(rest.parse().map_err(|_| FieldSetError::NoIndex(text.to_owned()))?)),
             _ => None,
@@ -161,14 +165,19 @@ impl fmt::Display for Scalar {
         match &self.0 {
             Value::String(s) => f.write_str(&crate::meta::go_text::quote(s)),
             Value::Null => f.write_str("null"),
+            Value::Array(items) => {
+                let shown: Vec<String> = items.iter().map(|item| Scalar(item.clone()).to_string()).collect();
+                write!(f, "[{}]", shown.join(","))
+            }
+            Value::Object(members) => members.iter().try_for_each(|(k, v)| write!(f, "{k}={}", Scalar(v.clone()))),
             other => f.write_str(&crate::patch::go_format(other)),
         }
     }
 }
 
-/// Formats a serialized element for clients.
+/// Formats a serialized element for clients, even one with a key that is no scalar.
 pub(super) fn display(key: &str) -> String {
-    match Element::parse(key) {
+    match Element::parse_with(key, |value| Some(Scalar(value.clone()))) {
         Ok(Some(element)) => element.to_string(),
         _ => key.to_owned(),
     }
