@@ -1,7 +1,7 @@
 //! Decodes incoming custom resources against their schema.
 
 use super::{
-    DecodeError, Schema, apply_defaults, drop_nulls,
+    DecodeError, Schema, apply_defaults, builtin, decode, drop_nulls,
     embedded::{coerce_embedded, decode_metadata},
     prune, try_apply_defaults,
 };
@@ -28,7 +28,18 @@ pub fn read_sent(schema: &Schema, value: &mut Value) -> Result<Vec<String>, Deco
 
 /// Like [`read_sent`], for the result of an apply. Its nulls are intentional and are kept for validation.
 pub fn read_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    // Upstream does not decode applied metadata, and treats a time or number that it cannot read as absent.
+    for key in ["creationTimestamp", "deletionGracePeriodSeconds", "deletionTimestamp", "generation"] {
+        if value.at(&["metadata", key]).is_some_and(|member| is_malformed(key, member)) {
+            value.remove_at(&["metadata", key]);
+        }
+    }
     read(schema, value, try_apply_defaults, |_, _| {})
+}
+
+fn is_malformed(key: &str, member: &Value) -> bool {
+    let field = builtin::object_meta().as_object().and_then(|metadata| metadata.field(key));
+    field.is_some_and(|field| decode(&field.schema, member.clone()).is_err())
 }
 
 fn read(

@@ -342,7 +342,9 @@ fn track(
     };
     // A write of the scale can leave two entries for one manager, which any later write reduces to one.
     let has_repeats = live.and_then(Value::as_array).is_some_and(|entries| entries.len() != managers.0.len());
-    if as_stored && old.is_some() && !has_repeats && updater.is_same(&bare, new) {
+    let is_same = as_stored && old.is_some() && !has_repeats && updater.is_same(&bare, new);
+    // The schema of a custom resource may have changed since the last write.
+    if is_same && (!is_custom(schema) || updater.is_reconciled(&managers)) {
         return keep(new);
     }
     let fits = !is_custom(schema)

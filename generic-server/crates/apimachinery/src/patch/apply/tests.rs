@@ -498,3 +498,12 @@ fn the_manager_comes_from_the_user_agent() {
     assert_eq!(manager_name("", "a\u{7}b"), "ab");
     assert_eq!(manager_name("", &"x".repeat(200)).len(), MAX_MANAGER);
 }
+
+#[test]
+fn no_op_update_notices_new_atomic_field() {
+    let (mut story, content) = (Story::custom(), r#"{"metadata":{"name":"c"},"spec":{"atom":{"a":"1"}}}"#);
+    story.update("anna", content);
+    let entries = story.object.as_mut().expect("created").at_mut(&["metadata", "managedFields"]);
+    entries.as_array_mut().expect("a list")[0].set(&["fieldsV1", "f:spec", "f:atom", "f:a"], Value::object());
+    story.update("bert", content).owned(&[("Update anna", r#"{"f:spec":{".":{},"f:atom":{}}}"#)]);
+}

@@ -122,6 +122,13 @@ impl<'a> Updater<'a> {
         Versioned { value: value.clone(), version: self.version.into() }
     }
 
+    /// Returns whether all sets fit the current types.
+    pub(super) fn is_reconciled(&self, managers: &Managers) -> bool {
+        let fits =
+            |entry: &Entry| self.at(&entry.version).is_some_and(|ty| reconcile(&entry.set, ty, None) == entry.set);
+        managers.0.iter().all(fits)
+    }
+
     /// Reconciles all sets with the current types, dropping entries of removed versions. `changed` holds the fields
     /// that the write changes, if they are known already.
     fn reconcile(&self, managers: &mut Managers, changed: Option<&FieldSet>) {
