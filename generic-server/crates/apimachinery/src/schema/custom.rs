@@ -18,12 +18,12 @@ pub fn read_custom(schema: &Schema, value: &mut Value) -> Result<Vec<String>, De
         apply_defaults(schema, value);
         Ok(())
     };
-    read(schema, value, defaults, drop_nulls)
+    read(schema, value, defaults)
 }
 
 /// Like [`read_custom`], for a client's document, whose defaults are limited in size ([`try_apply_defaults`]).
 pub fn read_sent(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
-    read(schema, value, try_apply_defaults, drop_nulls)
+    read(schema, value, try_apply_defaults)
 }
 
 /// Like [`read_sent`], for the result of an apply. Its nulls are intentional and are kept for validation.
@@ -34,7 +34,11 @@ pub fn read_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, D
             value.remove_at(&["metadata", key]);
         }
     }
-    read(schema, value, try_apply_defaults, |_, _| {})
+    let mut unknown = read_metadata(value)?;
+    try_apply_defaults(schema, value)?;
+    unknown.extend(prune(schema, value));
+    unknown.extend(coerce_embedded(schema, value).unwrap_or_default()); // validation reports the error
+    Ok(unknown)
 }
 
 fn is_malformed(key: &str, member: &Value) -> bool {
@@ -46,7 +50,6 @@ fn read(
     schema: &Schema,
     value: &mut Value,
     defaults: impl FnOnce(&Schema, &mut Value) -> Result<(), TooLarge>,
-    drop_nulls: impl FnOnce(&Schema, &mut Value),
 ) -> Result<Vec<String>, DecodeError> {
     let mut unknown = read_metadata(value)?;
     defaults(schema, value)?;

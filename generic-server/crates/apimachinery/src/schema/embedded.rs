@@ -170,6 +170,11 @@ pub(super) fn check_resource(members: &Map, at: &Path<'_>) -> Vec<FieldError> {
         Some(value) => errors.extend(kind(value, &at.field("kind"))),
     }
     if let Some(metadata) = members.get("metadata").filter(|m| !m.is_null()) {
+        // Only an apply gets this far with metadata that cannot be decoded.
+        if let Err(error) = decode_metadata(metadata) {
+            errors.push(FieldError::invalid(at.field("metadata"), metadata, error.to_string()));
+            return errors;
+        }
         let mut metadata = metadata.clone();
         if metadata.str_at(&["name"]).is_none_or(str::is_empty) && metadata.as_object().is_some() {
             metadata.set(&["name"], "fakename"); // the name is optional; this placeholder is never shown
