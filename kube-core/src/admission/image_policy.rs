@@ -10,7 +10,7 @@ use apimachinery::{
     schema::DecodeError,
 };
 use async_trait::async_trait;
-use authz::ExpiringCache;
+use auth::ExpiringCache;
 use generic_server::audit::Level;
 use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 use registry::admission::{Admission, Attributes, Operation, Steps};

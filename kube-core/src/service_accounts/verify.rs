@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{Str, meta::Timestamp};
 use async_trait::async_trait;
-use auth::User;
+use auth::{ExpiringCache, User};
 use authn::{TokenAuthenticator, TokenError, TokenNotes, TokenOwner, jwt::Token};
 use registry::Registry;
 
@@ -14,14 +14,14 @@ use super::{
     legacy::{self, Legacy},
     lookup::{Bound, Kind, Lookup},
     notes::{Noted, Uses},
-    verified::{Verified, VerifiedTokens, fingerprint},
+    verified::{CAPACITY, Verified, fingerprint},
 };
 
 /// The authenticator for service account tokens.
 pub struct Verifier {
     settings: TokenSettings,
     lookup: Lookup,
-    verified: VerifiedTokens,
+    verified: ExpiringCache<Arc<Verified>>,
     /// The registry in which use of secret-based tokens is recorded.
     secrets: Option<Arc<Registry>>,
     uses: Uses,
@@ -45,7 +45,7 @@ impl TokenAuthenticator for Verifier {
                 let Some(parsed) = Token::parse(token).filter(|parsed| self.is_ours(parsed)) else { return Ok(None) };
                 let verified = self.verify(&parsed, &mut notes).await;
                 let verified = Arc::new(verified.map_err(|why| why.noted(std::mem::take(&mut notes)))?);
-                self.verified.put(fingerprint, verified.clone(), now);
+                self.verified.insert_without_ttl(&fingerprint, verified.clone());
                 verified
             }
         };
@@ -59,7 +59,7 @@ impl TokenAuthenticator for Verifier {
 impl Verifier {
     /// Creates a verifier with these keys and audiences. `lookup` finds bound objects.
     pub fn new(settings: TokenSettings, lookup: Lookup) -> Self {
-        Verifier { settings, lookup, verified: VerifiedTokens::default(), secrets: None, uses: Uses::default() }
+        Verifier { settings, lookup, verified: ExpiringCache::new(CAPACITY), secrets: None, uses: Uses::default() }
     }
 
     /// Enables token usage metrics. Only one verifier per registry may do so.

@@ -9,6 +9,7 @@
 //! ```
 
 mod authorizer;
+mod cache;
 pub mod evaluate;
 mod forbidden;
 mod header;
@@ -20,6 +21,7 @@ mod user;
 pub use authorizer::{
     Attributes, Authorizer, Decision, Mode, NonResourceRule, ResourceRule, SystemMasters, UserRules, Verdict, aggregate,
 };
+pub use cache::ExpiringCache;
 pub use forbidden::{authorize_info, decide, escape, refusal_of};
 pub use header::header_text;
 pub use user::{User, node_of_name, service_account_of_name};

@@ -10,29 +10,36 @@
 mod headers;
 mod metrics;
 mod mode;
-mod recent;
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
+    time::Instant,
+};
 
 use apimachinery::{meta::status::Status, request::RequestInfo};
 use audit::Layer;
-use auth::{Authorizer, User};
+use auth::{Authorizer, ExpiringCache, User};
 
 use self::{
     headers::Form,
     metrics::ImpersonationMetrics,
     mode::{Attempt, Mode},
-    recent::Recent,
 };
 use super::{Pipeline, StepRecorder, Stop, deadline};
 use crate::{metrics::PipelineStep, request::Request};
+
+/// The number of users whose last mode is kept (same as upstream).
+const CAPACITY: usize = 10_000;
 
 /// The settings and state for authorizing impersonation.
 pub struct Impersonation {
     /// Whether the constrained modes are tried (the ConstrainedImpersonation gate).
     constrained: bool,
     /// The mode that each user last used. Most stick to one, so it is tried first.
-    last: Recent<Mode>,
+    last: ExpiringCache<Mode>,
+    /// Makes the keys of `last`, which are short whatever the names. A collision only changes the order of attempts.
+    hasher: RandomState,
     metrics: ImpersonationMetrics,
 }
 
@@ -56,7 +63,12 @@ pub(super) async fn step(
 impl Impersonation {
     /// Creates the step and registers its metrics in `registry`.
     pub fn new(constrained: bool, registry: &prometheus::Registry) -> Self {
-        Impersonation { constrained, last: Recent::default(), metrics: ImpersonationMetrics::new(registry) }
+        Impersonation {
+            constrained,
+            last: ExpiringCache::new(CAPACITY),
+            hasher: RandomState::new(),
+            metrics: ImpersonationMetrics::new(registry),
+        }
     }
 
     /// Removes the impersonation headers from the request and, if authorized, replaces its user.
@@ -95,7 +107,8 @@ impl Impersonation {
         if !self.constrained {
             return Ok((Mode::Legacy, attempt(Mode::Legacy).check().await?));
         }
-        let last = self.last.get(&requestor.name);
+        let key = self.hasher.hash_one(&requestor.name).to_ne_bytes();
+        let last = self.last.get(&key);
         let others = Mode::ALL.into_iter().filter(|mode| Some(*mode) != last);
         let mut refusal = None;
         for mode in last.into_iter().chain(others) {
@@ -105,7 +118,7 @@ impl Impersonation {
             match attempt(mode).check().await {
                 Ok(user) => {
                     if Some(mode) != last {
-                        self.last.set(&requestor.name, mode);
+                        self.last.insert_without_ttl(&key, mode);
                     }
                     return Ok((mode, user));
                 }

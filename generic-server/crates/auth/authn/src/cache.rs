@@ -3,24 +3,24 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, RwLock},
-    time::{Duration, Instant as StdInstant},
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
 use apimachinery::Str;
 use async_trait::async_trait;
+use auth::ExpiringCache;
 use aws_lc_rs::{
     hmac,
     rand::{SecureRandom as _, SystemRandom},
 };
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::sync::OnceCell;
 
 use crate::{TokenAuthenticator, TokenError, TokenOwner};
 
-const SHARDS: usize = 32;
-/// The maximum number of results per shard.
-const PER_SHARD: usize = 1024;
+/// The number of results that are kept.
+const CAPACITY: usize = 32_768;
 /// The timeout for authenticating a token.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,7 +36,7 @@ pub struct CachedTokens {
     /// The TTL of unauthenticated results. Errors are never cached.
     failure_ttl: Duration,
     hash: hmac::Key,
-    shards: [RwLock<HashMap<Key, (Verdict, Instant)>>; SHARDS],
+    verdicts: ExpiringCache<Verdict>,
     judging: Mutex<HashMap<Key, Arc<OnceCell<Verdict>>>>,
     metrics: CacheMetrics,
 }
@@ -76,7 +76,7 @@ impl CacheMetrics {
         metrics
     }
 
-    fn request(&self, kept: bool, since: StdInstant) {
+    fn request(&self, kept: bool, since: Instant) {
         let status = [if kept { "hit" } else { "miss" }];
         self.requests.with_label_values(&status).inc();
         self.durations.with_label_values(&status).observe(since.elapsed().as_secs_f64());
@@ -121,7 +121,7 @@ impl CachedTokens {
             success_ttl,
             failure_ttl,
             hash: hmac::Key::new(hmac::HMAC_SHA256, &secret),
-            shards: Default::default(),
+            verdicts: ExpiringCache::new(CAPACITY),
             judging: Mutex::default(),
             metrics,
         })
@@ -140,36 +140,13 @@ impl CachedTokens {
         context.sign().as_ref().try_into().expect("SHA-256 has 32 bytes")
     }
 
-    fn kept(&self, key: &Key) -> Option<Verdict> {
-        let shard = self.shard(key).read().unwrap_or_else(PoisonError::into_inner);
-        let (verdict, until) = shard.get(key)?;
-        (Instant::now() < *until).then(|| verdict.clone())
-    }
-
     fn keep(&self, key: Key, verdict: &Verdict) {
         let ttl = match verdict {
             Ok(Some(_)) => self.success_ttl,
             Ok(None) => self.failure_ttl,
             Err(_) => return,
         };
-        if ttl.is_zero() {
-            return;
-        }
-        let now = Instant::now();
-        let mut shard = self.shard(&key).write().unwrap_or_else(PoisonError::into_inner);
-        if shard.len() >= PER_SHARD {
-            shard.retain(|_, (_, until)| now < *until);
-        }
-        if shard.len() >= PER_SHARD {
-            // Evict arbitrary entries; tokens still in use are authenticated again.
-            let some: Vec<Key> = shard.keys().take(PER_SHARD / 4).copied().collect();
-            some.iter().for_each(|held| drop(shard.remove(held)));
-        }
-        shard.insert(key, (verdict.clone(), now + ttl));
-    }
-
-    fn shard(&self, key: &Key) -> &RwLock<HashMap<Key, (Verdict, Instant)>> {
-        &self.shards[usize::from(key[0]) % SHARDS]
+        self.verdicts.insert(&key, verdict.clone(), ttl);
     }
 
     async fn judge(&self, token: &str, audiences: Option<&[Str]>) -> Verdict {
@@ -202,9 +179,9 @@ impl CachedTokens {
 #[async_trait]
 impl TokenAuthenticator for CachedTokens {
     async fn authenticate(&self, token: &str, audiences: Option<&[Str]>) -> Verdict {
-        let started = StdInstant::now();
+        let started = Instant::now();
         let key = self.key(token, audiences);
-        if let Some(verdict) = self.kept(&key) {
+        if let Some(verdict) = self.verdicts.get(&key) {
             self.metrics.request(true, started);
             return verdict;
         }
@@ -217,7 +194,7 @@ impl TokenAuthenticator for CachedTokens {
         let leaving = Leaving { cache: self, key };
         let verdict = cell.get_or_init(|| async {
             // Another request may have filled the cache first.
-            match self.kept(&key) {
+            match self.verdicts.get(&key) {
                 Some(verdict) => verdict,
                 None => self.judge(token, audiences).await,
             }

@@ -9,7 +9,6 @@
 //! ```
 
 mod abac;
-mod cache;
 mod chain;
 mod conditions;
 pub mod config;
@@ -18,7 +17,7 @@ mod review;
 mod webhook;
 
 pub use abac::{Abac, PolicyFault, PolicyFileError};
-pub use cache::ExpiringCache;
+pub use auth::ExpiringCache;
 pub use cel::SelectorSupport;
 pub use chain::{Authorizers, AuthorizersError, ReloadableAuthorizer};
 pub use conditions::Conditions;

@@ -4,11 +4,10 @@ use std::time::{Duration, Instant};
 
 use apimachinery::{Str, Value, codec::json, schema::DecodeError};
 use async_trait::async_trait;
-use auth::{Attributes, Authorizer, Decision, User, UserRules, Verdict};
+use auth::{Attributes, Authorizer, Decision, ExpiringCache, User, UserRules, Verdict};
 use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 
 use super::{
-    cache::ExpiringCache,
     conditions::Conditions,
     metrics::WebhookMetrics,
     review::{GROUP, KIND, ReviewVersion, review, spec},
