@@ -89,12 +89,14 @@ pub struct ControllerOptions<'a> {
 
 /// Builds the tasks for the selected controllers. Returns an empty list if none are selected. The token
 /// controller needs a key, and so is left out: see [`build_signing`].
+#[deprecated(note = "use `build_reloading`")]
 pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
     let (_, root_ca) = watch::channel(options.root_ca.clone());
     tasks(options, None, &root_ca)
 }
 
 /// Like [`build`], but includes the controller that fills in token Secrets, signed with these keys.
+#[deprecated(note = "use `build_reloading`")]
 pub fn build_signing(options: ControllerOptions<'_>, token_keys: KeySource) -> Vec<Task> {
     let (_, root_ca) = watch::channel(options.root_ca.clone());
     build_reloading(options, token_keys, root_ca)

@@ -98,6 +98,8 @@ pub(crate) fn failure_status(body: &[u8]) -> Option<Value> {
 ///
 /// # Errors
 /// The body is malformed or of the wrong kind.
+#[deprecated(note = "use `decode_review`")]
+#[allow(deprecated, reason = "both are")]
 pub fn read(body: &[u8], asked: ReviewKind<'_>) -> Result<Value, AnswerError> {
     read_by(body, asked, KnownKinds::Admission)
 }
@@ -106,6 +108,7 @@ pub fn read(body: &[u8], asked: ReviewKind<'_>) -> Result<Value, AnswerError> {
 ///
 /// # Errors
 /// See [`read`].
+#[deprecated(note = "use `decode_review`")]
 pub fn read_by(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result<Value, AnswerError> {
     let document = read_document(body)?;
     let (api_version, kind) = declared_type(&document)?;
@@ -173,6 +176,7 @@ pub enum MemberType {
 ///
 /// # Errors
 /// Reports the first field with the wrong type.
+#[deprecated(note = "use `decode_review`")]
 pub fn check_response(review: &Value, name: &str, members: &[(&str, MemberType)]) -> Result<(), WrongType> {
     check_part(review, "response", name, &format!("v1.{name}Response"), members)
 }
@@ -181,6 +185,7 @@ pub fn check_response(review: &Value, name: &str, members: &[(&str, MemberType)]
 ///
 /// # Errors
 /// Reports the first field with the wrong type.
+#[deprecated(note = "use `decode_review`")]
 pub fn check_members(
     document: &Value,
     member: &str,
@@ -228,6 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[allow(deprecated, reason = "it must keep working")]
     fn an_answer_is_of_the_kind_that_was_asked() {
         let asked = ReviewKind { group: "admission.k8s.io", version: "v1", kind: "AdmissionReview" };
         let check = |body: &str, expect: Result<(), &str>| {

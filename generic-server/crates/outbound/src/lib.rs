@@ -53,10 +53,9 @@ mod tls;
 mod webhook;
 mod webhook_users;
 
-pub use answer::{
-    AnswerError, KnownKinds, MemberType, Reply, ReviewKind, check_members, check_response, decode as decode_review,
-    read as read_review, read_by as read_review_by, stated_kind,
-};
+pub use answer::{AnswerError, KnownKinds, MemberType, Reply, ReviewKind, decode as decode_review, stated_kind};
+#[allow(deprecated, reason = "released")]
+pub use answer::{check_members, check_response, read as read_review, read_by as read_review_by};
 pub use backoff::Backoff;
 pub use body::{OutboundBody, full};
 pub use certificates::{Asker, ServerCertificates};

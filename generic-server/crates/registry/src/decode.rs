@@ -29,6 +29,7 @@ pub const NO_SCALE: &str =
     "no kind is registered for the type v1.Scale in scheme \"pkg/apiserver/customresource_handler.go:781\"";
 
 /// Decodes a body as the row's type and collects strict decoding errors.
+#[deprecated(note = "use `decode_with_warnings`")]
 pub fn decode_object(
     bytes: &Bytes,
     media: Media,

@@ -69,6 +69,7 @@ impl StorageVersionPublisher {
 
     /// Returns a server that answers 503 to writes of a resource whose version is not published yet, and passes all
     /// else to `delegate`.
+    #[deprecated(note = "use `guarding`")]
     pub fn guard(&self, delegate: Arc<GenericServer>) -> Arc<GenericServer> {
         self.guarding(delegate).build()
     }

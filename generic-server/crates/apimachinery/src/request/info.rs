@@ -81,6 +81,7 @@ impl RequestInfo {
     }
 
     /// Returns whether the request names one object rather than a collection.
+    #[deprecated(note = "use `verb` and `subresource`")]
     pub fn has_name_in_path(&self) -> bool {
         !matches!(self.verb, Verb::List | Verb::Watch | Verb::DeleteCollection | Verb::Create)
             || !self.subresource.is_empty()

@@ -29,6 +29,7 @@ pub use lazy::LazySchema;
 pub use pattern::Pattern;
 pub use prune::{prune, prune_part};
 pub use stored::decode_stored;
+#[allow(deprecated, reason = "released")]
 pub use strict::in_document_order;
 pub use types::*;
 pub use validate::{

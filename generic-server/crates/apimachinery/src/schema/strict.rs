@@ -6,6 +6,7 @@ use crate::json;
 
 /// Sorts strict decoding errors (`duplicate field "a.b"`, `unknown field "c"`) by position in the JSON, as upstream's
 /// decoder encounters them: duplicates at the second occurrence, unknown fields at the first. Other errors sort first.
+#[deprecated(note = "`registry::decode` orders its own errors")]
 pub fn in_document_order(text: &[u8], mut errors: Vec<String>) -> Vec<String> {
     if errors.len() > 1 {
         let mut scan = Scan { text, at: 0, path: String::new(), met: HashMap::new() };
@@ -126,6 +127,7 @@ impl Scan<'_> {
 }
 
 #[cfg(test)]
+#[allow(deprecated, reason = "it must keep working")]
 mod tests {
     use super::*;
 

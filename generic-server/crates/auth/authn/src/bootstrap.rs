@@ -43,6 +43,7 @@ pub struct BootstrapTokens {
 
 impl BootstrapTokens {
     /// Creates an authenticator that looks up secrets with `find`, for a server with these audiences.
+    #[deprecated(note = "use `with_secrets`")]
     pub fn new(audiences: Arc<[Str]>, find: FindSecret) -> Self {
         Self::with_secrets(audiences, find)
     }

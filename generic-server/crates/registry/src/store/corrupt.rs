@@ -79,6 +79,7 @@ impl Lister {
     }
 
     /// Rejects with 422 unless the object `name` exists and is unreadable.
+    #[deprecated(note = "a deletion makes this check itself")]
     pub async fn check_unreadable(&self, namespace: &str, name: &str) -> Result<(), Status> {
         self.unreadable_entry(namespace, name).await.map(drop)
     }

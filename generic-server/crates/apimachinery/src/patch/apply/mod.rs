@@ -110,7 +110,7 @@ impl ResetFields {
 /// The manager and context of a write.
 #[derive(Clone, Copy)]
 pub struct Write<'a> {
-    /// The field manager's name: see [`manager_name`].
+    /// The field manager's name.
     pub manager: &'a str,
     /// The subresource that is written; empty for the object itself.
     pub subresource: &'a str,
@@ -155,6 +155,7 @@ impl ApplyError {
 }
 
 /// Returns the manager of a request: the `fieldManager` parameter, or else the User-Agent up to its first slash.
+#[deprecated(note = "`registry::options::WriteOptions::read` finds the manager")]
 pub fn manager_name(field_manager: &str, user_agent: &str) -> String {
     if !field_manager.is_empty() {
         return field_manager.to_owned();

@@ -492,6 +492,7 @@ fn unchanged_objects_keep_their_times() {
 }
 
 #[test]
+#[allow(deprecated, reason = "it must keep working")]
 fn the_manager_comes_from_the_user_agent() {
     assert_eq!(manager_name("given", "kubectl/v1.36"), "given");
     assert_eq!(manager_name("", "kubectl/v1.36 (linux)"), "kubectl");

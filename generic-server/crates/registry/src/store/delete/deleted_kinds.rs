@@ -55,6 +55,7 @@ impl Lister {
 
     /// Returns whether an owner's CRD was deleted after revision `since`, and the store has nothing in the owner's
     /// place. `namespace` is that of the dependent.
+    #[deprecated(note = "use `is_deleted_with_kind_after`")]
     pub async fn is_deleted_with_kind(
         &self,
         kind: (&str, &str),
