@@ -1,6 +1,5 @@
 //! Serves custom resources. Each served version of a CRD is one row in the resource table, and all share one registry.
 
-mod columns;
 mod conversion;
 mod conversion_response;
 mod create_gate;

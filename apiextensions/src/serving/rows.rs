@@ -12,7 +12,7 @@ use apimachinery::{
     request::{Verb, Verbs},
 };
 use generic_server::{
-    custom::{CustomStrategy, storage_hash},
+    custom::{Columns, CustomStrategy, storage_hash},
     discovery::compare_versions,
     openapi::{Published, RowParts},
     table::TableEntry,
@@ -22,7 +22,7 @@ use registry::{
     resource::{Availability, Converter, Deprecation, Resource, SelectableField, UnknownField},
 };
 
-use super::{columns::Columns, conversion::Rename, schemas::Schemas, webhook::Webhook};
+use super::{conversion::Rename, schemas::Schemas, webhook::Webhook};
 use crate::definition::{Definition, Names, Version};
 
 /// The grace period for in-flight requests on a replaced registry.
@@ -74,7 +74,7 @@ pub(super) fn rows(
             storage_version: GroupVersion::new(group.clone(), stored_version.clone()),
             conversion,
             strategy: strategy.clone(),
-            printer: Arc::new(Columns::of(version)),
+            printer: Arc::new(Columns::of(version.list("additionalPrinterColumns"))),
             selectable_fields: fields_of(version, &fields),
             unknown_field: UnknownField::Unsupported,
             deprecation: deprecation(&group, version, &names.kind, best.as_ref())

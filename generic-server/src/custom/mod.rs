@@ -2,12 +2,14 @@
 //! Rust types in [`resource`](crate::resource).
 
 pub mod cel;
+mod columns;
 mod scale;
 mod strategy;
 
 use apimachinery::{Str, meta::GvkRef};
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+pub use columns::Columns;
 pub use scale::{ScalePaths, go_type};
 pub use strategy::{CustomStrategy, CustomVersion, Hooks};
 

@@ -12,7 +12,7 @@ use apimachinery::{
         field_error::{FieldError, FieldErrorKind},
         validation::validate_object_meta,
     },
-    patch::apply::ResetFields,
+    patch::apply::{ResetFields, Versions},
     request::Verbs,
     schema,
     schema::{LazySchema, Schema},
@@ -27,6 +27,7 @@ pub struct CustomStrategy {
     traits: KindTraits,
     versions: Vec<CustomVersion>,
     refuse_create: Box<dyn Fn() -> Option<&'static str> + Send + Sync>,
+    conversions: Option<Arc<dyn Versions + Send + Sync>>,
 }
 
 /// The rules of one version.
@@ -41,6 +42,8 @@ pub struct CustomVersion {
     pub scale: Option<ScalePaths>,
     /// The rules that are code.
     pub hooks: Option<Arc<dyn Hooks>>,
+    /// The schema by which strategic merge patches apply, if they do.
+    pub strategic_schema: Option<LazySchema>,
     props: Box<dyn Fn() -> Option<Value> + Send + Sync>,
     /// Its `x-kubernetes-validations`, compiled on first use.
     rules: OnceLock<Option<RuleTree>>,
@@ -55,7 +58,9 @@ pub trait Hooks: Send + Sync {
     fn validate(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>);
 
     /// Converts an object to the storage version, if this is another one. That version's rules then apply too.
-    fn to_storage(&self, object: &Value) -> Option<Value>;
+    fn to_storage(&self, _object: &Value) -> Option<Value> {
+        None
+    }
 }
 
 impl CustomStrategy {
@@ -70,7 +75,12 @@ impl CustomStrategy {
             allows_unconditional_update: false,
             ..KindTraits::PLAIN
         };
-        CustomStrategy { traits, versions, refuse_create: Box::new(refuse_create) }
+        CustomStrategy { traits, versions, refuse_create: Box::new(refuse_create), conversions: None }
+    }
+
+    /// Sets the conversions that field management uses, instead of the rows'.
+    pub(crate) fn converting(self, conversions: Arc<dyn Versions + Send + Sync>) -> Self {
+        CustomStrategy { conversions: Some(conversions), ..self }
     }
 
     /// Returns the status and scale subresources of a kind in one version.
@@ -98,20 +108,28 @@ impl CustomStrategy {
         self.versions.iter().find(|r| r.version == version)
     }
 
+    /// Returns the errors under one version's rules.
+    pub(crate) fn errors_in(
+        &self,
+        version: &str,
+        subresource: &str,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Vec<FieldError> {
+        self.rules(version).map_or_else(Vec::new, |rules| match old {
+            None => rules.create(new),
+            Some(old) if subresource == "status" => rules.status(new, old),
+            Some(old) => rules.update(new, old),
+        })
+    }
+
     /// Returns the errors under the request's version or, if there are none, under the storage version.
     fn errors(&self, cx: &WriteContext<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let check = |rules: &CustomVersion, new: &Value, old: Option<&Value>| match old {
-            None => rules.create(new),
-            Some(old) if cx.subresource == "status" => rules.status(new, old),
-            Some(old) => rules.update(new, old),
-        };
-        let Some(rules) = self.rules(cx.version) else { return Vec::new() };
-        let errors = check(rules, new, old);
-        let to_storage = |object| rules.hooks.as_ref()?.to_storage(object);
+        let errors = self.errors_in(cx.version, cx.subresource, new, old);
+        let to_storage = |object| self.rules(cx.version)?.hooks.as_ref()?.to_storage(object);
         let Some(stored) = errors.is_empty().then(|| to_storage(new)).flatten() else { return errors };
-        let version =
-            stored.str_at(&["apiVersion"]).and_then(|api_version| self.rules(api_version.rsplit('/').next()?));
-        version.map_or(errors, |rules| check(rules, &stored, old.and_then(to_storage).as_ref()))
+        let version = stored.str_at(&["apiVersion"]).and_then(|api_version| api_version.rsplit('/').next());
+        self.errors_in(version.unwrap_or_default(), cx.subresource, &stored, old.and_then(to_storage).as_ref())
     }
 
     fn apply_hooks(&self, cx: &WriteContext<'_>, object: &mut Value) {
@@ -136,6 +154,7 @@ impl CustomVersion {
             has_status: false,
             scale: None,
             hooks: None,
+            strategic_schema: None,
             props: Box::new(props),
             rules: OnceLock::new(),
         }
@@ -238,10 +257,10 @@ impl Strategy for CustomStrategy {
     }
 
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {
-        self.apply_hooks(cx, object);
         if self.guards_status(cx) {
             object.make_object().remove("status");
         }
+        self.apply_hooks(cx, object);
     }
 
     fn validate(&self, cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {
@@ -249,15 +268,10 @@ impl Strategy for CustomStrategy {
     }
 
     fn prepare_update(&self, cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
-        self.apply_hooks(cx, new);
-        if !self.guards_status(cx) {
-            return;
+        if self.guards_status(cx) {
+            set_status(new, old.get("status").cloned());
         }
-        let object = new.make_object();
-        match old.get("status") {
-            Some(status) => object.insert("status", status.clone()),
-            None => object.remove("status"),
-        };
+        self.apply_hooks(cx, new);
     }
 
     fn validate_update(&self, cx: &WriteContext<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -265,7 +279,7 @@ impl Strategy for CustomStrategy {
     }
 
     /// Keeps only the status and the managed fields from a status update.
-    fn prepare_status_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+    fn prepare_status_update(&self, cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         let status = new.get("status").cloned();
         let managed = new.at(&["metadata", "managedFields"]).cloned();
         *new = old.clone();
@@ -275,11 +289,12 @@ impl Strategy for CustomStrategy {
                 new.remove_at(&["metadata", "managedFields"]);
             }
         }
-        let object = new.make_object();
-        match status {
-            Some(status) => object.insert("status", status),
-            None => object.remove("status"),
-        };
+        set_status(new, status);
+        if let Some(hooks) = self.rules(cx.version).and_then(|rules| rules.hooks.as_ref()) {
+            let mut defaulted = new.clone();
+            hooks.default(&mut defaulted);
+            set_status(new, defaulted.get("status").cloned());
+        }
     }
 
     fn prepare_subresource_update(&self, cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
@@ -316,9 +331,25 @@ impl Strategy for CustomStrategy {
         }
     }
 
+    fn versions(&self) -> Option<&dyn Versions> {
+        Some(&**self.conversions.as_ref()?)
+    }
+
+    fn strategic_schema(&self, version: &str) -> Option<&Schema> {
+        self.rules(version)?.strategic_schema.as_deref()
+    }
+
     fn refuse_create(&self) -> Option<&'static str> {
         (self.refuse_create)()
     }
+}
+
+fn set_status(object: &mut Value, status: Option<Value>) {
+    let object = object.make_object();
+    match status {
+        Some(status) => object.insert("status", status),
+        None => object.remove("status"),
+    };
 }
 
 /// Returns warnings for finalizers without a domain.

@@ -39,7 +39,8 @@ pub(super) enum PatchType {
 }
 
 impl PatchType {
-    const CUSTOM: [&str; 4] = [
+    const CUSTOM: [&str; 5] = [
+        "application/strategic-merge-patch+json",
         "application/json-patch+json",
         "application/merge-patch+json",
         "application/apply-patch+yaml",
@@ -49,18 +50,21 @@ impl PatchType {
     pub(super) fn read(request: &Request, row: &Resource) -> Result<Self, Status> {
         let content_type = request.header(http::header::CONTENT_TYPE);
         let essence = content_type.unwrap_or("").split(';').next().unwrap_or("").trim();
+        let is_strategic = row.built_in || row.strategy.strategic_schema(&row.version).is_some();
         match essence {
             "application/json-patch+json" => Ok(PatchType::Json),
             "application/merge-patch+json" => Ok(PatchType::Merge),
-            "application/strategic-merge-patch+json" if row.built_in => Ok(PatchType::Strategic),
+            "application/strategic-merge-patch+json" if is_strategic => Ok(PatchType::Strategic),
             "application/apply-patch+yaml" => Ok(PatchType::Apply(Media::Yaml)),
             "application/apply-patch+cbor" if request.serves_cbor() => Ok(PatchType::Apply(Media::Cbor)),
             _ if row.built_in => {
                 let text = "415: Unsupported Media Type";
                 Err(Status::new(415, "UnsupportedMediaType", text).with_details(Details::default()))
             }
-            _ if request.serves_cbor() => Err(Status::unsupported_media_type(&Self::CUSTOM)),
-            _ => Err(Status::unsupported_media_type(&Self::CUSTOM[..3])),
+            _ => {
+                let taken = usize::from(!is_strategic)..Self::CUSTOM.len() - usize::from(!request.serves_cbor());
+                Err(Status::unsupported_media_type(&Self::CUSTOM[taken]))
+            }
         }
     }
 
@@ -237,6 +241,15 @@ struct Patch<'a> {
 }
 
 impl Patch<'_> {
+    fn patched(&self, current: &Value) -> Result<Value, Status> {
+        let (row, document) = (self.row, &self.document);
+        let strategic = row.strategy.strategic_schema(&row.version).filter(|_| document.kind == PatchType::Strategic);
+        let Some(schema) = strategic else { return document.applied_to(current, &row.schema) };
+        let versions = row.strategy.versions();
+        let switched = versions.and_then(|all| all.without_replaced_variants(current, &document.patch, &row.version));
+        document.applied_to(switched.as_ref().unwrap_or(current), schema)
+    }
+
     /// Checks that a built-in object still decodes as its kind after its JSON is patched. A missing kind defaults to
     /// the original; without an apiVersion, only those two members are recognized.
     fn of_built_in_kind(&self, mut patched: Value) -> Result<Value, Status> {
@@ -339,7 +352,7 @@ impl Change for Patch<'_> {
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         let Some(current) = current else { return Ok(None) };
         let row = self.row;
-        let patched = self.document.applied_to(current, &row.schema)?;
+        let patched = self.patched(current)?;
         self.document.judge(&patched, self.unknown_elsewhere(&patched), warnings)?;
         let patched = self.of_its_kind(patched)?;
         let kind = row.gvk();

@@ -220,8 +220,9 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
             match frames.selected(event).await {
                 Ok(Some(frame)) => break (frame, ends_list),
                 Ok(None) => {}
-                // A failed remote conversion ends the watch, as upstream's cache for that version would.
-                Err(status) if frames.view.is_remote() => {
+                // A failed remote conversion ends the watch, as upstream's cache for that version would. A
+                // local one would fail again where the client resumes.
+                Err(status) if frames.view.is_remote() && frames.entry.row.strategy.versions().is_none() => {
                     tracing::warn!(
                         resource = %frames.lister.group_resource(),
                         error = status.message,

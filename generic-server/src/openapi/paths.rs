@@ -450,6 +450,7 @@ fn body_types(row: &Resource, action: &str) -> &'static [&'static str] {
     ];
     match (action, row.built_in) {
         ("patch", true) => PATCHES,
+        ("patch", false) if row.strategy.strategic_schema(&row.version).is_some() => PATCHES,
         ("patch", false) => &PATCHES[..3],
         (_, true) => &["*/*"],
         (_, false) => &[JSON, YAML],

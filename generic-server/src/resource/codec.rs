@@ -1,19 +1,23 @@
 //! Converts between Rust values and the server's objects, and between the versions of a resource.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
-    sync::Arc,
+    any::Any,
+    collections::{BTreeMap, HashSet},
+    fmt::Display,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, Once},
 };
 
 use apimachinery::{
     Str, Value,
     codec::json,
     meta::{
-        GroupVersionKind,
+        GroupVersionKind, Meta,
         field_error::{BadValue, FieldError},
         status::Status,
     },
-    schema::{self, LazySchema, structural, structural::CheckOptions},
+    patch::apply::{ConvertError, Versions},
+    schema::{self, LazySchema, Schema, structural, structural::CheckOptions},
     value::Path,
 };
 use async_trait::async_trait;
@@ -21,8 +25,14 @@ use registry::resource::RemoteConversion;
 use schemars::{JsonSchema, generate::SchemaSettings};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{error::DefinitionFault, structural::translate};
-use crate::custom::{Hooks, cel};
+use super::{
+    error::DefinitionFault,
+    metadata::{self, Author},
+    quantity, strategic,
+    structural::translate,
+    variants,
+};
+use crate::custom::cel;
 
 /// The fields that the server describes and fills in itself.
 const OWN_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
@@ -60,6 +70,12 @@ pub(super) struct TypeInfo {
     /// Its structural schema, as a CRD would have it.
     pub(super) props: Value,
     pub(super) schema: LazySchema,
+    /// The schema by which strategic merge patches apply.
+    pub(super) strategic: LazySchema,
+    /// Its JSON Schema, which still has the variants of enums.
+    pub(super) source: Value,
+    /// Whether the log says already that values lose a field.
+    warned: Once,
     /// The server's own fields that it refuses to deserialize.
     refused: Vec<&'static str>,
 }
@@ -78,7 +94,12 @@ impl TypeInfo {
         if let Some(required) = root.get_mut("required").and_then(serde_json::Value::as_array_mut) {
             required.retain(|field| !OWN_FIELDS.iter().any(|own| field == own));
         }
-        let props = Value::from(translate(&root).map_err(|_| DefinitionFault::Recursive(name.clone()))?);
+        let mut props = translate(&root).map_err(|_| DefinitionFault::Recursive(name.clone()))?;
+        quantity::constrain(&mut props, &SchemaSettings::draft2020_12().into_generator().into_root_schema_for::<T>());
+        Self::checked(name, Value::from(props), Value::from(root), refused)
+    }
+
+    fn checked(name: String, props: Value, source: Value, refused: Vec<&'static str>) -> Result<Self, DefinitionFault> {
         let is_struct = props.str_at(&["type"]) == Some("object") && props.get("additionalProperties").is_none();
         if !is_struct || props.get("nullable").is_some() {
             return Err(DefinitionFault::NotAStruct(name));
@@ -92,7 +113,10 @@ impl TypeInfo {
         if !checked.errors.is_empty() {
             return Err(DefinitionFault::InvalidSchema { name, errors: checked.errors });
         }
-        Ok(TypeInfo { name, props, schema: schema.into(), refused })
+        let props = strategic::described(&props);
+        let described = props.clone();
+        let strategic = LazySchema::new(move || strategic::schema(&described));
+        Ok(TypeInfo { name, props, schema: schema.into(), strategic, source, warned: Once::new(), refused })
     }
 
     /// Deserializes an object. The error names the field that does not fit.
@@ -109,16 +133,45 @@ impl TypeInfo {
     }
 
     /// Serializes a value as an object of a kind.
-    pub(super) fn encode<T: Serialize>(&self, value: &T, kind: &GroupVersionKind) -> Result<Value, Status> {
-        let unusable =
-            |why: &dyn std::fmt::Display| Status::internal_error(format!("cannot serialize a {}: {why}", self.name));
+    pub(super) fn encode<T: Object>(&self, value: &T, kind: &GroupVersionKind) -> Result<Value, Status> {
+        Ok(self.logging_loss(self.encoded(value, kind).map_err(Status::internal_error)?))
+    }
+
+    fn encoded<T: Object>(&self, value: &T, kind: &GroupVersionKind) -> Result<Encoded, FieldError> {
+        let unusable = |why: &dyn Display| FieldError::internal("", format!("cannot serialize a {}: {why}", self.name));
         let text = serde_json::to_vec(value).map_err(|why| unusable(&why))?;
         let mut object = json::decode(&text).map_err(|why| unusable(&why))?;
         object.set(&["apiVersion"], format!("{}/{}", kind.group, kind.version));
         object.set(&["kind"], kind.kind.clone());
-        schema::read_custom(&self.schema, &mut object).map_err(|why| unusable(&why))?;
-        Ok(object)
+        let pruned = schema::read_custom(&self.schema, &mut object).map_err(|why| unusable(&why))?;
+        if pruned.is_empty() {
+            return Ok(Encoded { object, lost: None });
+        }
+        // A pruned field is not lost if it deserializes to the same value.
+        let tree = |value: &T| serde_json::to_value(value).unwrap_or_default();
+        let (given, kept) = (tree(value), self.decode(&object).map(|value| tree(&value)).unwrap_or_default());
+        let lost = pruned.into_iter().find(|path| {
+            let pointer = format!("/{}", path.replace(['.', '['], "/").replace(']', ""));
+            given.pointer(&pointer) != kept.pointer(&pointer)
+        });
+        Ok(Encoded { object, lost })
     }
+
+    fn logging_loss(&self, Encoded { object, lost }: Encoded) -> Value {
+        if let Some(field) = lost {
+            self.warned.call_once(|| {
+                tracing::warn!(r#type = %self.name, %field, "dropped a field that is not in the type's schema");
+            });
+        }
+        object
+    }
+}
+
+/// A value as an object.
+struct Encoded {
+    object: Value,
+    /// A field that had a value, but is not in the schema.
+    lost: Option<String>,
 }
 
 pub(super) type Defaulting<T> = Arc<dyn Fn(&mut T) + Send + Sync>;
@@ -128,17 +181,29 @@ pub(super) type Validation<T> = Arc<dyn Fn(&T, Option<&T>) -> Vec<FieldError> + 
 pub(super) struct Conversions<T> {
     pub(super) describe: fn() -> Result<TypeInfo, DefinitionFault>,
     read: fn(&TypeInfo, &Value) -> Result<T, FieldError>,
-    write: fn(&TypeInfo, T, &GroupVersionKind) -> Result<Value, Status>,
+    write: fn(&TypeInfo, T, &GroupVersionKind) -> Result<Encoded, FieldError>,
+    /// Deserializes and serializes an object, without a conversion.
+    echo: fn(&TypeInfo, &Value, &GroupVersionKind) -> Option<Value>,
 }
 
 impl<T> Conversions<T> {
-    pub(super) fn of<V: Object + From<T> + Into<T>>() -> Self {
+    pub(super) fn of<V>() -> Self
+    where
+        V: Object + TryFrom<T, Error: Display + 'static> + TryInto<T, Error: Display + 'static>,
+    {
         Conversions {
             describe: TypeInfo::of::<V>,
-            read: |info, object| info.decode::<V>(object).map(Into::into),
-            write: |info, value, kind| info.encode(&V::from(value), kind),
+            read: |info, object| info.decode::<V>(object)?.try_into().map_err(refusal),
+            write: |info, value, kind| info.encoded(&V::try_from(value).map_err(refusal)?, kind),
+            echo: |info, object, kind| Some(info.encoded(&info.decode::<V>(object).ok()?, kind).ok()?.object),
         }
     }
+}
+
+/// Returns the error of a conversion, which names a field if it is a [`FieldError`].
+fn refusal<E: Display + 'static>(error: E) -> FieldError {
+    let own = (&error as &dyn Any).downcast_ref::<FieldError>().cloned();
+    own.unwrap_or_else(|| FieldError::invalid("", BadValue::Omitted, format!("conversion failed: {error}")))
 }
 
 /// One version of a resource whose type is `T`.
@@ -153,9 +218,17 @@ pub(super) struct Codec<T> {
 }
 
 impl<T> Codec<T> {
+    /// Returns the value of an object in this version, without defaulting.
+    fn decode(&self, object: &Value) -> Result<T, FieldError> {
+        (self.conversions.read)(&self.info, object)
+    }
+
     /// Returns the defaulted value of an object in this version.
     pub(super) fn read(&self, object: &Value) -> Result<T, FieldError> {
-        let mut value = (self.conversions.read)(&self.info, object)?;
+        if let Some(storage) = &self.storage {
+            return storage.read(&self.in_storage_version(object)?);
+        }
+        let mut value = self.decode(object)?;
         if let Some(defaulting) = &self.defaulting {
             defaulting(&mut value);
         }
@@ -164,102 +237,120 @@ impl<T> Codec<T> {
 
     /// Returns a value as an object in this version.
     pub(super) fn write(&self, value: T) -> Result<Value, Status> {
-        (self.conversions.write)(&self.info, value, &self.kind)
+        let encoded = (self.conversions.write)(&self.info, value, &self.kind);
+        Ok(self.info.logging_loss(encoded.map_err(Status::internal_error)?))
     }
 
-    /// Like [`Self::write`], with the metadata of the object that the value was read from. Only labels and annotations
-    /// are taken from the value, and none are removed, because its type need not hold them.
+    /// Returns what this version's type keeps of an object.
+    pub(super) fn echo(&self, object: &Value) -> Option<Value> {
+        (self.conversions.echo)(&self.info, object, &self.kind)
+    }
+
+    /// Like [`Self::write`], for a value that a function has changed since it was read from `source`.
     pub(super) fn rewrite(&self, value: T, source: &Value) -> Result<Value, Status> {
-        let mut object = self.write(value)?;
-        let mut metadata = source.get("metadata").cloned().unwrap_or_else(Value::object);
-        for map in ["labels", "annotations"] {
-            for (key, text) in object.at(&["metadata", map]).and_then(Value::as_object).into_iter().flatten() {
-                metadata.set(&[map, key], text.clone());
-            }
+        let mut object = self.written(value, self, source, Author::Edit).map_err(Status::internal_error)?;
+        if Meta::of(source).is_terminating() && self.defaulting.is_some() {
+            // Reading applied the defaults, but a finalizer among them would come too late.
+            let late = self.read(source).ok().and_then(|value| self.write(value).ok()).unwrap_or_default();
+            let known: HashSet<&str> = Meta::of(source).finalizers().collect();
+            metadata::retain_finalizers(&mut object, |name| {
+                known.contains(name) || !Meta::of(&late).has_finalizer(name)
+            });
         }
-        object.set(&["metadata"], metadata);
         Ok(object)
     }
 
-    fn errors(&self, new: &Value, old: Option<&Value>) -> Result<Vec<FieldError>, FieldError> {
-        let new = self.read(new)?;
-        let Some(validation) = &self.validation else { return Ok(Vec::new()) };
-        Ok(validation(&new, old.and_then(|old| self.read(old).ok()).as_ref()))
-    }
-}
-
-impl<T> Hooks for Codec<T> {
-    fn default(&self, object: &mut Value) {
-        // Validation reports an object that does not fit the type.
-        if self.defaulting.is_some()
-            && let Ok(value) = self.read(object)
-            && let Ok(defaulted) = self.rewrite(value, object)
-        {
-            *object = defaulted;
+    /// Returns a value as an object in this version, with the metadata of the object that it came from.
+    fn written(&self, value: T, from: &Codec<T>, source: &Value, author: Author) -> Result<Value, FieldError> {
+        let encoded = (self.conversions.write)(&self.info, value, &self.kind)?;
+        if let Some(lost) = encoded.lost.as_ref().filter(|_| author == Author::Edit) {
+            return Err(FieldError::internal(lost, format_args!("is not in the schema of {}", self.info.name)));
         }
-    }
-
-    fn validate(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let mut found = match self.errors(new, old) {
-            Ok(found) => found,
-            Err(misfit) if errors.is_empty() => vec![misfit],
-            Err(_) => return, // the schema has said why
+        let mut object = self.info.logging_loss(encoded);
+        let held = || {
+            let mut probe = object.clone();
+            probe.set(&["metadata"], from.echo(source)?.get("metadata")?.clone());
+            self.echo(&probe)?.get("metadata").cloned()
         };
-        // Ratcheting: stricter rules must not keep an older object from being updated or losing its finalizers.
-        if let Some(old) = old.filter(|_| !found.is_empty()) {
-            let known = self.errors(old, Some(old)).unwrap_or_else(|misfit| vec![misfit]);
-            let known: HashSet<String> = known.iter().map(ToString::to_string).collect();
-            let mut compared = HashMap::new();
-            found.retain(|error| {
-                let field = enclosing_field(&error.field, new, old);
-                let is_unchanged = || is_unchanged(&field, new, old);
-                !known.contains(&error.to_string()) || !*compared.entry(field.join(".")).or_insert_with(is_unchanged)
-            });
+        let metadata = metadata::merged(source.get("metadata"), object.get("metadata"), held, author)?;
+        object.set(&["metadata"], metadata);
+        // A finalizer that returns with each write would keep the object forever.
+        if Meta::of(source).is_terminating() && author != Author::Edit {
+            let known: HashSet<&str> = Meta::of(source).finalizers().collect();
+            metadata::retain_finalizers(&mut object, |name| known.contains(name));
         }
-        errors.extend(found);
+        Ok(object)
     }
 
-    fn to_storage(&self, object: &Value) -> Option<Value> {
-        self.storage.as_ref()?.rewrite(self.read(object).ok()?, object).ok()
+    /// Converts an object in this version to that of `T`, without defaulting.
+    pub(super) fn in_storage_version(&self, object: &Value) -> Result<Value, FieldError> {
+        let Some(storage) = &self.storage else { return Ok(object.clone()) };
+        storage.written(self.decode(object)?, self, object, Author::Conversion)
     }
-}
 
-/// Returns the longest chain of field names at the start of an error's path that either object has.
-fn enclosing_field<'a>(path: &'a str, new: &Value, old: &Value) -> Vec<&'a str> {
-    let mut names: Vec<&str> = path.split('[').next().unwrap_or_default().split('.').collect();
-    while new.at(&names).is_none() && old.at(&names).is_none() && names.pop().is_some() {}
-    names
-}
-
-/// Returns whether an update leaves a field as it is. The whole object does not include its metadata.
-fn is_unchanged(field: &[&str], new: &Value, old: &Value) -> bool {
-    if !field.is_empty() {
-        return new.at(field) == old.at(field);
+    /// Converts an object in the version of `T` to this one, without defaulting.
+    pub(super) fn in_own_version(&self, object: &Value) -> Result<Value, FieldError> {
+        let Some(storage) = &self.storage else { return Ok(object.clone()) };
+        self.written(storage.decode(object)?, storage, object, Author::Conversion)
     }
-    let mut members = [new, old].into_iter().filter_map(Value::as_object).flat_map(|object| object.keys());
-    members.all(|name| name == "metadata" || new.get(name) == old.get(name))
+
+    /// Applies the defaulting function to an object in this version.
+    pub(super) fn defaulted(&self, object: &Value) -> Result<Value, FieldError> {
+        match &self.storage {
+            _ if self.defaulting.is_none() => Ok(object.clone()),
+            Some(storage) => self.in_own_version(&storage.defaulted(&self.in_storage_version(object)?)?),
+            None => self.written(self.read(object)?, self, object, Author::Defaulting),
+        }
+    }
 }
 
 /// All versions of a resource. The first is that of `T` itself.
 pub(super) struct Codecs<T>(pub(super) Vec<Arc<Codec<T>>>);
 
 impl<T> Codecs<T> {
-    fn of(&self, api_version: &str) -> Result<&Codec<T>, Status> {
-        let version = api_version.rsplit('/').next().map(Str::from).unwrap_or_default();
+    pub(super) fn of(&self, api_version: &str) -> Result<&Codec<T>, Status> {
+        let version = api_version.rsplit('/').next().unwrap_or_default();
         let found = self.0.iter().find(|codec| codec.kind.version == version);
         found
             .map(Arc::as_ref)
             .ok_or_else(|| Status::internal_error(format!("cannot convert from or to {api_version:?}")))
     }
 
+    fn of_object(&self, object: &Value) -> Result<&Codec<T>, Status> {
+        self.of(object.str_at(&["apiVersion"]).unwrap_or_default())
+    }
+
     /// Returns the value of an object in any version.
     pub(super) fn read(&self, object: &Value) -> Result<T, Status> {
-        let codec = self.of(object.str_at(&["apiVersion"]).unwrap_or_default())?;
-        codec.read(object).map_err(|misfit| {
-            let name = object.str_at(&["metadata", "name"]).unwrap_or_default();
-            Status::internal_error(format!("{name:?} does not fit the type {}: {misfit}", codec.info.name))
-        })
+        self.of_object(object)?.read(object).map_err(|why| unreadable(object, &self.0[0], &why))
     }
+
+    /// Returns an object of any version as readers see it in the version of `to`.
+    pub(super) fn shown(&self, object: &Value, to: &Codec<T>) -> Result<Value, Status> {
+        let from = self.of_object(object)?;
+        if from.kind == to.kind {
+            return Ok(object.clone());
+        }
+        self.converted(object, from, to).map_err(|why| unreadable(object, to, &why))
+    }
+
+    /// Converts an object. The conversion from `T` may rely on its defaults.
+    pub(super) fn converted(&self, object: &Value, from: &Codec<T>, to: &Codec<T>) -> Result<Value, FieldError> {
+        let stored = from.in_storage_version(object)?;
+        let mut defaulted = self.0[0].defaulted(&stored)?;
+        // These have effects only once they are stored.
+        for member in ["finalizers", "ownerReferences"] {
+            metadata::copy(&mut defaulted, &stored, &["metadata", member]);
+        }
+        to.in_own_version(&defaulted)
+    }
+}
+
+fn unreadable<T>(object: &Value, to: &Codec<T>, why: &FieldError) -> Status {
+    let meta = Meta::of(object);
+    let name = [meta.namespace(), meta.name()].join("/");
+    let (name, GroupVersionKind { kind, version, .. }) = (name.trim_start_matches('/'), &to.kind);
+    Status::internal_error(format!("{name:?} cannot be read as a {version} {kind}: {why}"))
 }
 
 /// The conversions are local, but unlike a [`registry::resource::Conversion`] they can fail.
@@ -267,6 +358,30 @@ impl<T> Codecs<T> {
 impl<T> RemoteConversion for Codecs<T> {
     async fn convert(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
         let target = self.of(api_version)?;
-        objects.iter().map(|object| target.rewrite(self.read(object)?, object)).collect()
+        objects.iter().map(|object| self.shown(object, target)).collect()
+    }
+}
+
+impl<T> Versions for Codecs<T> {
+    fn schema(&self, version: &str) -> Option<&Schema> {
+        Some(&*self.of(version).ok()?.info.schema)
+    }
+
+    fn convert(&self, object: &Value, from: &str, to: &str) -> Result<Value, ConvertError> {
+        let codec = |version| self.of(version).map_err(|status| ConvertError(status.message.into()));
+        let (from, to) = (codec(from)?, codec(to)?);
+        // Field management comes before validation, so these objects may break what a conversion relies on.
+        match catch_unwind(AssertUnwindSafe(|| self.converted(object, from, to))) {
+            Ok(converted) => converted.map_err(|why| ConvertError(why.to_string().into())),
+            Err(_) => Err(ConvertError(Str::new_static("the conversion panicked"))),
+        }
+    }
+
+    fn needs_whole_objects(&self) -> bool {
+        true
+    }
+
+    fn without_replaced_variants(&self, live: &Value, config: &Value, version: &str) -> Option<Value> {
+        variants::without_replaced(&self.of(version).ok()?.info.source, live, config)
     }
 }

@@ -9,6 +9,7 @@ use registry::{
 };
 
 use super::codec::Codec;
+use crate::custom::Columns;
 
 /// A value in a table. `None` is an empty cell.
 pub trait Cell {
@@ -97,5 +98,40 @@ impl<T> Printer for Table<T> {
         let value = if self.columns.is_empty() { None } else { self.codec.read(object).ok() };
         let own = self.columns.iter().map(|column| value.as_ref().map_or(Value::Null, &column.cell));
         [printer::name(object)].into_iter().chain(own).chain([printer::age(object, now)]).collect()
+    }
+}
+
+/// The columns of a CustomResourceDefinition, and then those that functions fill. As for a CRD, the age is shown only if
+/// it is declared.
+pub(super) struct DeclaredTable<T> {
+    headings: Vec<Column>,
+    declared: Arc<Columns>,
+    /// The version of the objects, if the declared paths are those of the storage version.
+    codec: Option<Arc<Codec<T>>>,
+    /// The [`Table`].
+    typed: Arc<dyn Printer>,
+}
+
+impl<T> DeclaredTable<T> {
+    pub(super) fn new(declared: Arc<Columns>, codec: Option<Arc<Codec<T>>>, typed: Arc<dyn Printer>) -> Self {
+        let headings = [declared.columns(), between_name_and_age(typed.columns())].concat();
+        DeclaredTable { headings, declared, codec, typed }
+    }
+}
+
+fn between_name_and_age<C>(cells: &[C]) -> &[C] {
+    &cells[1..cells.len() - 1]
+}
+
+impl<T> Printer for DeclaredTable<T> {
+    fn columns(&self) -> &[Column] {
+        &self.headings
+    }
+
+    fn cells(&self, object: &Value, now: i64) -> Vec<Value> {
+        let converted = self.codec.as_ref().and_then(|codec| codec.in_storage_version(object).ok());
+        let mut cells = self.declared.cells(converted.as_ref().unwrap_or(object), now);
+        cells.extend_from_slice(between_name_and_age(&self.typed.cells(object, now)));
+        cells
     }
 }

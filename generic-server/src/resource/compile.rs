@@ -11,7 +11,7 @@ use apimachinery::{
 };
 use bytes::Bytes;
 use registry::{
-    Backing, Lister, Registry,
+    Backing, Complete, Lister, Registry,
     admission::Admission,
     resource::{self, Converter, SelectableField, SubresourceKind, UnknownField},
 };
@@ -21,10 +21,12 @@ use super::{
     codec::{Codec, Codecs, Object, TypeInfo},
     columns::Table,
     context::RequestContext,
+    declared::Declared,
     definition::Resource,
     error::DefinitionFault,
     routes::{Routes, TypedRoutes, check_verbs},
-    session::{Keeper, Objects},
+    rules::Completion,
+    session::{BackendEndpoint, Keeper, Objects},
 };
 use crate::{
     custom::{CustomStrategy, CustomVersion, storage_hash},
@@ -45,10 +47,13 @@ pub(crate) struct Compiled {
     /// The backend, unless the objects are stored.
     keeper: Option<Arc<Keeper>>,
     routes: Box<dyn Routes>,
+    completion: Arc<dyn Complete>,
+    declared: Declared,
 }
 
 impl Compiled {
     pub(super) fn new<T: Object>(group: &str, mut resource: Resource<T>) -> Result<Self, DefinitionFault> {
+        let declared = Declared::adopt(group, &mut resource)?;
         check_names(group, &resource)?;
         check_verbs(&resource)?;
         let codecs = Arc::new(codecs(group, &mut resource)?);
@@ -62,7 +67,12 @@ impl Compiled {
         let connectors = std::mem::take(&mut resource.connectors).into_iter();
         let connectors: Vec<_> = connectors.map(|(name, connector)| (Str::from(name), Arc::new(connector))).collect();
         let (backend, wildcard, handle) = (resource.backend.take(), resource.wildcard.take(), resource.handle());
-        let mut rows = rows(resource, backend.as_ref().map(Functions::verbs), &codecs);
+        let verbs = backend.as_ref().map(Functions::verbs);
+        let strategy = Arc::new(strategy(&resource, verbs, &codecs));
+        let (has_status, validation) = (resource.has_status, resource.async_validation.take());
+        let mut rows = rows(resource, verbs, &codecs, &strategy);
+        declared.describe(&mut rows, &codecs)?;
+        let completion = Arc::new(Completion { codecs: codecs.clone(), strategy, has_status, validation });
         let mut documents = Vec::new();
         for (row, codec) in rows.iter_mut().zip(&codecs.0) {
             for (name, info, handler) in &subresources {
@@ -85,7 +95,7 @@ impl Compiled {
         let wildcard = wildcard.map(|handler| TypeInfo::of::<T>().map(|info| (Arc::new(info), Arc::new(handler))));
         let routes =
             Box::new(TypedRoutes { codecs, subresources, connectors, wildcard: wildcard.transpose()?, handle });
-        Ok(Compiled { rows, schemas, documents, keeper, routes })
+        Ok(Compiled { rows, schemas, documents, keeper, routes, completion, declared })
     }
 
     /// Returns the row of the storage version.
@@ -108,7 +118,7 @@ impl Compiled {
             }
         };
         lister.cache();
-        let registry = Arc::new(Registry::new(lister, admission.clone()));
+        let registry = Arc::new(Registry::new(lister, admission.clone()).completing(self.completion.clone()));
         let objects = Objects { registry: registry.clone(), keeper: self.keeper.clone() };
         let entry = |(index, row): (usize, &Row)| {
             let mut schemas = self.documents.clone();
@@ -116,14 +126,21 @@ impl Compiled {
             let published = move |row: &Row| {
                 schemas.iter().find(|(kind, _)| kind.as_ref() == row.gvk()).map(|(_, schema)| schema.clone())
             };
+            let mut endpoints = self.routes.endpoints(row, &objects, admission);
+            // A scale has no version of its own, and its paths are those of the storage version.
+            if index > 0 && row.subresource("scale").is_some() {
+                let entry = TableEntry { registry: Some(registry.clone()), ..TableEntry::unstored(self.row().clone()) };
+                let stored = BackendEndpoint { entry: Arc::new(entry), objects: objects.clone() };
+                endpoints.insert(Str::new_static("scale"), Arc::new(stored));
+            }
             Arc::new(TableEntry {
-                endpoints: self.routes.endpoints(row, &objects, admission),
+                endpoints,
                 registry: Some(registry.clone()),
                 openapi: RowParts::of(Arc::new(published)),
                 ..TableEntry::unstored(row.clone())
             })
         };
-        self.rows.iter().enumerate().map(entry).collect()
+        self.rows.iter().enumerate().filter(|(_, row)| self.declared.serves(&row.version)).map(entry).collect()
     }
 }
 
@@ -163,7 +180,7 @@ fn check_names<T>(group: &str, resource: &Resource<T>) -> Result<(), DefinitionF
     Ok(())
 }
 
-fn codecs<T>(group: &str, resource: &mut Resource<T>) -> Result<Codecs<T>, DefinitionFault> {
+pub(super) fn codecs<T>(group: &str, resource: &mut Resource<T>) -> Result<Codecs<T>, DefinitionFault> {
     let mut codecs = Vec::new();
     for (version, conversions) in std::mem::take(&mut resource.versions) {
         codecs.push(Arc::new(Codec {
@@ -205,8 +222,7 @@ fn check_fields<T>(resource: &Resource<T>, codecs: &Codecs<T>) -> Result<(), Def
     scale.selector.iter().try_for_each(|path| check(path, "a string", |shape| matches!(shape, Shape::String(_))))
 }
 
-/// Builds the rows. `verbs` are those of the backend, unless the objects are stored.
-fn rows<T: Object>(resource: Resource<T>, verbs: Option<Verbs>, codecs: &Arc<Codecs<T>>) -> Vec<Row> {
+fn strategy<T: Object>(resource: &Resource<T>, verbs: Option<Verbs>, codecs: &Arc<Codecs<T>>) -> CustomStrategy {
     let rules = |(index, codec): (usize, &Arc<Codec<T>>)| {
         let props = codec.info.props.clone();
         let mut rules =
@@ -214,12 +230,24 @@ fn rows<T: Object>(resource: Resource<T>, verbs: Option<Verbs>, codecs: &Arc<Cod
         rules.has_status = resource.has_status;
         rules.scale = resource.scale.clone().filter(|_| index == 0);
         rules.hooks = Some(codec.clone());
+        rules.strategic_schema = Some(codec.info.strategic.clone());
         rules
     };
-    let (stored, is_stored, verbs) = (&codecs.0[0].kind, verbs.is_none(), verbs.unwrap_or(Verbs::STANDARD));
+    let verbs = verbs.unwrap_or(Verbs::STANDARD);
     // An apply would otherwise create.
     let refuse_create = move || (!verbs.contains(Verb::Create)).then_some("the resource has no create");
-    let strategy = Arc::new(CustomStrategy::new(codecs.0.iter().enumerate().map(rules).collect(), refuse_create));
+    CustomStrategy::new(codecs.0.iter().enumerate().map(rules).collect(), refuse_create).converting(codecs.clone())
+}
+
+/// Builds the rows. `verbs` are those of the backend, unless the objects are stored.
+fn rows<T: Object>(
+    resource: Resource<T>,
+    verbs: Option<Verbs>,
+    codecs: &Arc<Codecs<T>>,
+    strategy: &Arc<CustomStrategy>,
+) -> Vec<Row> {
+    let (stored, is_stored, verbs) = (&codecs.0[0].kind, verbs.is_none(), verbs.unwrap_or(Verbs::STANDARD));
+    let scale = strategy.subresources(stored.clone()).into_iter().find(|sub| sub.name == "scale");
     let columns: Arc<[_]> = resource.columns.into();
     let texts = |names: &[String]| names.iter().map(|name| Str::from(&**name)).collect();
     let row = |(index, codec): (usize, &Arc<Codec<T>>)| {
@@ -239,7 +267,11 @@ fn rows<T: Object>(resource: Resource<T>, verbs: Option<Verbs>, codecs: &Arc<Cod
             categories: texts(&resource.categories),
             namespaced: resource.namespaced,
             verbs,
-            subresources: strategy.subresources(codec.kind.clone()),
+            subresources: strategy
+                .subresources(codec.kind.clone())
+                .into_iter()
+                .chain(scale.clone().filter(|_| index > 0))
+                .collect(),
             schema: codec.info.schema.clone(),
             built_in: false,
             conversion: (codecs.0.len() > 1).then(|| Converter::Remote(codecs.clone())),

@@ -8,7 +8,7 @@ use apimachinery::{
     request::Query,
 };
 use auth::User;
-use registry::resource::Resource;
+use registry::{Write, resource::Resource};
 
 use crate::request::Request;
 
@@ -59,6 +59,19 @@ impl RequestContext {
             resource: row.plural.to_string(),
             subresource: None,
             group: row.group.clone(),
+        }
+    }
+
+    /// Returns the context of a write that is being validated, which has no query.
+    pub(super) fn of_write(write: &Write<'_>, name: &str) -> Self {
+        let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        RequestContext {
+            user: Arc::new(write.user.clone()),
+            namespace: given(write.namespace),
+            name: given(name),
+            dry_run: write.options.dry_run,
+            subresource: given(write.subresource),
+            ..Self::of_server(write.row)
         }
     }
 

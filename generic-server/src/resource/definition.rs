@@ -1,6 +1,6 @@
 //! The definition of a resource, as its author writes it.
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use apimachinery::{
     meta::{field_error::FieldError, status::Status},
@@ -16,6 +16,7 @@ use super::{
     connect::{Connector, ProxyTarget},
     context::RequestContext,
     handle::Handle,
+    rules::AsyncValidation,
     subresource::{Handler, Subresource},
 };
 use crate::custom::ScalePaths;
@@ -43,6 +44,9 @@ pub struct Resource<T> {
     pub(super) scale: Option<ScalePaths>,
     pub(super) defaulting: Option<Defaulting<T>>,
     pub(super) validation: Option<Validation<T>>,
+    pub(super) async_validation: Option<AsyncValidation<T>>,
+    /// The `spec`s of its CustomResourceDefinitions.
+    pub(super) declared: Vec<apimachinery::Value>,
     pub(super) columns: Vec<TypedColumn<T>>,
     pub(super) selectable_fields: Vec<String>,
     pub(super) subresources: Vec<Subresource<T>>,
@@ -66,6 +70,8 @@ impl<T: Object> Resource<T> {
             scale: None,
             defaulting: None,
             validation: None,
+            async_validation: None,
+            declared: Vec::new(),
             columns: Vec::new(),
             selectable_fields: Vec::new(),
             subresources: Vec::new(),
@@ -152,11 +158,23 @@ impl<T: Object> Resource<T> {
     }
 
     /// Also serves the objects in another version, whose type `V` converts from and to `T`. The schema of `T`,
-    /// defaulting, validation, columns and subresources apply to every version, after conversion to `T`. What `V`
-    /// cannot hold is lost in a write through it, unless the conversions keep it in an annotation.
+    /// defaulting, validation, columns and subresources apply to every version, after conversion to `T`. A write
+    /// through `V` keeps the fields that `V` lacks, except in an atomic list or an enum that it changes. A conversion that
+    /// passes the metadata on can add and remove annotations; one that builds it anew can only add them.
     ///
     /// Objects that an earlier program stored in this version are converted when they are read.
     pub fn version<V: Object + From<T> + Into<T>>(mut self, version: &str) -> Self {
+        self.versions.push((version.to_owned(), Conversions::of::<V>()));
+        self
+    }
+
+    /// Like [`Self::version`], with conversions that can fail. A write that does not convert, there and back, is invalid;
+    /// return a [`FieldError`] to name the field. An object that `V` cannot hold can still be written as a `T`, but it then
+    /// fails every get, list and watch in `version` that includes it.
+    pub fn try_version<V>(mut self, version: &str) -> Self
+    where
+        V: Object + TryFrom<T, Error: Display + 'static> + TryInto<T, Error: Display + 'static>,
+    {
         self.versions.push((version.to_owned(), Conversions::of::<V>()));
         self
     }
@@ -167,7 +185,7 @@ impl<T: Object> Resource<T> {
         self
     }
 
-    /// Adds the scale subresource to the version of `T`. The paths name fields, as `spec.replicas` does. `selector` is
+    /// Adds the scale subresource to every version. The paths name fields of `T`, as `spec.replicas` does. `selector` is
     /// a string field with a label selector, which autoscalers need.
     pub fn scale(mut self, replicas: &str, status_replicas: &str, selector: Option<&str>) -> Self {
         let path = |path: &str| format!(".{path}").into();
@@ -179,9 +197,12 @@ impl<T: Object> Resource<T> {
         self
     }
 
-    /// Sets the function that completes an object before it is validated and stored. It may run several times. Of the
-    /// metadata, it can only set labels and annotations. For a constant, `#[serde(default)]` is better: that appears in
-    /// OpenAPI, and also applies to objects that were stored without the field.
+    /// Sets the function that completes an object before it is validated and stored. It may run several times. For a
+    /// constant, `#[serde(default)]` is better: that appears in OpenAPI, and also applies to objects that were stored
+    /// without the field.
+    ///
+    /// It can change the status, labels, annotations, owners and finalizers; a change to other metadata fails the write.
+    /// It adds no finalizer to an object that is being deleted, and changes only the status in a write to `/status`.
     pub fn defaulting(mut self, defaulting: impl Fn(&mut T) + Send + Sync + 'static) -> Self {
         self.defaulting = Some(Arc::new(defaulting));
         self
@@ -194,6 +215,20 @@ impl<T: Object> Resource<T> {
         validation: impl Fn(&T, Option<&T>) -> Vec<FieldError> + Send + Sync + 'static,
     ) -> Self {
         self.validation = Some(Arc::new(validation));
+        self
+    }
+
+    /// Sets a check that can wait, such as a query. It is like [`Self::validation`], but runs only for writes that pass
+    /// all other validation. An `Err` fails the request with that status. If it finds errors in an update, it also runs
+    /// on the old object, to tell which are new. The context has no query parameters.
+    pub fn async_validation<F>(
+        mut self,
+        validation: impl Fn(RequestContext, T, Option<T>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<Vec<FieldError>, Status>> + Send + 'static,
+    {
+        self.async_validation = Some(Arc::new(move |request, new, old| validation(request, new, old).boxed()));
         self
     }
 

@@ -60,6 +60,9 @@ pub enum DefinitionFault {
         /// The types that would do.
         expected: &'static str,
     },
+    /// A CustomResourceDefinition is invalid, or is not that of the resource.
+    #[error("in the CustomResourceDefinition, {0}")]
+    InvalidCrd(String),
     /// A computed resource has something that only writes use.
     #[error("a computed resource cannot have {0}")]
     NotStored(&'static str),

@@ -94,7 +94,7 @@ pub(super) fn check_verbs<T>(resource: &Resource<T>) -> Result<(), DefinitionFau
         ("a status subresource", resource.has_status, patches),
         ("a scale subresource", resource.scale.is_some(), patches),
         ("defaulting", resource.defaulting.is_some(), writes),
-        ("validation", resource.validation.is_some(), writes),
+        ("validation", resource.validation.is_some() || resource.async_validation.is_some(), writes),
         ("an update subresource", has_handler(|handler| matches!(handler, Handler::Update(_))), patches),
         ("a subresource that gets the object", has_handler(|h| matches!(h, Handler::Get(_) | Handler::Post(_))), reads),
         ("an update or delete in several versions", changes_converted, reads),

@@ -37,6 +37,18 @@ object_types! {
     struct BadDefault { #[serde(default)] #[schemars(range(min = 1))] size: u8 }
     #[serde(deny_unknown_fields)]
     struct Strict { size: u8 }
+    #[schemars(rename = "io.k8s.apimachinery.pkg.api.resource.Quantity")]
+    struct Quantity(String);
+    struct Limits {
+        /// A description that replaces the type's.
+        cpu: Option<Quantity>,
+        others: BTreeMap<String, Vec<Quantity>>,
+        text: String,
+    }
+    struct Ports {
+        #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name", "size"]))]
+        ports: Vec<Spec>,
+    }
 }
 
 fn parse(text: &str) -> Value {
@@ -53,7 +65,9 @@ fn assert_schema<T: JsonSchema>(expected: &str) {
 fn rust_types_have_structural_schemas() {
     assert_schema::<Option<bool>>(r#"{"type":"boolean"}"#);
     assert_schema::<Vec<Option<bool>>>(r#"{"type":"array","items":{"type":"boolean","nullable":true}}"#);
-    assert_schema::<BTreeSet<String>>(r#"{"type":"array","items":{"type":"string"},"x-kubernetes-list-type":"set"}"#);
+    assert_schema::<BTreeSet<String>>(
+        r#"{"type":"array","items":{"type":"string"},"x-kubernetes-list-type":"set","x-kubernetes-patch-strategy":"merge"}"#,
+    );
     assert_schema::<BTreeMap<u8, bool>>(r#"{"type":"object","additionalProperties":{"type":"boolean"}}"#);
     assert_schema::<serde_json::Value>(r#"{"x-kubernetes-preserve-unknown-fields":true}"#);
     assert_schema::<Option<Documented>>(r#"{"type":"string","enum":["A","B"]}"#);
@@ -81,6 +95,36 @@ fn what_the_schema_admits_but_the_type_does_not_is_a_field_error() {
 fn a_type_that_denies_unknown_fields_does_not_see_the_servers() {
     let object = parse(r#"{"apiVersion":"a.test/v1","kind":"Strict","metadata":{"name":"a"},"size":1}"#);
     assert!(TypeInfo::of::<Strict>().expect("a schema").decode::<Strict>(&object).is_ok());
+}
+
+#[test]
+fn quantities_are_validated() {
+    let info = TypeInfo::of::<Limits>().expect("a schema");
+    for text in ["1", "+1.5Gi", ".5", "5.", "100m", "-1e3", "1E", "", "lots", "1GB", "1 Gi", "1ki", "1e1.5", "1\n"] {
+        let object = Value::from(serde_json::json!({"cpu": text, "others": {"a": [text]}, "text": text}));
+        let errors = apimachinery::schema::validate(&info.schema, &object, &apimachinery::value::Path::ROOT);
+        let is_valid = apimachinery::meta::quantity::Quantity::parse(text).is_ok();
+        assert_eq!(errors.len(), if is_valid { 0 } else { 2 }, "{text:?}: {errors:?}");
+    }
+}
+
+#[test]
+fn a_list_with_two_keys_has_no_merge_key() {
+    assert!(!json::encode_text(&TypeInfo::of::<Ports>().expect("a schema").props).contains("x-kubernetes-patch"));
+}
+
+#[test]
+fn a_crd_must_fit_its_resource() {
+    let crd = |group: &str, version: serde_json::Value| {
+        let names = serde_json::json!({"kind": "Thing", "plural": "things"});
+        serde_json::json!({"spec": {"group": group, "names": names, "scope": "Cluster", "versions": [version]}})
+    };
+    let with = |version: &str| stored::<Plain>().with_crd(crd("a.test", serde_json::from_str(version).expect("JSON")));
+    let foreign = Resource::<Plain>::from_crd(crd("b.test", serde_json::json!({"name": "v1", "storage": true})));
+    assert_refused(foreign, "spec.group is \"b.test\", not \"a.test\"");
+    assert_refused(with(r#"{"name":"v2"}"#), "no type for the version \"v2\"");
+    assert_refused(with(r#"{"name":"v1","selectableFields":[{"jsonPath":".spec.tags"}]}"#), "\"spec.tags\" is not");
+    assert_refused(with(r#"{"name":"v1","additionalPrinterColumns":[{"name":"A","jsonPath":".a["}]}"#), "invalid path");
 }
 
 fn stored<T: Object>() -> Resource<T> {

@@ -1,6 +1,7 @@
 //! Tests servers from the builder, through their whole pipeline.
 
 mod recommended;
+mod versions;
 
 mod backends;
 

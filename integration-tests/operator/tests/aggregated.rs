@@ -11,7 +11,7 @@ use k8s_openapi::{
     kube_aggregator::pkg::apis::apiregistration::v1::APIService,
 };
 use kube::{
-    Api, Client, Config, CustomResource, KubeSchema,
+    Api, Client, Config, CustomResource, CustomResourceExt, KubeSchema,
     api::{Patch, PatchParams, PostParams},
     config::{KubeConfigOptions, Kubeconfig},
 };
@@ -22,6 +22,8 @@ use serde_json::json;
 
 #[derive(Clone, Debug, Serialize, Deserialize, CustomResource, KubeSchema)]
 #[kube(group = "aggregated.test", version = "v1", kind = "Gateway", namespaced, status = "GatewayStatus")]
+#[kube(shortname = "gw", category = "edge", singular = "gate", plural = "gateways", selectable = ".spec.class")]
+#[kube(printcolumn(name = "Class", type_ = "string", json_path = ".spec.class"), deprecated = "use routes")]
 struct GatewaySpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("is immutable"))]
     class: String,
@@ -50,6 +52,21 @@ async fn register(client: &Client, port: u16) {
     Api::<APIService>::all(client.clone()).create(&PostParams::default(), &registration).await.expect("created");
 }
 
+async fn its_attributes_are_honored(client: &Client) {
+    let found = client.list_api_group_resources("aggregated.test/v1").await.expect("discovery").resources;
+    let names = json!([found[0].singular_name, found[0].short_names, found[0].categories, found[1].name]);
+    assert_eq!(names, json!(["gate", ["gw"], ["edge"], "gateways/status"]));
+    let request = || {
+        let request = http::Request::get("/apis/aggregated.test/v1/gateways?fieldSelector=spec.class%3Dpublic");
+        request.header("accept", "application/json;as=Table;g=meta.k8s.io;v=v1")
+    };
+    let table: serde_json::Value =
+        client.request(request().body(Vec::new()).expect("a request")).await.expect("a table");
+    assert_eq!(table["rows"][0]["cells"], json!(["web", "public"]));
+    let response = client.send(request().body(Vec::new().into()).expect("a request")).await.expect("a response");
+    assert_eq!(response.headers()["warning"], "299 - \"use routes\"");
+}
+
 #[tokio::test]
 async fn a_custom_resource_type_is_served_as_it_is() {
     let control_plane = ControlPlane::start().await.expect("a control plane");
@@ -58,7 +75,8 @@ async fn a_custom_resource_type_is_served_as_it_is() {
     options.kubeconfig = Some(control_plane.kubeconfig_path().to_owned());
     options.serving.cert_dir = directory.path().to_owned();
     options.storage.data_dir = directory.path().to_owned();
-    let gateways = Resource::<Gateway>::stored("v1", "Gateway", "gateways").status().defaulting(|gateway| {
+    let gateways = Resource::<Gateway>::from_crd(Gateway::crd()).defaulting(|gateway| {
+        gateway.metadata.finalizers.get_or_insert_default().push("aggregated.test/drain".into());
         gateway.spec.port.get_or_insert(IntOrString::String(gateway.metadata.name.clone().unwrap_or_default()));
     });
     let group = ApiGroup::new("aggregated.test").resource(gateways);
@@ -69,7 +87,7 @@ async fn a_custom_resource_type_is_served_as_it_is() {
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a config");
     let client = Client::try_from(config).expect("a client");
     register(&client, server.address().port()).await;
-    let api = Api::<Gateway>::default_namespaced(client);
+    let api = Api::<Gateway>::default_namespaced(client.clone());
     let available = async {
         while api.list(&Default::default()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -88,5 +106,11 @@ async fn a_custom_resource_type_is_served_as_it_is() {
     assert!(applied.metadata.uid.is_some());
     let refused = api.patch("web", &PatchParams::apply("test"), &gateway("private")).await.expect_err("a CEL rule");
     assert!(refused.to_string().contains("is immutable"), "{refused}");
+    assert_eq!(applied.metadata.finalizers, Some(vec!["aggregated.test/drain".into()]));
+    let containers = json!([{"name": "a", "resources": {"limits": {"cpu": "lots"}}}]);
+    let greedy = Patch::Strategic(json!({"spec": {"template": {"spec": {"containers": containers}}}}));
+    let refused = api.patch("web", &PatchParams::default(), &greedy).await.expect_err("no quantity");
+    assert!(refused.to_string().contains("limits.cpu"), "{refused}");
+    its_attributes_are_honored(&client).await;
     server.stop().await.expect("stopped");
 }

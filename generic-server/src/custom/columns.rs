@@ -11,21 +11,19 @@ use registry::{
     resource::{Column, Printer},
 };
 
-use crate::definition::Version;
-
 /// The columns of one version.
-pub(super) struct Columns {
+pub struct Columns {
     columns: Vec<Column>,
     /// The paths of all columns but the first.
     paths: Vec<JsonPath>,
 }
 
 impl Columns {
-    /// Returns a version's columns, defaulting to the age. An unparsable path ends the list.
-    pub(super) fn of(version: Version<'_>) -> Self {
+    /// Returns the columns for `additionalPrinterColumns`, defaulting to the age. An unparsable path ends the list.
+    pub fn of(declared: &[Value]) -> Self {
         let name = printer::NAME.column();
         let mut columns = Columns { columns: vec![name], paths: Vec::new() };
-        for wanted in version.list("additionalPrinterColumns") {
+        for wanted in declared {
             let text = |key: &str| wanted.str_at(&[key]).unwrap_or_default();
             let Ok(path) = JsonPath::parse(text("jsonPath")) else { return columns };
             let description = match text("description") {
