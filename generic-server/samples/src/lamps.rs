@@ -2,7 +2,7 @@
 
 use generic_server::{
     ApiServer, Options,
-    resource::{ApiGroup, FieldError, Resource},
+    resource::{ApiGroup, FieldError, ObjectMeta, Resource},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A lamp that can be dimmed.
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Lamp {
+    metadata: ObjectMeta,
     spec: LampSpec,
     status: Option<LampStatus>,
 }
@@ -25,6 +26,27 @@ struct LampSpec {
     brightness: u8,
     /// The tone of the light. By default it is warm in a bedroom, and neutral elsewhere.
     tone: Option<Tone>,
+    /// The color of the shade.
+    color: Option<String>,
+    /// When the lamp turns off.
+    timer: Option<Timer>,
+    /// Named settings. Patches and applies merge them by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    scenes: Vec<Scene>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+enum Timer {
+    AfterMinutes(u16),
+    AtHour(u8),
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct Scene {
+    name: String,
+    brightness: u8,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
@@ -41,9 +63,11 @@ struct LampStatus {
     watts: u32,
 }
 
-/// A lamp as `v1alpha1` has it, whose fields had other names.
+/// A lamp as `v1alpha1` has it, whose fields had other names. Its color is in an annotation. It has no scenes, so a write
+/// through it leaves them alone.
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct OldLamp {
+    metadata: ObjectMeta,
     spec: OldLampSpec,
     status: Option<LampStatus>,
 }
@@ -54,17 +78,51 @@ struct OldLampSpec {
     #[serde(default)]
     level: u8,
     tone: Option<Tone>,
+    shutoff: Option<Shutoff>,
 }
 
-impl From<OldLamp> for Lamp {
-    fn from(OldLamp { spec, status }: OldLamp) -> Self {
-        Lamp { spec: LampSpec { room: spec.location, brightness: spec.level, tone: spec.tone }, status }
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+enum Shutoff {
+    /// Minutes, as in `30m`.
+    Delay(String),
+    Hour(u8),
+}
+
+const COLOR: &str = "sample.test/color";
+
+impl TryFrom<OldLamp> for Lamp {
+    type Error = FieldError;
+
+    fn try_from(OldLamp { mut metadata, spec, status }: OldLamp) -> Result<Self, FieldError> {
+        let timer = match spec.shutoff {
+            Some(Shutoff::Delay(text)) => match text.strip_suffix('m').and_then(|minutes| minutes.parse().ok()) {
+                Some(minutes) => Some(Timer::AfterMinutes(minutes)),
+                None => {
+                    return Err(FieldError::invalid("spec.shutoff.delay", text.as_str(), "must be minutes, as in 30m"));
+                }
+            },
+            Some(Shutoff::Hour(hour)) => Some(Timer::AtHour(hour)),
+            None => None,
+        };
+        let (room, brightness, color) = (spec.location, spec.level, metadata.annotations.remove(COLOR));
+        Ok(Lamp {
+            metadata,
+            spec: LampSpec { room, brightness, tone: spec.tone, color, timer, scenes: Vec::new() },
+            status,
+        })
     }
 }
 
 impl From<Lamp> for OldLamp {
-    fn from(Lamp { spec, status }: Lamp) -> Self {
-        OldLamp { spec: OldLampSpec { location: spec.room, level: spec.brightness, tone: spec.tone }, status }
+    fn from(Lamp { mut metadata, spec, status }: Lamp) -> Self {
+        metadata.annotations.extend(spec.color.map(|color| (COLOR.to_owned(), color)));
+        let shutoff = spec.timer.map(|timer| match timer {
+            Timer::AfterMinutes(minutes) => Shutoff::Delay(format!("{minutes}m")),
+            Timer::AtHour(hour) => Shutoff::Hour(hour),
+        });
+        let spec = OldLampSpec { location: spec.room, level: spec.brightness, tone: spec.tone, shutoff };
+        OldLamp { metadata, spec, status }
     }
 }
 
@@ -89,7 +147,7 @@ fn validate(new: &Lamp, old: Option<&Lamp>) -> Vec<FieldError> {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let lamps = Resource::<Lamp>::stored("v1", "Lamp", "lamps")
-        .version::<OldLamp>("v1alpha1")
+        .try_version::<OldLamp>("v1alpha1")
         .status()
         .defaulting(default)
         .validation(validate)

@@ -55,6 +55,7 @@ fn samples_work(cluster: &Cluster, needs_controllers: bool) {
     let _manager = needs_controllers.then(|| cluster.start_controller_manager());
 
     lamps_are_applied_and_watched(cluster);
+    manifests_move_between_versions(cluster);
     metrics_are_computed(cluster);
     types_are_explained(cluster);
     for (port, path, resource) in [(port, LAMPS, "lamps.sample.test"), (metrics_port, NODES, "nodes.metrics.k8s.io")] {
@@ -98,6 +99,31 @@ fn lamps_are_applied_and_watched(cluster: &Cluster) {
     cluster.kubectl(r#"patch lamp desk --subresource=status --type=merge -p {"status":{"watts":3}}"#, "");
     let shown = cluster.kubectl("get lamps.v1alpha1.sample.test desk -o jsonpath={.spec.level},{.status.watts}", "");
     assert_eq!(shown, "25,3");
+}
+
+fn manifests_move_between_versions(cluster: &Cluster) {
+    for (name, apply) in [("server", "apply --server-side -f -"), ("client", "apply -f -")] {
+        let spec = || {
+            let shown = cluster.kubectl(&format!("get lamps.v1.sample.test {name} -o jsonpath={{.spec}}"), "");
+            serde_json::from_str::<Value>(&shown).expect("JSON")
+        };
+        let old = json!({"location": "hall", "level": 5, "shutoff": {"delay": "30m"}});
+        cluster.kubectl(apply, &lamp(json!({"name": name}), old).replace("/v1", "/v1alpha1"));
+        let scenes = json!([{"name": "a", "brightness": 1}, {"name": "b", "brightness": 2}]);
+        let mut new =
+            json!({"room": "hall", "brightness": 5, "tone": "Cold", "timer": {"atHour": 22}, "scenes": scenes});
+        cluster.kubectl(apply, &lamp(json!({"name": name}), new.clone()));
+        assert_eq!(spec(), new, "{apply}");
+
+        // The manifest drops a scene, and leaves one that it never had.
+        cluster
+            .kubectl(&format!(r#"patch lamp {name} -p {{"spec":{{"scenes":[{{"name":"c","brightness":3}}]}}}}"#), "");
+        new["scenes"] = json!([scenes[1]]);
+        cluster.kubectl(apply, &lamp(json!({"name": name}), new));
+        let mut left = spec()["scenes"].as_array().cloned().expect("scenes");
+        left.sort_by_key(|scene| scene["brightness"].as_u64());
+        assert_eq!(left, [scenes[1].clone(), json!({"name": "c", "brightness": 3})], "{apply}");
+    }
 }
 
 fn metrics_are_computed(cluster: &Cluster) {
