@@ -118,7 +118,7 @@ fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
 fn suggestion(error: &FlagError) -> String {
     let FlagError::Leftover { argument, .. } = error else { return String::new() };
     let names = COMMANDS.iter().map(|command| command.name).chain(["help", "version"]);
-    match flags::similar(argument, names) {
+    match apimachinery::config::nearest(argument, names) {
         Some(flag @ ("help" | "version")) => format!("; did you mean --{flag}?"),
         Some(name) if name == argument => format!("; the command {name:?} must be the first argument"),
         Some(name) => format!("; did you mean {name:?}?"),

@@ -8,7 +8,7 @@ mod tests;
 use std::ffi::OsString;
 
 use flags::Parser;
-pub(crate) use flags::{Flag, FlagError, Parsed, ValueKind, similar, width, wrap};
+pub(crate) use flags::{Flag, FlagError, Parsed, ValueKind, width, wrap};
 pub(crate) use help::{entry, help, sections, value_lines};
 pub(crate) use table::FLAGS;
 

@@ -1,4 +1,4 @@
-use apimachinery::meta::GoDuration;
+use apimachinery::{config::nearest, meta::GoDuration};
 
 use super::{table::Section, *};
 
@@ -165,6 +165,6 @@ fn mistyped_flags_are_matched() {
         ("nosuch", None),
         ("", None),
     ] {
-        assert_eq!(similar(given, FLAGS.iter().map(|flag| flag.name)), meant, "{given}");
+        assert_eq!(nearest(given, FLAGS.iter().map(|flag| flag.name)), meant, "{given}");
     }
 }

@@ -14,12 +14,16 @@
 mod flag;
 mod go;
 mod parse;
-mod suggest;
 mod value;
 mod wrap;
 
 pub use flag::{Effect, Flag};
 pub use parse::{FlagError, Parsed, Parser};
-pub use suggest::similar;
 pub use value::{PortRange, SniPair, ValueKind};
 pub use wrap::{width, wrap};
+
+/// Returns the name that a mistyped one was meant to be.
+#[deprecated = "use `apimachinery::config::nearest`"]
+pub fn similar<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    apimachinery::config::nearest(given, known)
+}

@@ -3,11 +3,14 @@
 
 use std::{collections::BTreeMap, ffi::OsString, net::IpAddr};
 
-use apimachinery::{config::redact_urls, meta::GoDuration};
+use apimachinery::{
+    config::{nearest, redact_urls},
+    meta::GoDuration,
+};
 use lexopt::Arg;
 
 use crate::{
-    Effect, Flag, similar,
+    Effect, Flag,
     value::{PortRange, SniPair, Value},
 };
 
@@ -204,7 +207,7 @@ impl Parsed {
 
     /// Returns the end of the message for an unknown flag, which names a similar one.
     fn suggestion(&self, name: &str) -> String {
-        let meant = similar(name, self.parser.all().map(|flag| flag.name));
+        let meant = nearest(name, self.parser.all().map(|flag| flag.name));
         meant.map(|meant| format!("; did you mean --{meant}?")).unwrap_or_default()
     }
 }

@@ -2,22 +2,30 @@
 
 use crate::go_text::quote;
 
+/// The length beyond which a text is no mistyped name.
+const MAX_LENGTH: usize = 100;
+
 /// Returns the known name that is nearest to `given`, if it is a likely misspelling of it: they differ in case, in
-/// punctuation or by a few letters, or one begins with the other.
+/// punctuation or by a few letters, or one begins with the other. Failing that, it is a hyphenated name that has most
+/// of the words of `given`.
 pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    if given.len() > MAX_LENGTH {
+        return None;
+    }
     let letters = |name: &str| name.to_lowercase().bytes().filter(u8::is_ascii_alphanumeric).collect::<Vec<_>>();
+    let words: Vec<_> = given.split(['-', '_']).collect();
     let given = letters(given);
-    let near = |name: &'a str| {
+    let rank = |name: &'a str| {
         let known = letters(name);
-        let shorter = given.len().min(known.len());
-        if given.len().abs_diff(known.len()) > 8 {
-            return None;
+        let (edits, shorter) = (distance(&given, &known), given.len().min(known.len()));
+        let abbreviates = shorter >= 4 && edits <= 8 && given[..shorter] == known[..shorter];
+        if edits <= (shorter / 4).clamp(usize::from(shorter > 2), 2) || abbreviates {
+            return Some((0, edits, name));
         }
-        let edits = distance(&given, &known);
-        let abbreviates = shorter >= 4 && given[..shorter] == known[..shorter];
-        (edits <= (shorter / 4).clamp(usize::from(shorter > 2), 2) || abbreviates).then_some((edits, name))
+        let missing = words.iter().filter(|word| !name.split('-').any(|own| own.eq_ignore_ascii_case(word))).count();
+        (2 * missing < words.len()).then_some((1 + missing, edits, name))
     };
-    known.into_iter().filter_map(near).min().map(|(_, name)| name)
+    known.into_iter().filter_map(rank).min().map(|(.., name)| name)
 }
 
 /// Returns `; did you mean "NAME"?` for the [`nearest`] name, or nothing.
@@ -53,6 +61,8 @@ mod tests {
             ("readOnly", Some("readonly")),
             ("uesr", Some("user")),
             ("enforceVersion", Some("enforce-version")),
+            ("enforce-policy-version", Some("enforce-version")),
+            ("audit-version", None),
             ("other", None),
             ("", None),
         ] {
