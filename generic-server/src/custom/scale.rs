@@ -1,5 +1,6 @@
 //! The fields of a custom object that its scale subresource reads and writes.
 
+pub use apimachinery::go_text::go_type;
 use apimachinery::{Str, Value, meta::field_error::FieldError, patch::go_format};
 use registry::resource::SubresourceKind;
 
@@ -68,19 +69,6 @@ fn nested<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, String
 
 fn accessor_error(path: &str, value: &Value, expected: &str) -> String {
     format!("{path} accessor error: {} is of the type {}, expected {expected}", go_format(value), go_type(value))
-}
-
-/// Returns the Go type that upstream decodes a value into.
-pub fn go_type(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "<nil>",
-        Value::Bool(_) => "bool",
-        Value::Int(_) => "int64",
-        Value::Float(_) => "float64",
-        Value::String(_) => "string",
-        Value::Array(_) => "[]interface {}",
-        Value::Object(_) => "map[string]interface {}",
-    }
 }
 
 fn replicas_error(object: &Value, path: &str) -> Option<FieldError> {

@@ -87,6 +87,19 @@ pub fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
+/// Returns the type that Go decodes a value into, as `%T` prints it.
+pub fn go_type(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "<nil>",
+        Value::Bool(_) => "bool",
+        Value::Int(_) => "int64",
+        Value::Float(_) => "float64",
+        Value::String(_) => "string",
+        Value::Array(_) => "[]interface {}",
+        Value::Object(_) => "map[string]interface {}",
+    }
+}
+
 /// Returns Go's name for the type of a JSON value.
 pub fn json_type_name(value: &Value) -> &'static str {
     match value {

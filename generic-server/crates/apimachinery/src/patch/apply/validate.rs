@@ -8,7 +8,7 @@ use super::{
     items::item_key,
     types::{Atom, ListAtom, MapAtom, Scalar, Type},
 };
-use crate::{Map, Str, Value, schema::ListType, value::clipped};
+use crate::{Map, Str, Value, go_text::go_type, schema::ListType, value::clipped};
 
 /// Messages with their paths, which are built from the leaf up.
 pub(super) struct Problems(Vec<(String, String)>);
@@ -152,18 +152,6 @@ pub(super) fn scalar_problem(scalar: Scalar, value: &Value) -> Option<String> {
 /// Formats a pointer to a value like Go's `%v`.
 fn pointer(value: &Value) -> String {
     format!("&{{{}}}", crate::patch::go_format(value))
-}
-
-fn go_type(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "<nil>",
-        Value::Bool(_) => "bool",
-        Value::Int(_) => "int64",
-        Value::Float(_) => "float64",
-        Value::String(_) => "string",
-        Value::Array(_) => "[]interface {}",
-        Value::Object(_) => "map[string]interface {}",
-    }
 }
 
 /// Formats a value like Go's `%#v`.

@@ -15,7 +15,7 @@ pub(super) use convert::to_type;
 use lookup::{field, list_field};
 
 use super::{PatchError, go_format, gofmt::go_format_verb_s};
-use crate::{Map, Str, Value, schema::Schema};
+use crate::{Map, Str, Value, go_text::go_type, schema::Schema};
 
 const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
@@ -265,20 +265,9 @@ fn unknown_directive(directive: &Value, patch: &Map) -> PatchError {
 }
 
 fn bad_argument(expected: &str, found: &Value) -> PatchError {
-    PatchError::Internal(format!("expected a {expected}, but received a {}", go_type(found)))
-}
-
-/// Returns the Go type of a decoded value.
-fn go_type(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "%!s(<nil>)",
-        Value::Bool(_) => "bool",
-        Value::Int(_) => "int64",
-        Value::Float(_) => "float64",
-        Value::String(_) => "string",
-        Value::Array(_) => "[]interface {}",
-        Value::Object(_) => "map[string]interface {}",
-    }
+    // Upstream formats the type with `%s`, which nil does not support.
+    let found = if found.is_null() { "%!s(<nil>)" } else { go_type(found) };
+    PatchError::Internal(format!("expected a {expected}, but received a {found}"))
 }
 
 #[cfg(test)]
