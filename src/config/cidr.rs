@@ -6,7 +6,9 @@ use std::{
     str::FromStr,
 };
 
-/// A network address and prefix length.
+use apimachinery::meta::ip;
+
+/// The form in which the configuration shows a network. [`ip::Cidr`] parses and masks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cidr {
     /// The first address (host bits are zero).
@@ -37,23 +39,11 @@ impl FromStr for Cidr {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || format!("invalid CIDR address: {text}");
-        let (address, prefix) = text.split_once('/').ok_or_else(invalid)?;
-        let address: IpAddr = address.parse().map_err(|_| invalid())?;
-        let bits: u8 = if address.is_ipv4() { 32 } else { 128 };
-        let is_number = !prefix.is_empty() && prefix.bytes().all(|byte| byte.is_ascii_digit());
-        let prefix = prefix.parse().ok().filter(|prefix| is_number && *prefix <= bits).ok_or_else(invalid)?;
-        let network = match address {
-            IpAddr::V4(address) => {
-                let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
-                Ipv4Addr::from(u32::from(address) & mask).into()
-            }
-            IpAddr::V6(address) => {
-                let mask = u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
-                Ipv6Addr::from(u128::from(address) & mask).into()
-            }
-        };
-        Ok(Self { network, prefix })
+        // Leading zeros are refused in the address.
+        let is_strict = text.split_once('/').is_some_and(|(address, _)| address.parse::<IpAddr>().is_ok());
+        let cidr = ip::Cidr::parse_sloppy(text).filter(|_| is_strict);
+        let cidr = cidr.ok_or_else(|| format!("invalid CIDR address: {text}"))?;
+        Ok(Self { network: cidr.network(), prefix: cidr.prefix })
     }
 }
 

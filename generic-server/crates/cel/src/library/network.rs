@@ -1,11 +1,8 @@
 //! `ip()` and `cidr()`.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::Arc,
-};
+use std::{net::IpAddr, sync::Arc};
 
-use apimachinery::meta::{go_text::quote, netip};
+use apimachinery::meta::{go_text::quote, ip::Cidr, netip};
 
 use super::{Library, args};
 use crate::{
@@ -18,12 +15,6 @@ pub(crate) const CIDR: &str = "net.CIDR";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Ip(IpAddr);
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Cidr {
-    ip: IpAddr,
-    bits: u8,
-}
 
 impl Opaque for Ip {
     fn type_name(&self) -> &'static str {
@@ -49,7 +40,7 @@ impl Opaque for Cidr {
     }
 
     fn size(&self) -> Option<u64> {
-        Some(u64::from(self.bits).div_ceil(8))
+        Some(u64::from(self.prefix).div_ceil(8))
     }
 }
 
@@ -122,13 +113,13 @@ fn cidrs(library: &mut Library) {
         "cidr_to_string",
         &[cidr()],
         String,
-        |a| args!(a, x => cidr_of(x).map(|c| Value::string(format!("{}/{}", c.ip, c.bits)))),
+        |a| args!(a, x => cidr_of(x).map(|c| Value::string(format!("{}/{}", c.ip, c.prefix)))),
     );
     // Upstream type-checks the parse result, and an error is not an address.
     let contains = |a: &[Value]| {
         args!(a, x, y => {
             let ip = ip_of(y).map_err(|_| Error::no_overload())?;
-            Ok(Value::Bool(covers(cidr_of(x)?, ip)))
+            Ok(Value::Bool(cidr_of(x)?.contains(ip)))
         })
     };
     library.member("containsIP", "cidr_contains_ip_string", &[cidr(), String], Bool, contains);
@@ -136,7 +127,7 @@ fn cidrs(library: &mut Library) {
     let within = |a: &[Value]| {
         args!(a, x, y => {
             let (x, y) = (cidr_of(x)?, cidr_of(y)?);
-            Ok(Value::Bool(x.bits <= y.bits && covers(x, masked(y).ip)))
+            Ok(Value::Bool(x.prefix <= y.prefix && x.contains(y.network())))
         })
     };
     library.member("containsCIDR", "cidr_contains_cidr_string", &[cidr(), String], Bool, within);
@@ -148,7 +139,7 @@ fn cidrs(library: &mut Library) {
         "cidr_prefix_length",
         &[cidr()],
         Int,
-        |a| args!(a, x => Ok(Value::Int(cidr_of(x)?.bits.into()))),
+        |a| args!(a, x => Ok(Value::Int(cidr_of(x)?.prefix.into()))),
     );
 }
 
@@ -195,7 +186,7 @@ fn parse_cidr(text: &str) -> Result<Cidr, String> {
     match netip::parse_prefix(text) {
         Err(why) => Err(format!("network address parse error during conversion from string: {why}")),
         Ok((ip, _)) if is_mapped(ip) => Err(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text))),
-        Ok((ip, bits)) => Ok(Cidr { ip, bits }),
+        Ok((ip, prefix)) => Ok(Cidr { ip, prefix }),
     }
 }
 
@@ -204,19 +195,7 @@ fn is_mapped(ip: IpAddr) -> bool {
 }
 
 fn masked(cidr: Cidr) -> Cidr {
-    let ip = match cidr.ip {
-        IpAddr::V4(ip) => {
-            IpAddr::V4(Ipv4Addr::from_bits(ip.to_bits() & u32::MAX.checked_shl(32 - u32::from(cidr.bits)).unwrap_or(0)))
-        }
-        IpAddr::V6(ip) => IpAddr::V6(Ipv6Addr::from_bits(
-            ip.to_bits() & u128::MAX.checked_shl(128 - u32::from(cidr.bits)).unwrap_or(0),
-        )),
-    };
-    Cidr { ip, bits: cidr.bits }
-}
-
-fn covers(cidr: Cidr, ip: IpAddr) -> bool {
-    cidr.ip.is_ipv4() == ip.is_ipv4() && masked(Cidr { ip, ..cidr }).ip == masked(cidr).ip
+    Cidr { ip: cidr.network(), ..cidr }
 }
 
 fn is(args: &[Value], holds: fn(&IpAddr) -> bool) -> Result {
