@@ -21,6 +21,7 @@ fn kubectl(environment: &Environment, home: &Path, arguments: &[&str]) -> String
 }
 
 #[test]
+fn an_environment_serves_its_administrator_and_ends_when_told() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let environment = Environment::start(&Assets::built(), temp.path(), 0);
     let run = |arguments: &[&str]| kubectl(&environment, home.path(), arguments);
