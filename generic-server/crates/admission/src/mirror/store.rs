@@ -49,6 +49,8 @@ pub(super) struct ClusterStore {
     /// The position in `paths` of the one that was listed.
     listed: Mutex<Option<usize>>,
     is_unserved: AtomicBool,
+    /// Whether the cluster has been away since the last list, and so may have been restored from a backup.
+    was_away: AtomicBool,
     /// The last failure since a watch was last opened.
     failure: watch::Sender<Option<CallError>>,
 }
@@ -64,6 +66,7 @@ impl ClusterStore {
             form: StoredForm::new(row, &[]),
             listed: Mutex::default(),
             is_unserved: AtomicBool::new(false),
+            was_away: AtomicBool::new(false),
             failure: watch::Sender::new(None),
         })
     }
@@ -85,6 +88,7 @@ impl ClusterStore {
         if error.code() == Some(410) {
             return Error::Compacted { oldest: 0 };
         }
+        self.was_away.fetch_or(error.code() != Some(403), Relaxed);
         if self.failure.send_replace(Some(error.clone())).as_ref() != Some(&error) {
             let next = if error.code() == Some(403) { "give this server's user a role that allows it" } else { "retrying" };
             tracing::warn!(resource = %self.name, %error, "cannot list and watch in the cluster for admission; {next}");
@@ -111,6 +115,7 @@ impl ClusterStore {
     async fn list(&self) -> Result<RangeResult, CallError> {
         let first = self.first_page(PAGE).await?;
         *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = first.as_ref().map(|(index, _)| *index);
+        self.was_away.store(false, Relaxed);
         self.is_unserved.store(first.is_none(), Relaxed);
         let Some((index, mut page)) = first else {
             tracing::info!(resource = %self.name, "the cluster does not serve this resource, so it has no objects");
@@ -146,7 +151,7 @@ impl ClusterStore {
         let current = now.as_ref().map_or(Ok(UNSERVED), |(_, page)| revision_of(page));
         let current = current.map_err(|error| self.failed(error))?;
         let listed = *self.listed.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.map(|(index, _)| index) != listed || current < after {
+        if now.map(|(index, _)| index) != listed || current < after || self.was_away.load(Relaxed) {
             return Err(Error::Compacted { oldest: current });
         }
         let Some(index) = listed else { return Ok(None) };
