@@ -7,14 +7,21 @@ use crate::defaults::{each, each_written, fill, is_empty, number, part, pointer,
 
 /// Applies defaults to a pod: those shared with templates and the pod-only ones.
 pub(crate) fn pod(pod: &mut Value) {
+    pod_with(pod, |spec| {
+        super::resources::default_pod_huge_pages(spec);
+        super::resources::default_pod_requests(spec);
+    });
+}
+
+/// Applies defaults to a pod. `pod_level` completes its own resources from its containers', before any are rounded.
+pub(super) fn pod_with(pod: &mut Value, pod_level: fn(&mut Value)) {
     drop_forgotten_annotations(pod);
     let spec = part(pod, "spec");
     // Requests default to limits only on pods, so a template's limits can change independently of its requests.
     for list in ["containers", "initContainers"] {
         each_written(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
     }
-    super::resources::default_pod_huge_pages(spec);
-    super::resources::default_pod_requests(spec);
+    pod_level(spec);
     pointer(spec, "enableServiceLinks", true);
     if spec.get("hostNetwork").and_then(Value::as_bool) == Some(true) {
         for list in ["containers", "initContainers"] {

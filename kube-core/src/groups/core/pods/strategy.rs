@@ -18,7 +18,11 @@ use crate::{
 };
 
 /// The rules for pods.
-pub(crate) const RULES: Rules = Rules {
+pub(crate) const RULES: Rules = ALL_FEATURES.unless("PodLevelResources", &WITHOUT_POD_LEVEL);
+
+const WITHOUT_POD_LEVEL: Rules = ALL_FEATURES.defaults(|pod| defaults::pod_with(pod, |_| {}));
+
+const ALL_FEATURES: Rules = Rules {
     defaults: defaults::pod,
     features: &[image_volumes::OF_PODS],
     create,
@@ -123,4 +127,21 @@ fn grace(pod: &Value, asked: Option<i64>) -> Option<i64> {
     let own = || pod.at(&["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64).unwrap_or(30);
     let seconds = asked.unwrap_or_else(own);
     Some(if seconds < 0 { 1 } else { seconds })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pod_level_defaults_need_their_gate() {
+        let requests = |rules: &Rules| {
+            let mut pod = Value::object();
+            pod.set(&["spec", "resources", "limits", "cpu"], "1");
+            (rules.defaults)(&mut pod);
+            pod.at(&["spec", "resources", "requests"]).cloned()
+        };
+        assert_eq!(requests(&RULES), Some(object! { "cpu" => "1" }));
+        assert_eq!(RULES.older.map(|(gate, rules)| (gate, requests(rules))), Some(("PodLevelResources", None)));
+    }
 }
