@@ -28,6 +28,8 @@ ServiceAccount:
   - {spec: {expirationSeconds: 4294967297}, metadata: {name: a, namespace: a}, $on: token}
   - {spec: {boundObjectRef: {apiVersion: v1, kind: ConfigMap, name: a}}, $on: token}
   - {spec: {boundObjectRef: {apiVersion: v1, kind: Secret, name: a}}, $on: token}
+  - {spec: {boundObjectRef: {apiVersion: v1, kind: Node, name: absent, uid: a}}, $on: token}
+  - {status: {token: a, expirationTimestamp: "2020-01-01T00:00:00Z"}, $on: token}
 ConfigMap:
 - {data: {a: b, "..": c}, binaryData: {a: YQ==}}
 - - {data: {a: b}, immutable: true}

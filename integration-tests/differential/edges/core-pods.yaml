@@ -271,6 +271,8 @@ Pod:
   - {$on: binding, target: {name: b}}
   - {$on: eviction, metadata: {name: other}}
   - {$on: eviction, deleteOptions: {dryRun: [Other]}}
+  - {$on: eviction, deleteOptions: {apiVersion: v1, kind: DeleteOptions, orphanDependents: true, propagationPolicy: Orphan}}
+  - {$on: eviction, deleteOptions: {preconditions: {uid: a, resourceVersion: "1"}}}
   - {$on: eviction, deleteOptions: {ignoreStoreReadErrorWithClusterBreakingPotential: true}}
   - {$on: eviction, $keep: true}
   - {$on: binding, target: {name: b}}
