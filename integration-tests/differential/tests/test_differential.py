@@ -7,7 +7,7 @@ import unittest
 from differential import accepted, edits, scenarios
 from differential.answers import Answer, Variables
 from differential.comparison import ABSENT, Difference, differences
-from differential.session import Exchange
+from differential.session import Exchange, Pair, Session
 from differential.shrinking import shrink
 from differential.steps import AGAIN, MERGE, RAW, Step
 from differential.wire import Reply
@@ -31,6 +31,18 @@ def history(*versions):
 
 def places(ours, go):
     return [difference.place for difference in differences(ours, go)]
+
+
+def versioned(version, **members):
+    return Answer(200, {"metadata": {"resourceVersion": version}, **members})
+
+
+def unexplained(table, ours, go):
+    """Returns the places that a table leaves unexplained in the answers to step 2."""
+    pair = Pair((), None, accepted.Accepted(accepted.parse("t", table)), "")
+    exchange = Exchange(Step(2, "PUT", "/a"), ours, go)
+    Session(pair, "title", "purpose")._judge(exchange)
+    return [difference.place for difference in exchange.unexplained]
 
 
 class Comparison(unittest.TestCase):
@@ -93,6 +105,16 @@ class Tables(unittest.TestCase):
     def test_masks_may_overlap(self):
         table = accepted.Accepted(accepted.parse("t", "*\t*\t1\t1\tmask\tnewer\n*\t*\tb1\t^\tmask\tnewer"))
         self.assertTrue(table.find(Difference("cause", "a1b1", "a1"), str))
+
+    def test_line_says_who_wrote(self):
+        line = "*\tbody.metadata.resourceVersion\t^\\$rv\t^\\$new\tend\tnewer"
+        self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2")), [])
+        self.assertEqual(unexplained(line, versioned("$rv2"), versioned("$rv1")), ["body.metadata.resourceVersion"])
+
+    def test_changed_object_explains_its_version(self):
+        for then, expected in [("end", []), ("continue", ["body.metadata.resourceVersion"])]:
+            line = f"*\tbody.a\t*\t*\t{then}\tnewer"
+            self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2", a=1)), expected)
 
     def test_reason_is_required(self):
         self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
