@@ -225,6 +225,7 @@ impl GenericServer {
     }
 
     /// Returns this server's current rows.
+    #[doc(hidden)]
     pub fn table(&self) -> arc_swap::Guard<Arc<ResourceTable>> {
         self.table.load()
     }

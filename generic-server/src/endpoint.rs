@@ -29,6 +29,7 @@ pub trait Endpoint: Send + Sync {
 
 /// Endpoints for group versions that are served entirely elsewhere (the aggregator's remote APIServices), and for the
 /// documents of group versions that a server has rows for.
+#[doc(hidden)]
 pub trait VersionEndpoints: Send + Sync {
     /// Returns the endpoint for everything under this path's `/apis/GROUP/VERSION`, or `None` if there is none here.
     fn endpoint(&self, request: &Request) -> Option<Arc<dyn Endpoint>>;
@@ -40,6 +41,7 @@ pub trait VersionEndpoints: Send + Sync {
 }
 
 /// A hook that runs after a write, before the client receives the response.
+#[doc(hidden)]
 #[async_trait]
 pub trait AfterWrite: Send + Sync {
     /// Runs after the object `name` is created, updated, marked for deletion or removed.

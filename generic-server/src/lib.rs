@@ -10,55 +10,72 @@
 //! | `profiling` | CPU and heap profiles at `/debug/pprof` | on |
 //! | `tracing` | The export of OpenTelemetry traces | on |
 //!
-//! The other modules are the parts of such a server: transport, request pipeline, handlers, discovery, OpenAPI, tasks.
+//! # The supported surface
 //!
-//! ```
-//! use generic_server::negotiate::{Form, Offer, negotiate};
+//! | Module | For |
+//! |---|---|
+//! | [`server`], [`options`] | Building, configuring and running a server |
+//! | [`resource`] | Resources, their versions, backends and subresources |
+//! | [`endpoint`], [`request`], [`response`] | Handlers of paths and streams |
+//! | [`tasks`], [`health`] | Background work and health checks |
 //!
-//! let accept = "application/json;as=Table;g=meta.k8s.io;v=v1,application/json";
-//! let accepted = negotiate(Some(accept), None, None, &Offer::OBJECTS).unwrap();
-//! assert_eq!(accepted.form, Form::Table { beta: false });
-//! assert!(negotiate(Some("text/html"), None, None, &Offer::OBJECTS).is_none());
-//! ```
+//! Of the re-exported crates, `apimachinery::meta` and the items that these modules name are supported, such as
+//! `auth::Authorizer` and `registry::admission::Admission`. Everything else is public only because kube-apiserver's
+//! crates use it, and this crate's share of it is hidden here. What a release had keeps working, but may be deprecated.
 
 mod activity;
 mod body;
 #[doc(hidden)]
 pub mod config_files;
+#[doc(hidden)]
 pub mod custom;
 mod delegated;
 mod delegation;
+#[doc(hidden)]
 pub mod discovery;
 pub mod endpoint;
+#[doc(hidden)]
 pub mod flow_control;
+#[doc(hidden)]
 pub mod handlers;
 pub mod health;
+#[doc(hidden)]
 pub mod logging;
 mod memory;
+#[doc(hidden)]
 pub mod metrics;
+#[doc(hidden)]
 pub mod negotiate;
+#[doc(hidden)]
 pub mod offload;
+#[doc(hidden)]
 pub mod openapi;
 pub mod options;
+#[doc(hidden)]
 pub mod pages;
+#[doc(hidden)]
 pub mod pipeline;
+#[doc(hidden)]
 pub mod proxy;
 mod recorded;
 pub mod request;
 pub mod resource;
 pub mod response;
 pub mod server;
+#[doc(hidden)]
 pub mod table;
 pub mod tasks;
 #[cfg(test)]
 #[path = "../crates/registry/tests/rows/mod.rs"]
 mod testing;
 #[cfg(feature = "tracing")]
+#[doc(hidden)]
 pub mod tracer;
+#[doc(hidden)]
 pub mod transport;
 mod unauthenticated;
 
-pub use ::{apimachinery, audit, auth, authn, flags, registry, storage};
+pub use ::{apimachinery, audit, auth, authn, flags, outbound, registry, reload, storage, traces, x509};
 pub use async_trait::async_trait;
 pub use body::{Body, BodyError, Piece, PieceWriter};
 pub use delegated::DelegationError;

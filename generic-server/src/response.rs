@@ -11,9 +11,10 @@ use apimachinery::{
 use bytes::Bytes;
 use http::{HeaderValue, Response as HttpResponse, StatusCode, header};
 
+pub use crate::negotiate::{Accepted, Form, Offer};
 use crate::{
     body::Body,
-    negotiate::{Accepted, Form, Offer, negotiate},
+    negotiate::negotiate,
     recorded::{SentStatus, Shown},
     request::Request,
 };

@@ -23,8 +23,10 @@ pub use parse::OptionsError;
 pub use table::declared;
 
 pub use self::audit::{Audit, AuditLog, AuditWebhook};
-use crate::{
-    logging::Logging,
+#[cfg(feature = "tracing")]
+pub use crate::tracer::Tracing;
+pub use crate::{
+    logging::{LogFormat, Logging},
     transport::{BindOptions, CertificateFiles, ConnectionOptions, ShutdownOptions},
 };
 

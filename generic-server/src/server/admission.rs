@@ -35,6 +35,7 @@ pub struct PluginContext<'a> {
     /// The authorizer of the server's requests.
     pub authorizer: Arc<dyn Authorizer>,
     /// The resources of each server in the chain. They are filled before the first request.
+    #[doc(hidden)]
     pub tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     /// The server's metrics.
     pub registry: &'a prometheus::Registry,

@@ -88,6 +88,7 @@ impl Builder {
 
     /// Sets the rows. The owner of the `ArcSwap` may replace them later.
     #[must_use]
+    #[doc(hidden)]
     pub fn table(mut self, table: Arc<ArcSwap<ResourceTable>>) -> Self {
         self.server.table = table;
         self
@@ -117,6 +118,7 @@ impl Builder {
 
     /// Serves whole group versions selected by a rule. A chain that has such a rule serves discovery through it.
     #[must_use]
+    #[doc(hidden)]
     pub fn versions(mut self, versions: Arc<dyn VersionEndpoints>) -> Self {
         self.server.versions = Some(versions);
         self
@@ -135,6 +137,7 @@ impl Builder {
     }
 
     /// Builds the server with pages that refer back to it.
+    #[doc(hidden)]
     pub fn build_cyclic(self, pages: impl FnOnce(Self, &Weak<GenericServer>) -> Self) -> Arc<GenericServer> {
         Arc::new_cyclic(|server| pages(self, server).into_server())
     }
@@ -171,6 +174,7 @@ impl Builder {
 
     /// Replaces all of authentication.
     #[must_use]
+    #[doc(hidden)]
     pub fn authentication(mut self, authentication: Authentication) -> Self {
         self.front("authentication").authentication = Some(authentication);
         self
@@ -208,6 +212,7 @@ impl Builder {
     /// Sets the tracer and its exporter, in place of the options'.
     #[cfg(feature = "tracing")]
     #[must_use]
+    #[doc(hidden)]
     pub fn tracing(mut self, tracing: Option<(traces::Tracer, crate::tracer::Exporting)>) -> Self {
         self.front("tracing").tracing = tracing;
         self
@@ -222,6 +227,7 @@ impl Builder {
 
     /// Sets priority and fairness, in place of the options' in-flight limits.
     #[must_use]
+    #[doc(hidden)]
     pub fn flow_control(mut self, control: Option<Arc<FlowControl>>) -> Self {
         self.front("flow_control").flow_control = control;
         self
@@ -258,6 +264,7 @@ impl Builder {
 
     /// Adds watch caches that must sync before the server is ready, beside those of the groups.
     #[must_use]
+    #[doc(hidden)]
     pub fn caches(mut self, caches: impl IntoIterator<Item = Arc<Cache>>) -> Self {
         self.front("caches").caches.extend(caches);
         self

@@ -36,8 +36,17 @@ pub use admission::{PluginContext, PluginSet, StartedPlugins};
 pub use auditing::AuditError;
 pub use builder::Builder;
 pub use error::ServerError;
+#[doc(hidden)]
 pub use prepare::PreparedServer;
 pub use running::ApiServer;
 
 pub use self::storage::Storage;
-pub use crate::delegation::{GenericServer, ServerScope};
+#[cfg(feature = "tracing")]
+pub use crate::tracer::TracingError;
+pub use crate::{
+    delegation::{GenericServer, ServerScope},
+    metrics::{Metrics, MetricsFilter},
+    pages::Build,
+    pipeline::{Cors, OriginError},
+    transport::{Lifecycle, Listener, TlsError},
+};

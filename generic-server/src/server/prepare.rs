@@ -119,6 +119,7 @@ impl Builder {
     ///
     /// # Errors
     /// See [`ServerError`].
+    #[doc(hidden)]
     pub async fn prepare(mut self) -> Result<PreparedServer, ServerError> {
         let contents = self.take_contents()?;
         self.prepare_with(contents).await

@@ -136,6 +136,7 @@ impl ApiServer {
     }
 
     /// Returns the entry point of requests, for those of the program itself ([`Pipeline::handle_as`]).
+    #[doc(hidden)]
     pub fn pipeline(&self) -> &Arc<Pipeline> {
         &self.pipeline
     }
