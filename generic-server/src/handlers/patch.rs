@@ -293,6 +293,9 @@ impl Patch<'_> {
         if row.built_in {
             return self.of_built_in_kind(patched);
         }
+        if let Some(why) = registry::decode::no_text_in(&patched) {
+            return Err(self.document.invalid(&patched, why));
+        }
         if let Err(why) = GroupVersion::parse(patched.str_at(&["apiVersion"]).unwrap_or("")) {
             return Err(self.document.invalid(&patched, why.to_string()));
         }
