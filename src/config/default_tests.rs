@@ -1,7 +1,7 @@
 //! Checks that the defaults in the help are true: passing one changes nothing.
 
 use super::Config;
-use crate::flags::{self, FLAGS, ValueKind};
+use crate::flags::{self, FLAGS, Flag, ValueKind};
 
 /// Flags that make the server read those that depend on them.
 const ENABLING: &[&str] = &[
@@ -34,14 +34,14 @@ fn settings(context: &[&str], more: &[&str]) -> String {
 #[test]
 fn passing_a_default_changes_nothing() {
     let unset = settings(ENABLING, &[]);
-    for flag in FLAGS {
-        let value = match flag.default.trim_matches(['[', ']']) {
-            "" if flag.kind == ValueKind::Bool => "false",
-            "" => continue,
-            value => value,
-        };
-        assert!(settings(ENABLING, &[&format!("--{}={value}", flag.name)]) == unset, "--{}", flag.name);
-    }
+    let stated = |flag: &Flag| match flag.default.trim_matches(['[', ']']) {
+        "" => (flag.kind == ValueKind::Bool).then(|| format!("--{}=false", flag.name)),
+        value => Some(format!("--{}={value}", flag.name)),
+    };
+    let stated: Vec<_> = FLAGS.iter().filter_map(stated).collect();
+    let stated: Vec<_> = stated.iter().map(String::as_str).collect();
+    let differs = |arguments: &[&str]| settings(ENABLING, arguments) != unset;
+    assert!(!differs(&stated), "{:?}", stated.chunks(1).filter(|one| differs(one)).collect::<Vec<_>>());
 }
 
 #[test]

@@ -68,7 +68,7 @@ pub enum ServerError {
     #[error(transparent)]
     Audit(#[from] super::AuditError),
     /// The encryption configuration is unreadable or invalid.
-    #[error("--encryption-provider-config")]
+    #[error("cannot load --encryption-provider-config")]
     Encryption(#[from] storage::encrypt::EncryptionError),
     /// A flag is set that this server cannot honor.
     #[error("--{flag} has no effect, because {reason}")]

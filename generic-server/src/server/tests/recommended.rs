@@ -5,8 +5,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::*;
 
-const POLICY: &str = "{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], \
-                      rules: [{level: RequestResponse, verbs: [create]}]}";
+const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n\
+                      rules: [{level: RequestResponse, verbs: [create]}]";
 
 /// Writes a flag's file, and returns the flag.
 fn file_flag(directory: &TempDir, flag: &str, content: &str) -> String {
