@@ -403,11 +403,6 @@ async fn faulty_backend_fails_only_its_request() {
             });
     let (server, _files) = serving(group(jars(backend))).await;
     let path = |namespace: &str, rest: &str| format!("/apis/a.test/v1/namespaces/{namespace}/jars{rest}");
-    for (namespace, code) in [("slow", 504), ("down", 503), ("panic", 500)] {
-        for rest in ["/j00", "", "?watch=true&resourceVersion=1"] {
-            assert_eq!(send(&server, "GET", &path(namespace, rest), Value::Null).await.0, code, "{namespace}{rest}");
-        }
-    }
     for (namespace, after, code) in [("old", 1, 410), ("old", 2, 410), ("down", 2, 503), ("panic", 2, 500)] {
         let mut watch = Watch::open(&server, &path(namespace, &format!("?watch=true&resourceVersion={after}"))).await;
         let event = watch.next().await.expect("an error");
@@ -421,6 +416,12 @@ async fn faulty_backend_fails_only_its_request() {
     assert_status(send(&server, "GET", &path("two", "/j00"), Value::Null).await, 404, "not found");
     assert_status(send(&server, "GET", JARS, Value::Null).await, 500, "the cursor that it was given");
     assert_status(send(&server, "PATCH", &path("one", "/j00"), json!({"spec": {"level": 2}})).await, 409, "modified");
+    // The slow one is last, because deadlines do not follow the clock that it advances.
+    for (namespace, code) in [("down", 503), ("panic", 500), ("slow", 504)] {
+        for rest in ["/j00", "", "?watch=true&resourceVersion=1"] {
+            assert_eq!(send(&server, "GET", &path(namespace, rest), Value::Null).await.0, code, "{namespace}{rest}");
+        }
+    }
 }
 
 #[tokio::test]
