@@ -1,7 +1,10 @@
 //! Lists external objects. A continue token holds the keeper's cursor. If the keeper returns all that is left at once,
 //! the server cuts the pages itself, in the order of the names.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use apimachinery::meta::{
     selector::{FieldSelector, LabelSelector},
@@ -26,6 +29,8 @@ use crate::{
 
 /// The size that an object is assumed to have, to decide whether a page is encoded off the reactor.
 const OBJECT_BYTES: usize = 1024;
+/// How long a list with a limit skips pages of which it selects nothing. After that, the client gets an empty one.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// Where a list resumes.
 #[derive(Default, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
@@ -117,14 +122,14 @@ pub(super) fn check_version(at: ReadAt, current: u64) -> Result<u64, Status> {
     }
 }
 
-/// Reads one of the keeper's pages if the query has a limit, and otherwise all that are left.
+/// Reads the keeper's pages up to the first with a selected object if the query has a limit, and otherwise all of them.
 pub(super) async fn find(
     external: &dyn External,
     request: &Request,
     selector: &Selector,
     mut query: ListQuery,
 ) -> Result<Found, Status> {
-    let (mut objects, mut first) = (Vec::new(), None);
+    let (mut objects, mut first, begun) = (Vec::new(), None, Instant::now());
     loop {
         let Listed { items, version, next, is_unordered } = external.list(query.clone()).await?;
         let (version, size) = (*first.get_or_insert(version), items.len() * OBJECT_BYTES);
@@ -138,7 +143,8 @@ pub(super) async fn find(
         if next.is_some() && next == query.cursor {
             return Err(Status::internal_error("the backend's list returned the cursor that it was given"));
         }
-        if next.is_none() || query.limit.is_some() {
+        let is_enough = query.limit.is_some() && (!objects.is_empty() || begun.elapsed() > SEARCH_TIME);
+        if next.is_none() || is_enough {
             return Ok(Found { objects, version, next, is_unordered });
         }
         query.cursor = next;

@@ -350,6 +350,8 @@ async fn pages_cover_the_list_once() {
             }
             assert_eq!((names.len(), std::collections::BTreeSet::from_iter(&names).len()), (count, count));
         }
+        let named = get(&server, &format!("{JARS}?limit=2&fieldSelector=metadata.name=j05")).await;
+        assert_eq!(named["items"][0]["metadata"]["name"], "j05");
         for (query, code) in [("continue=x", 400), ("resourceVersion=101", 504), ("resourceVersion=99&limit=1", 410)] {
             assert_eq!(send(&server, "GET", &format!("{JARS}?{query}"), Value::Null).await.0, code, "{query}");
         }
