@@ -265,7 +265,7 @@ impl Change for SetReplicas<'_> {
         }
         let mut object = current.clone();
         self.paths.rescale(&scale, &mut object);
-        self.fields.carry_back(&scale, &mut object);
+        self.fields.carry_back(&scale, current, &mut object);
         Ok(Some(object))
     }
 

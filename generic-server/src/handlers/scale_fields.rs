@@ -5,7 +5,7 @@ use apimachinery::{
     meta::{GvkRef, TimeForm, Timestamp, status::Status},
     patch::{
         apply,
-        apply::{OneVersion, ResetFields, Scale},
+        apply::{OneVersion, ResetFields, Scale, Versions},
     },
     schema::{Schema, builtin},
 };
@@ -32,7 +32,7 @@ impl ScaleFields<'_> {
     /// Copies to a scale the parent object's managers that own the replicas.
     pub(super) fn show(&self, object: &Value, scale: &mut Value) {
         // Undecodable managers count as absent, as in other writes.
-        let shown = self.with_paths(|paths| paths.of_parent(object.at(&PATH)));
+        let shown = self.with_paths(object, |paths| paths.of_parent(object.at(&PATH)));
         if let Ok(Some(fields)) = shown {
             scale.set(&PATH, fields);
         }
@@ -50,8 +50,9 @@ impl ScaleFields<'_> {
     }
 
     /// Updates the parent object's managers after a scale write.
-    pub(super) fn carry_back(&self, scale: &Value, object: &mut Value) {
-        let back = self.with_paths(|paths| paths.to_parent(object.at(&PATH), scale.at(&PATH), &self.row.api_version()));
+    pub(super) fn carry_back(&self, scale: &Value, current: &Value, object: &mut Value) {
+        let back = self
+            .with_paths(current, |paths| paths.to_parent(object.at(&PATH), scale.at(&PATH), &self.row.api_version()));
         match back {
             Ok(Some(fields)) => object.set(&PATH, fields),
             Ok(None) => drop(object.remove_at(&PATH)),
@@ -73,25 +74,52 @@ impl ScaleFields<'_> {
     }
 
     /// Calls `run` with the replicas path in each version of the kind.
-    fn with_paths<T>(&self, run: impl FnOnce(&Scale<'_>) -> T) -> T {
-        let versions: Vec<(Str, Option<Vec<&str>>)> = self
-            .versions
-            .iter()
-            .chain([self.row])
-            .filter(|row| row.group == self.row.group)
-            .map(|row| {
-                let path = match row.subresource("scale").map(|s| &s.kind) {
-                    Some(SubresourceKind::Scale { spec_replicas, .. }) => {
-                        Some(spec_replicas.iter().map(Str::as_str).collect())
-                    }
-                    _ => None,
-                };
-                (row.api_version(), path)
+    fn with_paths<T>(&self, object: &Value, run: impl FnOnce(&Scale<'_>) -> T) -> T {
+        let rows = self.versions.iter().chain([self.row]).filter(|row| row.group == self.row.group);
+        let found: Vec<(Str, Option<Vec<Str>>)> = rows
+            .map(|row| match self.row.strategy.versions().filter(|_| row.version != self.row.version) {
+                Some(versions) => (row.api_version(), self.converted_path(versions, object, &row.api_version())),
+                None => (row.api_version(), replicas_path(row).map(<[Str]>::to_vec)),
             })
             .collect();
-        let paths: Vec<(&str, Option<&[&str]>)> = versions.iter().map(|(v, p)| (v.as_str(), p.as_deref())).collect();
+        let names: Vec<Option<Vec<&str>>> =
+            found.iter().map(|(_, path)| Some(path.as_ref()?.iter().map(Str::as_str).collect())).collect();
+        let paths: Vec<_> = found.iter().zip(&names).map(|((v, _), path)| (v.as_str(), path.as_deref())).collect();
         run(&Scale { paths: &paths })
     }
+
+    /// Returns the field that changes with the replicas in another version, for kinds that declare only one path.
+    fn converted_path(&self, versions: &dyn Versions, object: &Value, to: &str) -> Option<Vec<Str>> {
+        let managers = object.at(&PATH)?.as_array()?;
+        managers.iter().find(|entry| entry.str_at(&["apiVersion"]) == Some(to))?;
+        let path: Vec<&str> = replicas_path(self.row)?.iter().map(Str::as_str).collect();
+        let convert = |object: &Value| versions.convert(object, &self.row.api_version(), to).ok();
+        let (replicas, before) = (object.at(&path)?.as_i64()?, convert(object)?);
+        [1, -1, 100].into_iter().find_map(|step| {
+            let mut scaled = object.clone();
+            scaled.set(&path, replicas.saturating_add(step));
+            changed_field(&before, &convert(&scaled)?)
+        })
+    }
+}
+
+fn replicas_path(row: &Resource) -> Option<&[Str]> {
+    match &row.subresource("scale")?.kind {
+        SubresourceKind::Scale { spec_replicas, .. } => Some(spec_replicas),
+        _ => None,
+    }
+}
+
+/// Returns the path of the first field, outside lists, that has another value in `after`.
+fn changed_field(before: &Value, after: &Value) -> Option<Vec<Str>> {
+    let Some(members) = before.as_object() else {
+        return (before != after && before.as_array().is_none()).then(Vec::new);
+    };
+    members.iter().find_map(|(name, member)| {
+        let mut path = changed_field(member, after.get(name)?)?;
+        path.insert(0, name.clone());
+        Some(path)
+    })
 }
 
 fn scale_schema() -> &'static Schema {
