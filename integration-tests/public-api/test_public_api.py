@@ -40,6 +40,7 @@ CASES = [
     ("pub struct S { a: u8 }", "pub struct S { a: u8, pub b: u8 }", None),
     ("#[non_exhaustive] pub enum E { A }", "#[non_exhaustive] pub enum E { A, B }", None),
     ("pub trait T {}", "pub trait T { fn f(&self) {} }", None),
+    ("#[macro_export] macro_rules! m { () => {} }", "#[macro_export] macro_rules! m { ($($a:tt)*) => {} }", None),
     (f"pub struct S; {USER}", f"pub mod m {{ pub struct T; }} pub use m::T as S; {USER}", None),
     (f"pub struct S(pub u8); {USER}", f"pub struct T(pub u8); pub type S = T; {USER}", None),
     (f"{LOWER} {USER}", f"pub use lower::S; {USER}", None),
