@@ -24,6 +24,7 @@ impl Tracing {
     ///
     /// # Errors
     /// The certificates that the `OTEL_*` variables name are unusable.
+    #[doc(hidden)]
     pub fn start(
         &self,
         service: &'static str,
