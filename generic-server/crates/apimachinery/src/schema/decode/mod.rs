@@ -91,7 +91,7 @@ impl Decoder<'_> {
             (Shape::String(StringFormat::Plain), value @ Value::String(_)) => Ok(value),
             (Shape::String(StringFormat::Plain | StringFormat::Byte), Value::Null) => Ok("".into()),
             (Shape::String(StringFormat::Byte), Value::String(text)) => self.bytes(text),
-            (Shape::String(StringFormat::Byte), Value::Array(array)) => self.byte_list(&array, schema, place),
+            (Shape::String(StringFormat::Byte), Value::Array(array)) => self.byte_list(&array, place),
             (Shape::String(StringFormat::Time), value) => self.time(schema, value, TimeForm::Seconds, place),
             (Shape::String(StringFormat::MicroTime), value) => self.time(schema, value, TimeForm::Micros, place),
             (Shape::String(StringFormat::Duration), value @ Value::String(_)) => Ok(value),
@@ -276,7 +276,7 @@ impl Decoder<'_> {
     }
 
     /// Decodes bytes from a list of small integers, which Go also accepts.
-    fn byte_list(&mut self, array: &[Value], schema: &Schema, place: &Place<'_>) -> Result<Value, DecodeError> {
+    fn byte_list(&mut self, array: &[Value], place: &Place<'_>) -> Result<Value, DecodeError> {
         use base64::Engine as _;
         let item = Schema::of(Shape::Integer(IntFormat::Uint8));
         let mut bytes = Vec::with_capacity(array.len());
@@ -284,11 +284,7 @@ impl Decoder<'_> {
             match value {
                 Value::Int(b @ 0..=255) => bytes.push(*b as u8),
                 Value::Null => bytes.push(0),
-                other => self.wrong(
-                    if other.as_array().is_some() { schema } else { &item },
-                    other,
-                    &place.child(Step::Index(i)),
-                ),
+                other => self.wrong(&item, other, &place.child(Step::Index(i))),
             }
         }
         Ok(base64::engine::general_purpose::STANDARD.encode(bytes).into())
