@@ -13,7 +13,9 @@ use super::codec::{Codecs, Object};
 /// It acts as the server: nothing is authorized or audited, but writes are defaulted, validated and admitted. They
 /// always take effect, so a handler must not write if its request is a dry run. Calls fail with 503 unless the server is
 /// running. The namespace of a cluster-scoped object is empty.
-pub struct Handle<T>(Arc<OnceLock<(Weak<Registry>, Arc<Codecs<T>>)>>);
+pub struct Handle<T>(Arc<OnceLock<Binding<T>>>);
+
+type Binding<T> = (Weak<Registry>, Arc<Codecs<T>>);
 
 impl<T> Clone for Handle<T> {
     fn clone(&self) -> Self {

@@ -150,7 +150,8 @@ fn comparable(mut value: Value) -> Value {
 async fn act(server: &ApiServer, [action, name, level, variant, version]: [usize; 5]) -> (u16, Value) {
     const MERGE: &str = "application/merge-patch+json";
     let (name, version) = (["a", "b"][name % 2], ["v1", "v1", "v2"][version % 3]);
-    let all = format!("/apis/a.test/{version}/namespaces/{}/jars", if variant % 7 == 0 { "two" } else { "one" });
+    let all =
+        format!("/apis/a.test/{version}/namespaces/{}/jars", if variant.is_multiple_of(7) { "two" } else { "one" });
     let (one, level) = (format!("{all}/{name}"), level as i32 % 9);
     let mut sent = jar(name, level);
     sent["apiVersion"] = format!("a.test/{version}").into();
@@ -165,7 +166,7 @@ async fn act(server: &ApiServer, [action, name, level, variant, version]: [usize
                 "PUT",
                 format!("{one}?"),
                 "application/json",
-                if read["kind"] == "Jar" && variant % 3 > 0 { read } else { sent },
+                if read["kind"] == "Jar" && !variant.is_multiple_of(3) { read } else { sent },
             )
         }
         3 => ("PATCH", format!("{one}?"), MERGE, json!({"metadata": {"labels": {"on": (level % 2).to_string()}}})),
@@ -179,7 +180,7 @@ async fn act(server: &ApiServer, [action, name, level, variant, version]: [usize
         7 => ("PATCH", format!("{one}?"), "application/strategic-merge-patch+json", json!({"spec": {"level": level}})),
         8 => (
             "PATCH",
-            format!("{one}?fieldManager=m{}&force={}&", variant % 2, variant % 3 == 0),
+            format!("{one}?fieldManager=m{}&force={}&", variant % 2, variant.is_multiple_of(3)),
             "application/apply-patch+yaml",
             sent,
         ),
@@ -194,7 +195,7 @@ async fn act(server: &ApiServer, [action, name, level, variant, version]: [usize
             Value::Null,
         ),
     };
-    let path = if variant % 5 == 0 { format!("{path}dryRun=All") } else { path };
+    let path = if variant.is_multiple_of(5) { format!("{path}dryRun=All") } else { path };
     let (head, body) = request(server, method, &path, media, &body).await.into_parts();
     let mut body: Value = serde_json::from_slice(&body.collect().await.expect("a body").to_bytes()).expect("JSON");
     if let Some((text, _)) = body["message"].as_str().and_then(|text| text.split_once(" in record (")) {
@@ -251,7 +252,7 @@ async fn backend_answers_like_the_store() {
 
 #[tokio::test]
 async fn every_subset_of_verbs_is_served_exactly() {
-    let subset = |bits: usize| -> Vec<&str> { (0..6).filter(|at| bits >> at & 1 == 1).map(|at| VERBS[at]).collect() };
+    let subset = |bits: usize| -> Vec<&str> { (0..6).filter(|at| (bits >> at) & 1 == 1).map(|at| VERBS[at]).collect() };
     let resources = (0..64).map(|bits| {
         Resource::backed(
             "v1",
