@@ -14,10 +14,12 @@ pub struct Epoch {
 
 impl Epoch {
     /// Creates an epoch that can end, and whose first known revision is `start`.
+    #[cfg(any(test, feature = "etcd"))]
     pub(crate) fn starting_at(start: Revision) -> Self {
         Epoch { end: Some(CancellationToken::new()), start }
     }
 
+    #[cfg(any(test, feature = "etcd"))]
     pub(crate) fn end(&self) {
         self.end.iter().for_each(CancellationToken::cancel);
     }
