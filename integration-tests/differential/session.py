@@ -136,13 +136,13 @@ class Session:
     def _context(self, exchange: Exchange) -> str:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
-        return f"{self._pair.setting} {self.title} => {outcome}\n{exchange.step}"
+        mark = " (repeats a key)" * exchange.step.repeats_key()
+        return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
     def _judge(self, exchange: Exchange) -> None:
         ours, go, step = exchange.ours, exchange.go, exchange.step
-        ends = False
+        context, ends = functools.cache(lambda: self._context(exchange)), False
         for difference in differences(ours, go):
-            context = functools.cache(lambda: self._context(exchange))
             line = self._pair.accepted.find(_with_new_version(difference, step), context)
             if line is None:
                 exchange.unexplained.append(difference)

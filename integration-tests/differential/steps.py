@@ -1,5 +1,6 @@
 """A request, before one server's own values are put in, and its encodings."""
 
+import contextlib
 import functools
 import json
 import re
@@ -64,6 +65,13 @@ class Step:
         if "<" in text or "$port" in text:
             return _UNQUOTED.sub(lambda found: found[1] or found[2], text.replace(AGAIN, ""))
         return text
+
+    def repeats_key(self) -> bool:
+        """Returns whether the body is JSON in which an object has a key twice."""
+        repeats: list[bool] = []
+        with contextlib.suppress(ValueError, RecursionError):
+            json.loads(self.body_text(), object_pairs_hook=lambda pairs: repeats.append(len(dict(pairs)) < len(pairs)))
+        return any(repeats)
 
     def encode(self, body: str, fill: Callable[[str], str]) -> bytes:
         """Returns the request for one server. Raises `ValueError` if the body has no protobuf form."""

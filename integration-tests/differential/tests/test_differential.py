@@ -147,6 +147,10 @@ class Formats(unittest.TestCase):
     def test_repeated_keys_and_raw_numbers(self):
         self.assertEqual(Step(1, "POST", "/", {"a": 1, "a" + AGAIN: RAW + "1e2"}).body_text(), '{"a": 1, "a": 1e2}')
 
+    def test_repeated_key_is_noticed(self):
+        bodies = [{"a": {"b": 1, "b" + AGAIN: 2}}, {"a": {"a": 1}, "b": {"a": 1}}, None]
+        self.assertEqual([Step(1, "POST", "/", body).repeats_key() for body in bodies], [True, False, False])
+
     def test_protobuf_round_trip(self):
         container = {"name": "é", "livenessProbe": {"tcpSocket": {"port": "http"}}, "resources": {"limits": {"a": "1"}}}
         metadata = {"creationTimestamp": "1969-12-31T23:59:59Z"}
