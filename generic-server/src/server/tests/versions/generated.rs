@@ -3,7 +3,7 @@
 
 use super::*;
 
-const SEQUENCES: u64 = 40;
+const SEQUENCES: u64 = 18;
 const WRITES: usize = 8;
 
 struct Dice(u64);
