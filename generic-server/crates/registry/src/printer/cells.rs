@@ -123,7 +123,9 @@ pub fn labels(labels: Option<&Value>) -> Value {
 
 fn equalities(map: &Map) -> String {
     let pairs = map.iter().map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
-    pairs.collect::<Vec<_>>().join(",")
+    let mut pairs: Vec<String> = pairs.collect();
+    pairs.sort_unstable(); // as text, so that `a-b=` precedes `a=`
+    pairs.join(",")
 }
 
 /// Formats a label selector in query syntax: `a=b,c in (x,y),!d`.
