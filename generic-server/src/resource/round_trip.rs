@@ -137,7 +137,7 @@ fn failed<T>(object: &Value, through: &Codec<T>, why: impl ToString) -> RoundTri
 
 fn compare<T>(before: &Value, after: &Value, own: &Codec<T>, through: &Codec<T>) -> Result<(), RoundTripError> {
     let Some(field) = first_difference(before, after, &own.info.schema) else { return Ok(()) };
-    let [before, after] = [before, after].map(|object| json::encode_text(object));
+    let [before, after] = [before, after].map(json::encode_text);
     let field = field.trim_start_matches('.').to_owned();
     Err(RoundTripError::Changed { through: through.kind.version.to_string(), field, before, after })
 }

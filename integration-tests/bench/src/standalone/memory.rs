@@ -74,7 +74,7 @@ pub(super) async fn history(target: &Target, count: usize) -> Result<()> {
         let patch = json!({"metadata": {"annotations": {"round": round.to_string()}}});
         server.admin.call(&Request::patch(format!("{PODS}/p{}", round % pods), &patch)).await.map(drop)
     };
-    Limit::count(count).drive(|round| update(round)).await?;
+    Limit::count(count).drive(update).await?;
     let (rss, disk) = (server.settled_rss().await? - rss, server.disk()? - disk);
     println!("{count} pod updates: RSS {rss:+.0} MiB, disk {disk:+.0} MiB");
     Ok(())

@@ -55,6 +55,6 @@ async fn peak(target: &Target, requests: impl Iterator<Item = Request>) -> Resul
         Ok(_) => Ok(201),
         Err(error) => error.downcast::<Refused>().map(|refused| refused.status.as_u16()),
     };
-    let statuses = futures_util::future::try_join_all(requests.map(|request| status(request))).await?;
+    let statuses = futures_util::future::try_join_all(requests.map(status)).await?;
     Ok((statuses.into_iter().collect(), memory(server.process.id(), "VmHWM")?))
 }

@@ -91,7 +91,7 @@ impl Standalone {
     /// Creates `count` objects in a collection.
     pub(super) async fn fill(&self, path: &str, count: usize, object: impl Fn(usize) -> Value) -> Result<()> {
         let create = async |number| self.admin.call(&Request::create_json(path, &object(number))).await.map(drop);
-        Limit::count(count).drive(|number| create(number)).await.map(drop)
+        Limit::count(count).drive(create).await.map(drop)
     }
 
     /// Returns the resident memory in MiB, once the allocator has returned what is free.
