@@ -133,7 +133,9 @@ fn is_replaced(name: &str, own: &[Flag]) -> bool {
     let is_defined = |prefix| {
         own.iter().any(|flag| flag.name.starts_with(prefix) && FLAGS.iter().any(|known| known.name == flag.name))
     };
-    ["audit-", "enable-admission-", "encryption-"].into_iter().any(|prefix| name.starts_with(prefix) && is_defined(prefix))
+    ["audit-", "enable-admission-", "encryption-"]
+        .into_iter()
+        .any(|prefix| name.starts_with(prefix) && is_defined(prefix))
 }
 
 fn help(program: &str, own: &[Flag], built_in: &[Flag]) -> String {

@@ -11,7 +11,10 @@ use apimachinery::{
 };
 use auth::User;
 use cel::Question;
-use registry::{admission::{Attributes, Operation}, resource::Resource};
+use registry::{
+    admission::{Attributes, Operation},
+    resource::Resource,
+};
 
 /// The attributes of a write that all policies share.
 pub(crate) struct WriteAttributes<'a> {

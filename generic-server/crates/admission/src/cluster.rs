@@ -127,7 +127,8 @@ impl PluginSet for FromCluster {
 
 fn collection((group, plural, kind): Kind) -> Collection {
     // Before 1.36, a cluster serves mutating policies only on request, and in an earlier version.
-    let versions = if kind.starts_with("MutatingAdmissionPolicy") { &["v1", "v1beta1", "v1alpha1"][..] } else { &["v1"] };
+    let versions =
+        if kind.starts_with("MutatingAdmissionPolicy") { &["v1", "v1beta1", "v1alpha1"][..] } else { &["v1"] };
     Collection {
         group: group.into(),
         versions: versions.iter().map(|version| Str::from(*version)).collect(),

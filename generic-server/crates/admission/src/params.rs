@@ -56,7 +56,11 @@ impl ParamError {
     /// A policy may name any kind, and one that this server may not read must not stop writes that the policy would let
     /// pass on failure.
     fn of_mirror(error: NotLoaded) -> Self {
-        if error.is_forbidden { ParamError::Misconfigured(error.message) } else { ParamError::Unavailable(error.into()) }
+        if error.is_forbidden {
+            ParamError::Misconfigured(error.message)
+        } else {
+            ParamError::Unavailable(error.into())
+        }
     }
 }
 

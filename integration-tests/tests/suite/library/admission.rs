@@ -64,7 +64,8 @@ fn bind(cluster: &Cluster, kind: &str, name: &str, policy: Value, mut binding: V
 
 /// Refuses lamps above a brightness, in all namespaces.
 fn limit_brightness(cluster: &Cluster, most: u32) {
-    let validation = json!({"expression": format!("object.spec.brightness <= {most}"), "message": format!("over {most}")});
+    let validation =
+        json!({"expression": format!("object.spec.brightness <= {most}"), "message": format!("over {most}")});
     let policy = json!({"matchConstraints": {"resourceRules": rules("v1", &["lamps"])}, "validations": [validation]});
     bind(cluster, "validating", &format!("most-{most}"), policy, json!({"validationActions": ["Deny"]}));
 }
@@ -100,7 +101,11 @@ fn policies_have_params(cluster: &Cluster) {
     for name in ["new-1", "new-2", "new-3"] {
         create_namespace(cluster, name, "policy");
         let refused = try_lamp(port, name, 51);
-        assert!(refused.status == 422 && refused.text().contains(&format!("too bright for {name}")), "{}", refused.text());
+        assert!(
+            refused.status == 422 && refused.text().contains(&format!("too bright for {name}")),
+            "{}",
+            refused.text()
+        );
     }
 
     let most = "/api/v1/namespaces/default/configmaps/most";
@@ -175,7 +180,8 @@ fn policies_outlast_an_outage() {
     });
     bind(&cluster, "mutating", "cold", policy, json!({}));
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig("lamps", "admintoken"));
-    let _lamps = cluster.start_sample("lamp-apiserver", port, &[&kubeconfig, "--disable-admission-plugins=NamespaceLifecycle"]);
+    let _lamps =
+        cluster.start_sample("lamp-apiserver", port, &[&kubeconfig, "--disable-admission-plugins=NamespaceLifecycle"]);
     // Neither this caller nor its rights are looked up in the cluster.
     let proxy = cluster.proxies.issue("aggregator", &[], &[]);
     let try_lamp = |brightness: u32| {
@@ -207,7 +213,8 @@ fn policies_apply_to_a_backend() {
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig("notes", "admintoken"));
     let _notes = cluster.start_sample("note-apiserver", port, &[&kubeconfig]);
     let create = |text: &str| {
-        let note = json!({"apiVersion": "notes.test/v1", "kind": "Note", "metadata": {"name": "a"}, "spec": {"text": text}});
+        let note =
+            json!({"apiVersion": "notes.test/v1", "kind": "Note", "metadata": {"name": "a"}, "spec": {"text": text}});
         post(port, "/apis/notes.test/v1/namespaces/default/notes", &note.to_string()).status
     };
     assert_eq!(["wine", "milk"].map(create), [422, 201]);

@@ -90,7 +90,8 @@ impl ClusterStore {
         }
         self.was_away.fetch_or(error.code() != Some(403), Relaxed);
         if self.failure.send_replace(Some(error.clone())).as_ref() != Some(&error) {
-            let next = if error.code() == Some(403) { "give this server's user a role that allows it" } else { "retrying" };
+            let next =
+                if error.code() == Some(403) { "give this server's user a role that allows it" } else { "retrying" };
             tracing::warn!(resource = %self.name, %error, "cannot list and watch in the cluster for admission; {next}");
         }
         Error::Unavailable(error.to_string())
