@@ -21,7 +21,7 @@ const LAYERS: [&[&str]; 13] = [
     &["generic-server"],
     &["admission"],
     &["kube-core", "apiextensions", "aggregator", "samples"],
-    &["controllers"],
+    &["controllers", "validate"],
     &["kube-apiserver", "integration-tests", "linear"],
     &["bench", "operator-tests"],
 ];
