@@ -22,6 +22,8 @@ pub(crate) mod scheduling;
 pub(crate) mod storage;
 pub(crate) mod storagemigration;
 
+#[doc(hidden)]
+pub use batch::schedule::CronSchedule;
 use registry::resource::Resource;
 
 /// Returns the rows of all built-in groups except apiextensions.k8s.io and apiregistration.k8s.io, which have their own

@@ -4,7 +4,7 @@ mod failure_policy;
 mod indexes;
 mod jobs;
 mod printers;
-mod schedule;
+pub(super) mod schedule;
 mod status;
 mod validation;
 

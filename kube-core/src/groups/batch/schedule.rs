@@ -1,4 +1,4 @@
-//! Validates CronJob schedules: the standard five fields, descriptors (`@daily`), and intervals (`@every 1h30m`). Error
+//! Parses CronJob schedules: the standard five fields, descriptors (`@daily`), and intervals (`@every 1h30m`). Error
 //! messages match the parser that upstream uses.
 
 use apimachinery::meta::{GoDuration, go_text};
@@ -22,47 +22,89 @@ const FIELDS: [FieldRange; 5] = [
     FieldRange { min: 0, max: 6, names: DAYS },
 ];
 
-const DESCRIPTORS: &[&str] = &["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
+const DESCRIPTORS: &[(&str, &str)] = &[
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+    ("@monthly", "0 0 1 * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@hourly", "0 * * * *"),
+];
+
+/// Marks a field that is a plain `*` or `?`.
+const ANY: u64 = 1 << 63;
+
+/// The times at which a CronJob runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CronSchedule {
+    /// An interval in seconds, at least 1.
+    Every(i64),
+    /// Times of the calendar.
+    Calendar {
+        /// The allowed minutes, hours, days of the month, months and days of the week (from Sunday), as sets of bits.
+        fields: [u64; 5],
+        /// Whether a day needs to match only one of the two fields for days.
+        either_day: bool,
+    },
+}
+
+impl CronSchedule {
+    /// Parses a schedule. Also returns the time zone that it names, if any.
+    ///
+    /// # Errors
+    /// The message that upstream has for this invalid schedule.
+    pub fn parse(schedule: &str) -> Result<(Self, Option<&str>), String> {
+        let Some(zoned) = schedule.strip_prefix("TZ=").or_else(|| schedule.strip_prefix("CRON_TZ=")) else {
+            return Ok((parse_times(schedule)?, None));
+        };
+        let (zone, times) = zoned.split_once(' ').unwrap_or((zoned, ""));
+        zone_is_known(zone).map_err(|why| format!("provided bad location {zone}: {why}"))?;
+        Ok((parse_times(times.trim())?, Some(zone)))
+    }
+}
 
 /// Validates a cron schedule.
 pub(super) fn check(schedule: &str) -> Result<(), String> {
-    let mut rest = schedule;
-    if let Some(zone) = schedule.strip_prefix("TZ=").or_else(|| schedule.strip_prefix("CRON_TZ=")) {
-        let (zone, fields) = zone.split_once(' ').unwrap_or((zone, ""));
-        zone_is_known(zone).map_err(|why| format!("provided bad location {zone}: {why}"))?;
-        rest = fields.trim();
-    }
-    if rest.starts_with('@') {
-        return check_descriptor(rest);
-    }
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    if fields.len() != FIELDS.len() {
-        let count = FIELDS.len();
-        return Err(format!("expected exactly {count} fields, found {}: [{}]", fields.len(), fields.join(" ")));
-    }
-    for (field, range) in fields.iter().zip(&FIELDS) {
-        for part in field.split(',').filter(|part| !part.is_empty()) {
-            check_part(part, range)?;
-        }
-    }
-    Ok(())
+    CronSchedule::parse(schedule).map(|_| ())
 }
 
-fn check_descriptor(text: &str) -> Result<(), String> {
-    if DESCRIPTORS.contains(&text) {
-        return Ok(());
+fn parse_times(text: &str) -> Result<CronSchedule, String> {
+    if text.starts_with('@') {
+        return parse_descriptor(text);
+    }
+    let texts: Vec<&str> = text.split_whitespace().collect();
+    if texts.len() != FIELDS.len() {
+        let count = FIELDS.len();
+        return Err(format!("expected exactly {count} fields, found {}: [{}]", texts.len(), texts.join(" ")));
+    }
+    let mut fields = [0; 5];
+    for ((field, text), range) in fields.iter_mut().zip(texts).zip(&FIELDS) {
+        for part in text.split(',').filter(|part| !part.is_empty()) {
+            *field |= parse_part(part, range)?;
+        }
+    }
+    let either_day = (fields[2] | fields[4]) & ANY == 0;
+    Ok(CronSchedule::Calendar { fields: fields.map(|field| field & !ANY), either_day })
+}
+
+fn parse_descriptor(text: &str) -> Result<CronSchedule, String> {
+    if let Some((_, fields)) = DESCRIPTORS.iter().find(|(name, _)| *name == text) {
+        return parse_times(fields);
     }
     let Some(interval) = text.strip_prefix("@every ") else {
         return Err(format!("unrecognized descriptor: {text}"));
     };
-    GoDuration::parse(interval).map(|_| ()).map_err(|why| format!("failed to parse duration {text}: {why}"))
+    let interval = GoDuration::parse(interval).map_err(|why| format!("failed to parse duration {text}: {why}"))?;
+    Ok(CronSchedule::Every((interval.nanoseconds / 1_000_000_000).max(1)))
 }
 
-/// Validates `*`, `5` or `1-5`, each with an optional `/step`.
-fn check_part(part: &str, range: &FieldRange) -> Result<(), String> {
+/// Parses `*`, `5` or `1-5`, each with an optional `/step`, into a set of bits.
+fn parse_part(part: &str, range: &FieldRange) -> Result<u64, String> {
     let pieces: Vec<&str> = part.split('/').collect();
     let limits: Vec<&str> = pieces[0].split('-').collect();
-    let (start, mut end) = if matches!(limits[0], "*" | "?") {
+    let is_any = matches!(limits[0], "*" | "?");
+    let (start, mut end) = if is_any {
         (range.min, range.max)
     } else {
         let start = number_or_name(limits[0], range)?;
@@ -95,7 +137,8 @@ fn check_part(part: &str, range: &FieldRange) -> Result<(), String> {
     if step == 0 {
         return Err(format!("step of range should be a positive number: {part}"));
     }
-    Ok(())
+    let any = if is_any && step == 1 { ANY } else { 0 };
+    Ok((start..=end).filter(|value| (value - start).is_multiple_of(step)).fold(any, |bits, value| bits | (1 << value)))
 }
 
 fn number_or_name(text: &str, range: &FieldRange) -> Result<u64, String> {
