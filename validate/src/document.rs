@@ -1,16 +1,16 @@
 //! One object of the input.
 
-use bytes::Bytes;
+use apimachinery::Value;
 
-/// Where a document was read. Only the reader that gave out the number knows what it stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Origin(pub usize);
+use crate::outcome::{Finding, Origin};
 
 /// One object of the input. Each item of a `List` is a document of its own.
 #[derive(Clone, Debug)]
 pub struct Document {
-    /// The object as JSON, with its members in the written order and duplicate keys kept.
-    pub json: Bytes,
+    /// The object, whose `apiVersion` and `kind` are strings and not empty.
+    pub value: Value,
     /// Where it was read.
     pub origin: Origin,
+    /// What only its text shows, such as duplicate keys.
+    pub findings: Vec<Finding>,
 }

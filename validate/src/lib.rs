@@ -3,5 +3,5 @@
 mod document;
 mod outcome;
 
-pub use document::{Document, Origin};
-pub use outcome::{Finding, Identity, Outcome, Rule, Severity, Totals, Verdict};
+pub use document::Document;
+pub use outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Totals, Verdict};

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::document::Origin;
+/// Where a document was read. Only the reader that gave out the number knows what it stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Origin(pub usize);
 
 /// What was found about one document.
 #[derive(Clone, Debug)]
@@ -55,10 +57,12 @@ pub struct Finding {
     /// The field as the server writes it, such as `spec.containers[0].image` or `metadata.labels[a.io/b]`. It is empty
     /// for the whole document, and may name a field that the document lacks.
     pub field: String,
-    /// The server's message, without the field in front. It holds no value of a Secret, but any other text of the user.
+    /// The server's message, without the field in front. It may hold values of Secrets, which reports mask.
     pub message: String,
     /// Another document that is part of the cause, such as the first of two for one object.
     pub related: Option<Origin>,
+    /// The offset in the file's text, if the reader found it there. Otherwise the field gives the place.
+    pub offset: Option<usize>,
 }
 
 /// How much a finding matters.
@@ -76,7 +80,7 @@ pub enum Severity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Rule {
-    /// The text is not YAML or JSON, or not an object with a kind.
+    /// The file cannot be read, or its text is not YAML or JSON, or not an object with a kind.
     Syntax,
     /// The schema does not have the field.
     UnknownField,
