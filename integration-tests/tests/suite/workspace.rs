@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 13] = [
+const LAYERS: [&[&str]; 14] = [
     &["platform", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flags", "flowcontrol", "traces", "x509"],
@@ -22,6 +22,7 @@ const LAYERS: [&[&str]; 13] = [
     &["admission"],
     &["kube-core", "apiextensions", "aggregator", "samples"],
     &["controllers", "validate"],
+    &["simulation"],
     &["kube-apiserver", "integration-tests", "linear"],
     &["bench", "operator-tests"],
 ];

@@ -49,7 +49,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
 
 /// Escapes a name as a path segment.
-pub(crate) fn segment(name: &str) -> impl std::fmt::Display + '_ {
+pub fn segment(name: &str) -> impl std::fmt::Display + '_ {
     utf8_percent_encode(name, SEGMENT)
 }
 
@@ -78,21 +78,25 @@ impl PipelineSlot {
 
 /// A client that sends requests as one user.
 #[derive(Clone)]
-pub(crate) struct Client {
+pub struct Client {
     pipeline_slot: PipelineSlot,
     user: Arc<User>,
+    /// The user agent, whose first word is the field manager.
+    agent: &'static str,
     /// The term in which it may write, or `None` for the election's own client.
     term: Option<Weak<Term>>,
 }
 
 /// Options for a delete request, which always has a precondition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Deletion<'a> {
+pub struct Deletion<'a> {
     /// Background, Foreground or Orphan, or empty for the kind's default.
     propagation: &'a str,
     uid: &'a str,
     /// The resourceVersion precondition, or empty for none.
     version: &'a str,
+    /// Whether the grace period is zero.
+    is_immediate: bool,
 }
 
 impl Client {
@@ -107,12 +111,17 @@ impl Client {
             ),
         };
         let user = User { name, groups: groups.iter().copied().map(Str::new_static).collect(), ..User::default() };
-        Client { pipeline_slot, user: Arc::new(user), term: Some(term) }
+        Client { pipeline_slot, user: Arc::new(user), agent: AGENT, term: Some(term) }
     }
 
     /// Creates a client that acts as the server itself.
     pub(crate) fn of_server(pipeline_slot: PipelineSlot) -> Self {
-        Client { pipeline_slot, user: Arc::new(User::loopback()), term: None }
+        Client { pipeline_slot, user: Arc::new(User::loopback()), agent: AGENT, term: None }
+    }
+
+    /// Returns a client for the same term that acts as another component, with its user and user agent.
+    pub fn acting_as(self, user: User, agent: &'static str) -> Self {
+        Client { user: Arc::new(user), agent, ..self }
     }
 
     /// Returns the term, which delays restores while it is held. Fails if the term is over.
@@ -142,7 +151,7 @@ impl Client {
             *request.method_mut() = method.clone();
             *request.uri_mut() = uri.clone();
             let headers = request.headers_mut();
-            headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
+            headers.insert(USER_AGENT, HeaderValue::from_static(self.agent));
             headers.insert(ACCEPT, HeaderValue::from_static(accept));
             if !body.is_empty() {
                 headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -160,7 +169,7 @@ impl Client {
     }
 
     /// Sends a request and reads the response.
-    pub(crate) async fn send(
+    pub async fn send(
         &self,
         method: Method,
         path: &str,
@@ -176,12 +185,12 @@ impl Client {
     }
 
     /// Gets a path. `accept` may select a special representation.
-    pub(crate) async fn get(&self, path: &str, accept: &'static str) -> Result<Value, Status> {
+    pub async fn get(&self, path: &str, accept: &'static str) -> Result<Value, Status> {
         decoded(&self.send(Method::GET, path, (accept, JSON), Bytes::new()).await?)
     }
 
     /// Lists the metadata of the objects in a collection.
-    pub(crate) async fn list_metadata(&self, path: &str) -> Result<Vec<Value>, Status> {
+    pub async fn list_metadata(&self, path: &str) -> Result<Vec<Value>, Status> {
         let list = self.get(path, METADATA_LIST).await?;
         Ok(list.get("items").and_then(Value::as_array).unwrap_or_default().to_vec())
     }
@@ -208,23 +217,23 @@ impl Client {
     }
 
     /// Creates an object in a collection.
-    pub(crate) async fn create(&self, collection: &str, object: &Value) -> Result<Value, Status> {
+    pub async fn create(&self, collection: &str, object: &Value) -> Result<Value, Status> {
         self.exchange(Method::POST, collection, Some(object)).await
     }
 
     /// Updates an object or one of its subresources.
-    pub(crate) async fn update(&self, path: &str, object: &Value) -> Result<Value, Status> {
+    pub async fn update(&self, path: &str, object: &Value) -> Result<Value, Status> {
         self.exchange(Method::PUT, path, Some(object)).await
     }
 
     /// Applies a JSON merge patch to an object.
-    pub(crate) async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Status> {
+    pub async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Status> {
         let body = json::encode(patch).into();
         decoded(&self.send(Method::PATCH, path, (JSON, "application/merge-patch+json"), body).await?)
     }
 
     /// Deletes an object.
-    pub(crate) async fn delete(&self, path: &str, deletion: Deletion<'_>) -> Result<(), Status> {
+    pub async fn delete(&self, path: &str, deletion: Deletion<'_>) -> Result<(), Status> {
         let body = json::encode(&deletion.options()).into();
         self.send(Method::DELETE, path, (JSON, JSON), body).await.map(|_| ())
     }
@@ -232,36 +241,44 @@ impl Client {
     /// Deletes all objects in a collection, in the background. This has no preconditions, so it is only for resources
     /// that cannot be listed.
     pub(crate) async fn delete_collection(&self, path: &str) -> Result<(), Status> {
-        let body = json::encode(&Deletion { propagation: "Background", uid: "", version: "" }.options()).into();
+        let body = json::encode(&Deletion { propagation: "Background", ..Deletion::at("", "") }.options()).into();
         self.send(Method::DELETE, path, (METADATA_LIST, JSON), body).await.map(|_| ())
     }
 }
 
 impl<'a> Deletion<'a> {
     /// Deletes an object only if it is unchanged since it was read.
-    pub(crate) fn unchanged(object: &'a Value) -> Self {
+    pub fn unchanged(object: &'a Value) -> Self {
         Deletion::at(Meta::of(object).uid(), Meta::of(object).resource_version())
     }
 
     /// Deletes an object only if it has this UID and resourceVersion.
-    pub(crate) fn at(uid: &'a str, version: &'a str) -> Self {
-        Deletion { propagation: "", uid, version }
+    pub fn at(uid: &'a str, version: &'a str) -> Self {
+        Deletion { propagation: "", uid, version, is_immediate: false }
     }
 
     /// Lets the object change, for a reason that lies elsewhere. An object without a UID is only known by its version.
-    pub(crate) fn in_any_version(self) -> Self {
+    pub fn in_any_version(self) -> Self {
         if self.uid.is_empty() { self } else { Deletion { version: "", ..self } }
     }
 
     /// Sets the propagation policy: Background, Foreground or Orphan.
-    pub(crate) fn propagating(self, propagation: &'a str) -> Self {
+    pub fn propagating(self, propagation: &'a str) -> Self {
         Deletion { propagation, ..self }
+    }
+
+    /// Sets the grace period to zero.
+    pub fn immediately(self) -> Self {
+        Deletion { is_immediate: true, ..self }
     }
 
     fn options(&self) -> Value {
         let mut options = object! { "kind" => "DeleteOptions", "apiVersion" => "v1" };
         if !self.propagation.is_empty() {
             options.set(&["propagationPolicy"], self.propagation);
+        }
+        if self.is_immediate {
+            options.set(&["gracePeriodSeconds"], 0);
         }
         if !self.uid.is_empty() {
             options.set(&["preconditions", "uid"], self.uid);

@@ -19,20 +19,21 @@ use crate::{
 
 /// The dependencies of a controller.
 #[derive(Clone)]
-pub(crate) struct ControllerContext {
+pub struct ControllerContext {
     pub(crate) pipeline_slot: PipelineSlot,
     /// The service account in kube-system that requests are sent as, or empty for kube-controller-manager's user.
     pub(crate) account: &'static str,
     pub(crate) kinds: Arc<Kinds>,
     /// The listers for built-in kinds.
-    pub(crate) listers: Arc<Listers>,
+    pub listers: Arc<Listers>,
     /// The CRD lister.
     pub(crate) definitions: Arc<Lister>,
-    pub(crate) metrics: workqueue::Metrics,
+    /// The work queues' metrics.
+    pub metrics: workqueue::Metrics,
     /// Controller-specific metric families.
     pub(crate) families: Families,
     /// Whether this process is the store's only writer, so that all writers know its decisions.
-    pub(crate) single: bool,
+    pub single: bool,
     /// The PEM CA bundle that clients in pods use to trust this server.
     pub(crate) root_ca: Str,
     /// Its later versions. See [`crate::root_ca::restart_on_change`].
@@ -47,22 +48,27 @@ pub(crate) struct ControllerContext {
 
 impl ControllerContext {
     /// Returns this controller's client.
-    pub(crate) fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         Client::of_controller(self.pipeline_slot.clone(), self.account, self.term.clone())
     }
 
+    /// Returns the context of another controller in the same term.
+    pub fn as_account(&self, account: &'static str) -> Self {
+        ControllerContext { account, ..self.clone() }
+    }
+
     /// Returns an event recorder for this controller.
-    pub(crate) fn events(&self, component: &'static str) -> Events {
+    pub fn events(&self, component: &'static str) -> Events {
         Events::new(self.client(), component)
     }
 
     /// Returns the enabled features.
-    pub(crate) fn features(&self) -> &Features {
+    pub fn features(&self) -> &Features {
         &self.definitions.settings().features
     }
 
     /// Returns the lister for a built-in kind that is always served.
-    pub(crate) fn lister(&self, group: &'static str, plural: &'static str) -> &Arc<Lister> {
+    pub fn lister(&self, group: &'static str, plural: &'static str) -> &Arc<Lister> {
         self.listers.of(group, plural)
     }
 }

@@ -20,17 +20,22 @@ const REFILL_SECONDS: u64 = 300;
 
 /// The object an event refers to.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct About<'a> {
-    pub(crate) api_version: &'a str,
-    pub(crate) kind: &'a str,
-    pub(crate) namespace: &'a str,
-    pub(crate) name: &'a str,
-    pub(crate) uid: &'a str,
+pub struct About<'a> {
+    /// Its group and version.
+    pub api_version: &'a str,
+    /// Its kind.
+    pub kind: &'a str,
+    /// Its namespace, or empty.
+    pub namespace: &'a str,
+    /// Its name.
+    pub name: &'a str,
+    /// Its UID.
+    pub uid: &'a str,
 }
 
 /// An event recorder.
 #[derive(Clone)]
-pub(crate) struct Events {
+pub struct Events {
     client: Client,
     component: &'static str,
     seen: Arc<Mutex<Seen>>,
@@ -66,12 +71,13 @@ impl Seen {
 }
 
 impl Events {
-    pub(crate) fn new(client: Client, component: &'static str) -> Self {
+    /// Creates a recorder that names `component` as the source.
+    pub fn new(client: Client, component: &'static str) -> Self {
         Events { client, component, seen: Arc::default() }
     }
 
     /// Records a Warning or Normal event.
-    pub(crate) async fn make(&self, about: &About<'_>, kind: &str, reason: &str, message: &str) {
+    pub async fn make(&self, about: &About<'_>, kind: &str, reason: &str, message: &str) {
         let namespace = if about.namespace.is_empty() { "default" } else { about.namespace };
         let events = collection(GvrRef::new("", "v1", "events"), namespace);
         let now = Timestamp::now();

@@ -9,27 +9,28 @@ use storage::cache::{Cache, CacheEntry, Everything, Follower, Object, Scope, Sna
 const BATCH: usize = 256;
 
 /// The changes in a cache since the last poll. Intermediate states may be missed, but objects are not.
-pub(crate) struct Changes {
+pub struct Changes {
     cache: Arc<Cache>,
     follower: Follower,
     last: Option<Snapshot>,
 }
 
 impl Changes {
-    pub(crate) fn of(lister: &Lister) -> Self {
+    /// Subscribes to a kind.
+    pub fn of(lister: &Lister) -> Self {
         let cache = lister.cache().clone();
         let follower = cache.follow(Scope::All, Arc::new(Everything));
         Changes { cache, follower, last: None }
     }
 
     /// Waits for a change. Returns whether more can follow.
-    pub(crate) async fn wait(&mut self) -> bool {
+    pub async fn wait(&mut self) -> bool {
         self.follower.next().await.is_some()
     }
 
     /// Returns the old and new entries that changed since the last call. Corrupt values count as neither objects nor
     /// deletions.
-    pub(crate) fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
+    pub fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
         let mut changes = Vec::new();
         let Ok(latest) = self.cache.synced() else { return changes };
         let last = self.last.replace(latest.clone());
@@ -39,7 +40,7 @@ impl Changes {
 }
 
 /// Delivers every object, then every change, until the cache stops. Calls `synced` after the initial objects.
-pub(crate) async fn follow(
+pub async fn follow(
     lister: &Lister,
     mut each: impl FnMut(Option<&Arc<Object>>, Option<&Arc<Object>>),
     synced: impl FnOnce(),

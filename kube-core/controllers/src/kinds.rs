@@ -96,7 +96,7 @@ impl StoredKind {
 }
 
 /// Returns the collection path. An empty namespace means all namespaces.
-pub(crate) fn collection(of: GvrRef<'_>, namespace: &str) -> String {
+pub fn collection(of: GvrRef<'_>, namespace: &str) -> String {
     let GvrRef { group, version, resource } = of;
     let root = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
     if namespace.is_empty() {

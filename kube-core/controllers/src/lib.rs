@@ -22,6 +22,8 @@ mod endpoints;
 mod events;
 mod families;
 mod follow;
+#[doc(hidden)]
+pub mod framework;
 mod garbage;
 mod kinds;
 mod leadership;
@@ -30,6 +32,7 @@ mod migrations;
 mod names;
 mod namespace;
 mod objects;
+mod options;
 mod per_namespace;
 mod ready;
 mod remote;
@@ -46,46 +49,16 @@ mod ttl_after_finished;
 mod volume_protection;
 mod workqueue;
 
-use std::sync::{Arc, Weak};
-
 use apimachinery::Str;
-use arc_swap::ArcSwap;
 pub use authorities::{Authorities, AuthorityError, AuthorityFiles};
 pub use client::PipelineSlot;
-use context::ControllerContext;
-use families::Families;
-use generic_server::{table::ResourceTable, tasks::Task};
-use kinds::Kinds;
+use framework::Framework;
+use generic_server::tasks::Task;
 use kube_core::service_accounts::KeySource;
-use leadership::Election;
 pub use names::names;
-use registry::{Lister, Listers};
+pub use options::ControllerOptions;
 pub use selection::{Selection, UnknownController};
 use tokio::sync::watch;
-
-/// The settings and dependencies of the controllers.
-pub struct ControllerOptions<'a> {
-    /// The controllers to run.
-    pub selection: &'a Selection,
-    /// The entry point for their requests.
-    pub pipeline_slot: PipelineSlot,
-    /// The rows of all servers.
-    pub tables: Vec<Arc<ArcSwap<ResourceTable>>>,
-    /// The listers for built-in kinds.
-    pub listers: Listers,
-    /// The CRD lister.
-    pub definitions: Arc<Lister>,
-    /// The metrics registry.
-    pub metrics: &'a prometheus::Registry,
-    /// Whether no other server can share this store.
-    pub single: bool,
-    /// This server's identity in leases.
-    pub identity: Str,
-    /// The PEM CA bundle that pods use to trust this server.
-    pub root_ca: Str,
-    /// The CAs that sign certificate requests.
-    pub authorities: Authorities,
-}
 
 /// Builds the tasks for the selected controllers. Returns an empty list if none are selected. The token
 /// controller needs a key, and so is left out: see [`build_signing`].
@@ -115,37 +88,5 @@ fn tasks(options: ControllerOptions<'_>, token_keys: Option<&KeySource>, root_ca
     if options.selection.is_empty() {
         return Vec::new();
     }
-    let (kinds, listers) = (Arc::new(Kinds::new(options.tables)), Arc::new(options.listers));
-    let (metrics, families) = (workqueue::Metrics::new(options.metrics), Families::new(options.metrics));
-    let election = Election {
-        leases: listers.of("coordination.k8s.io", "leases").clone(),
-        pipeline_slot: options.pipeline_slot.clone(),
-        single: options.single,
-        identity: options.identity,
-    };
-    let (election, leadership) = leadership::task(election);
-    let authorities = Arc::new(options.authorities);
-    let mut tasks = vec![election];
-    for controller in names::NAMES.iter().filter(|controller| options.selection.has(controller.name)) {
-        if controller.name == token_secrets::NAME && token_keys.is_none() {
-            continue;
-        }
-        let shared = ControllerContext {
-            pipeline_slot: options.pipeline_slot.clone(),
-            account: controller.account,
-            kinds: kinds.clone(),
-            listers: listers.clone(),
-            definitions: options.definitions.clone(),
-            metrics: metrics.clone(),
-            families: families.clone(),
-            single: options.single,
-            root_ca: options.root_ca.clone(),
-            root_ca_updates: root_ca.clone(),
-            authorities: authorities.clone(),
-            token_keys: token_keys.cloned(),
-            term: Weak::new(),
-        };
-        tasks.push(runner::task(controller, shared, leadership.clone()));
-    }
-    tasks
+    Framework::new(options, token_keys, root_ca).selected()
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// A controller's future, which runs until it is dropped or its caches stop.
-pub(crate) type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A controller.
 pub(crate) struct Name {

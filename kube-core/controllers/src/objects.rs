@@ -19,38 +19,41 @@ use crate::{
 };
 
 /// An object's namespace (empty if cluster-scoped) and name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Key {
-    pub(crate) namespace: Str,
-    pub(crate) name: Str,
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Key {
+    /// The namespace.
+    pub namespace: Str,
+    /// The name.
+    pub name: Str,
 }
 
 impl Key {
-    pub(crate) fn of(object: &Object) -> Self {
+    /// Returns a cached object's key.
+    pub fn of(object: &Object) -> Self {
         Key { namespace: object.namespace().unwrap_or_default().into(), name: object.name().into() }
     }
 
     /// Returns the object's path.
-    pub(crate) fn path(&self, of: GvrRef<'_>) -> String {
+    pub fn path(&self, of: GvrRef<'_>) -> String {
         let objects = collection(of, &self.namespace);
         format!("{objects}/{}", crate::client::segment(&self.name))
     }
 }
 
 /// A controller that syncs each object of one kind independently.
-pub(crate) struct Each {
+pub struct Each {
     /// The queue's name in metrics.
-    pub(crate) queue: &'static str,
+    pub queue: &'static str,
     /// The watched resource.
-    pub(crate) resource: GrRef<'static>,
+    pub resource: GrRef<'static>,
     /// The number of objects synced concurrently.
-    pub(crate) workers: usize,
+    pub workers: usize,
     /// Whether an object may need a sync.
-    pub(crate) concerns: fn(&Object) -> bool,
+    pub concerns: fn(&Object) -> bool,
 }
 
 /// Syncs objects as they are created and updated.
-pub(crate) async fn each<F, Fut>(shared: &Arc<ControllerContext>, ready: Ready, of: Each, sync: F)
+pub async fn each<F, Fut>(shared: &Arc<ControllerContext>, ready: Ready, of: Each, sync: F)
 where
     F: Fn(Arc<ControllerContext>, Key) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Outcome, Status>> + Send + 'static,
@@ -70,11 +73,7 @@ where
 }
 
 /// Returns the current object in the storage version, or `None` if it is gone.
-pub(crate) async fn read(
-    shared: &ControllerContext,
-    resource: GrRef<'static>,
-    key: &Key,
-) -> Result<Option<Value>, Status> {
+pub async fn read(shared: &ControllerContext, resource: GrRef<'static>, key: &Key) -> Result<Option<Value>, Status> {
     match shared.lister(resource.group, resource.resource).get_value(&key.namespace, &key.name).await {
         Ok(object) => Ok(Some(object)),
         Err(status) if status.is_not_found() => Ok(None),
@@ -84,21 +83,17 @@ pub(crate) async fn read(
 
 /// Returns all objects of a snapshot in a namespace, or in all if it is empty. Fails if one is unreadable, for
 /// conclusions that are drawn from what is not among them.
-pub(crate) fn all<'a>(
-    lister: &'a Lister,
-    snapshot: &'a Snapshot,
-    namespace: &str,
-) -> Result<Vec<&'a Arc<Object>>, Status> {
+pub fn all<'a>(lister: &'a Lister, snapshot: &'a Snapshot, namespace: &str) -> Result<Vec<&'a Arc<Object>>, Status> {
     lister.objects(snapshot, namespace).collect()
 }
 
 /// Deletes an object. Requests a retry if the preconditions no longer hold.
-pub(crate) async fn delete(client: &Client, path: &str, deletion: Deletion<'_>) -> Result<Outcome, Status> {
+pub async fn delete(client: &Client, path: &str, deletion: Deletion<'_>) -> Result<Outcome, Status> {
     written(client.delete(path, deletion).await)
 }
 
 /// Writes the object back with a finalizer added or removed. Requests a retry if it has changed since it was read.
-pub(crate) async fn set_finalizer(
+pub async fn set_finalizer(
     client: &Client,
     path: &str,
     object: &Value,
@@ -114,7 +109,7 @@ pub(crate) async fn set_finalizer(
 }
 
 /// Maps a write result to an outcome. Conflicts are retried.
-pub(crate) fn written<T>(result: Result<T, Status>) -> Result<Outcome, Status> {
+pub fn written<T>(result: Result<T, Status>) -> Result<Outcome, Status> {
     match result {
         Ok(_) => Ok(Outcome::Done),
         Err(status) if status.is_not_found() => Ok(Outcome::Done),
@@ -124,7 +119,7 @@ pub(crate) fn written<T>(result: Result<T, Status>) -> Result<Outcome, Status> {
 }
 
 /// Returns whether an object is terminating and blocked on this finalizer.
-pub(crate) fn waits_for(object: &Value, finalizer: &str) -> bool {
+pub fn waits_for(object: &Value, finalizer: &str) -> bool {
     let meta = Meta::of(object);
     meta.is_terminating() && meta.has_finalizer(finalizer)
 }

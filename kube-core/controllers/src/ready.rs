@@ -4,7 +4,7 @@ use generic_server::tasks::TaskContext;
 
 /// A handle for reporting readiness to readyz.
 #[derive(Clone)]
-pub(crate) struct Ready(TaskContext);
+pub struct Ready(TaskContext);
 
 impl Ready {
     pub(crate) fn new(context: TaskContext) -> Self {
@@ -12,7 +12,7 @@ impl Ready {
     }
 
     /// Reports that the controller's view of its objects has synced.
-    pub(crate) fn synced(&self) {
+    pub fn synced(&self) {
         self.0.ready();
     }
 }

@@ -9,15 +9,18 @@ use generic_server::{
 
 use crate::{
     context::ControllerContext,
-    names::Name,
+    names::Work,
     ready::Ready,
     term::{Leadership, Role, Term},
 };
 
+/// A controller's entry point, called again each time it takes over.
+pub(crate) type Start = Arc<dyn Fn(Arc<ControllerContext>, Ready) -> Work + Send + Sync>;
+
 /// Builds a controller's task. A controller on standby also counts as ready.
-pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leadership: Leadership) -> Task {
+pub(crate) fn task(name: &'static str, start: Start, shared: ControllerContext, leadership: Leadership) -> Task {
     let run = move |context: TaskContext| {
-        let (shared, leadership) = (shared.clone(), leadership.clone());
+        let (start, shared, leadership) = (start.clone(), shared.clone(), leadership.clone());
         async move {
             let mut is_first = true;
             loop {
@@ -26,14 +29,14 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
                     () = context.cancelled() => return Ok(()),
                 };
                 let shared = Arc::new(ControllerContext { term: Arc::downgrade(&term), ..shared.clone() });
-                tracing::debug!(controller = controller.name, "starting controller");
+                tracing::debug!(controller = name, "starting controller");
                 let work = async {
                     // After a restore, a write under the schema from before it would prune the restored fields. If the
                     // CRDs cannot be read, the controller finds out itself where that matters.
                     if !std::mem::take(&mut is_first) {
                         let _ = shared.kinds.confirmed(Lookup::All).await;
                     }
-                    (controller.work)(shared, Ready::new(context.clone())).await;
+                    start(shared, Ready::new(context.clone())).await;
                 };
                 tokio::select! {
                     () = work => {
@@ -42,11 +45,11 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
                     () = term.ended() => {}
                     () = context.cancelled() => return Ok(()),
                 }
-                tracing::debug!(controller = controller.name, "stopping controller: lost leadership");
+                tracing::debug!(controller = name, "stopping controller: lost leadership");
             }
         }
     };
-    Task::new(controller.name, run).after("storage-readiness").after("rbac/bootstrap-roles")
+    Task::new(name, run).after("storage-readiness").after("rbac/bootstrap-roles")
 }
 
 /// Waits until this server leads, its resource tables are loaded, and no restore is under way.

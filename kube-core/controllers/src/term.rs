@@ -30,7 +30,7 @@ pub(crate) struct Standing {
 
 /// A handle to the current role.
 #[derive(Clone)]
-pub(crate) struct Leadership(pub(crate) watch::Receiver<Standing>);
+pub struct Leadership(pub(crate) watch::Receiver<Standing>);
 
 impl Leadership {
     /// Waits until the election's result is a wanted one, and returns it.

@@ -19,7 +19,7 @@ pub(super) trait Unfinished: Send + Sync {
 
 /// The metric families, shared between clones.
 #[derive(Clone)]
-pub(crate) struct Metrics {
+pub struct Metrics {
     depth: IntGaugeVec,
     adds: IntCounterVec,
     retries: IntCounterVec,

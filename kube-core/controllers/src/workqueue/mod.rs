@@ -14,9 +14,9 @@ use std::{
 };
 
 use apimachinery::meta::status::Status;
-pub(crate) use metrics::Metrics;
+pub use metrics::Metrics;
 use metrics::{OfQueue, Unfinished};
-pub(crate) use state::Backoff;
+pub use state::Backoff;
 use state::State;
 use tokio::{
     sync::Notify,
@@ -26,7 +26,7 @@ use tokio::{
 
 /// The result of processing a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// No more work until something changes.
     Done,
     /// Requeue after a delay.
@@ -36,11 +36,11 @@ pub(crate) enum Outcome {
 }
 
 /// A work queue key.
-pub(crate) trait Key: Clone + Eq + Hash + Debug + Send + Sync + 'static {}
+pub trait Key: Clone + Eq + Hash + Debug + Send + Sync + 'static {}
 impl<K: Clone + Eq + Hash + Debug + Send + Sync + 'static> Key for K {}
 
 /// A work queue. Clones are handles to the same queue.
-pub(crate) struct Queue<K>(Arc<Inner<K>>);
+pub struct Queue<K>(Arc<Inner<K>>);
 
 struct Inner<K> {
     name: &'static str,
@@ -69,7 +69,7 @@ impl<K: Key> Inner<K> {
 
 impl<K: Key> Queue<K> {
     /// Creates an empty queue whose metrics are labeled with its name.
-    pub(crate) fn new(name: &'static str, backoff: Backoff, metrics: &Metrics) -> Self {
+    pub fn new(name: &'static str, backoff: Backoff, metrics: &Metrics) -> Self {
         Queue(Arc::new_cyclic(|own: &Weak<Inner<K>>| Inner {
             name,
             state: Mutex::new(State::new(backoff)),
@@ -79,7 +79,7 @@ impl<K: Key> Queue<K> {
     }
 
     /// Adds a key.
-    pub(crate) fn add(&self, key: K) {
+    pub fn add(&self, key: K) {
         let mut state = self.0.lock();
         if state.add(key, Instant::now()) {
             self.added(&state, 1);
@@ -87,7 +87,7 @@ impl<K: Key> Queue<K> {
     }
 
     /// Adds a key after a delay.
-    pub(crate) fn add_after(&self, key: K, delay: Duration) {
+    pub fn add_after(&self, key: K, delay: Duration) {
         if delay.is_zero() {
             return self.add(key);
         }
@@ -158,7 +158,7 @@ impl<K: Key> Queue<K> {
     }
 
     /// Processes keys with the given number of workers until dropped. A panic affects only its key.
-    pub(crate) async fn work<F, Fut>(&self, workers: usize, work: F)
+    pub async fn work<F, Fut>(&self, workers: usize, work: F)
     where
         F: Fn(K) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Outcome, Status>> + Send + 'static,

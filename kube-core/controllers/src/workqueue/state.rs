@@ -11,11 +11,11 @@ use tokio::time::Instant;
 
 /// The retry delay for a repeatedly failing key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     /// The delay after the first failure.
-    pub(crate) base: Duration,
+    pub base: Duration,
     /// The maximum delay.
-    pub(crate) max: Duration,
+    pub max: Duration,
 }
 
 impl Default for Backoff {

@@ -1,0 +1,101 @@
+//! What controllers are built from, for this server's other crates. It is not a supported interface.
+
+use std::sync::{Arc, Weak};
+
+use apimachinery::Str;
+use generic_server::tasks::Task;
+use kube_core::service_accounts::KeySource;
+use tokio::sync::watch;
+
+pub use crate::{
+    client::{Client, Deletion, segment},
+    context::ControllerContext,
+    events::{About, Events},
+    follow::{Changes, follow},
+    kinds::collection,
+    leadership::Office,
+    names::Work,
+    ready::Ready,
+    term::Leadership,
+    workqueue::{Backoff, Key as QueueKey, Metrics, Outcome, Queue},
+};
+use crate::{
+    families::Families,
+    kinds::Kinds,
+    leadership::{self, Election},
+    names::NAMES,
+    options::ControllerOptions,
+    runner,
+    selection::Selection,
+    token_secrets,
+};
+
+/// Keys, the loop of a per-object controller, and writes that must not overwrite concurrent changes.
+pub mod objects {
+    pub use crate::objects::{Each, Key, all, delete, each, read, set_finalizer, waits_for, written};
+}
+
+/// Makes the tasks of controllers and their elections. A server has one, because it registers the metrics.
+pub struct Framework {
+    shared: ControllerContext,
+    selection: Selection,
+    identity: Str,
+}
+
+impl Framework {
+    /// Creates the framework. Without `token_keys`, the token controller is left out.
+    pub fn new(options: ControllerOptions<'_>, token_keys: Option<&KeySource>, root_ca: &watch::Receiver<Str>) -> Self {
+        let shared = ControllerContext {
+            pipeline_slot: options.pipeline_slot,
+            account: "",
+            kinds: Arc::new(Kinds::new(options.tables)),
+            listers: Arc::new(options.listers),
+            definitions: options.definitions,
+            metrics: Metrics::new(options.metrics),
+            families: Families::new(options.metrics),
+            single: options.single,
+            root_ca: options.root_ca,
+            root_ca_updates: root_ca.clone(),
+            authorities: Arc::new(options.authorities),
+            token_keys: token_keys.cloned(),
+            term: Weak::new(),
+        };
+        Framework { shared, selection: options.selection.clone(), identity: options.identity }
+    }
+
+    /// Builds the tasks of the selected built-in controllers and of their election.
+    pub fn selected(&self) -> Vec<Task> {
+        if self.selection.is_empty() {
+            return Vec::new();
+        }
+        let (election, leadership) = self.election(leadership::CONTROLLERS);
+        let can_run = |name: &str| name != token_secrets::NAME || self.shared.token_keys.is_some();
+        let selected = NAMES.iter().filter(|known| self.selection.has(known.name) && can_run(known.name));
+        let tasks = selected.map(|known| self.controller(known.name, known.account, &leadership, known.work));
+        std::iter::once(election).chain(tasks).collect()
+    }
+
+    /// Builds the task of an election, and the handle to its result.
+    pub fn election(&self, office: Office) -> (Task, Leadership) {
+        leadership::task(Election {
+            office,
+            leases: self.shared.lister("coordination.k8s.io", "leases").clone(),
+            pipeline_slot: self.shared.pipeline_slot.clone(),
+            single: self.shared.single,
+            identity: self.identity.clone(),
+        })
+    }
+
+    /// Builds the task of a controller that acts as this service account in kube-system. `start` is called at the
+    /// beginning of each term, and its future is dropped at the end.
+    pub fn controller(
+        &self,
+        name: &'static str,
+        account: &'static str,
+        leadership: &Leadership,
+        start: impl Fn(Arc<ControllerContext>, Ready) -> Work + Send + Sync + 'static,
+    ) -> Task {
+        let shared = ControllerContext { account, ..self.shared.clone() };
+        runner::task(name, Arc::new(start), shared, leadership.clone())
+    }
+}
