@@ -44,6 +44,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seeds", type=seed_list, default=[1], help="such as 1,4-6; they share the requests and the seconds")
     add("--requests", type=int, help="start no case after this many (default: 20,000, unless --seconds is given)")
     add("--seconds", type=float, default=1e9, help="start no case after this time")
+    add("--restart-after", type=int, default=100_000, help="requests after which the servers start with empty stores")
     add("--shrink-seconds", type=float, default=30, help="the time for repeating and shrinking findings (default: 30)")
     add("--only", default="", help="shrink and report only the signatures that match this regular expression")
     add("--out", type=Path, help="write scenarios and reach to this directory, and print only the signatures")

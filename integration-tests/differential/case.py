@@ -34,6 +34,10 @@ class Ended(Exception):
     """The case cannot go on."""
 
 
+class Stalled(Exception):
+    """The servers differ after a slow step, so the case must start again."""
+
+
 @dataclass
 class Case:
     """One case. Its requests depend only on the seed and on the Go server's answers."""
@@ -46,6 +50,8 @@ class Case:
     reach: Reach
     # The case's objects have the label for which the mutating webhook is called.
     has_webhook: bool = False
+    # A difference counts even after a slow step.
+    is_last_attempt: bool = True
     _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
     def run(self, step: Step) -> Answer:
@@ -83,6 +89,8 @@ class Case:
     def _note(self, exchange: Exchange) -> Answer:
         self.reach.note(exchange.ours)
         if exchange.unexplained:
+            if self.session.has_stalled and not self.is_last_attempt:
+                raise Stalled
             self.findings.add(self.session, self.group)
         return exchange.go
 

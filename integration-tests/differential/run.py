@@ -11,17 +11,15 @@ from collections.abc import Iterable
 
 from . import plan, shapes
 from .accepted import Accepted
-from .case import Case, Ended
+from .case import Case, Ended, Stalled
 from .material import Material, Resource
 from .report import Report
-from .servers import Servers
+from .servers import ATTEMPTS, Servers
 from .session import Pair, Session
 from .values import Values
 from .webhook import LABEL, Webhook
 
 WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
-# After this many requests the servers start again with empty stores, which bounds their memory and files.
-ROUND = 100_000
 PROGRESS_SECONDS = 60
 
 
@@ -34,7 +32,7 @@ class Run:
         self._material, self._report = Material(), Report(self._pair.accepted, arguments.only)
         self._values = Values(self._material.values)
         self._findings, self._reach, self._counts = self._report.findings, self._report.reach, self._report.counts
-        self._next_round, self._next_progress = ROUND, time.monotonic() + PROGRESS_SECONDS
+        self._next_round, self._next_progress = arguments.restart_after, time.monotonic() + PROGRESS_SECONDS
 
     def replay(self) -> bool:
         """Runs scenario files, prints both servers' answers, and returns whether they agree."""
@@ -101,7 +99,7 @@ class Run:
         webhook.patch = ""
         for side, server in enumerate(self._pair.servers):
             for fixture in [*self._material.fixtures, {"path": WEBHOOKS, "body": webhook.configuration(side)}]:
-                if (reply := server.call("POST", fixture["path"], fixture["body"])).status != 201:
+                if (reply := server.call("POST", fixture["path"], fixture["body"])).status not in (201, 409):
                     raise SystemExit(f"{server.name} refuses a fixture: {reply.content.decode()}")
             for _ in range(200):
                 reply = server.call("POST", "/api/v1/namespaces/default/configmaps?dryRun=All", probe)
@@ -129,18 +127,31 @@ class Run:
         self._next_progress = time.monotonic() + PROGRESS_SECONDS
 
     def _begin_round(self) -> None:
-        self._next_round += ROUND
+        self._next_round += self._arguments.restart_after
         self._servers.stop()
         self._servers.start()
         self._pair.forget_namespaces()
         self._install()
 
     def _run_case(self, planned: plan.Planned) -> Session:
+        # A scenario has fixed names, so it cannot run twice in its namespace.
+        for _ in range(0 if planned.group == "scenarios" else ATTEMPTS - 1):
+            try:
+                return self._attempt(planned, is_last=False)
+            except Stalled:
+                self._counts["stalls"] += 1
+        return self._attempt(planned, is_last=True)
+
+    def _attempt(self, planned: plan.Planned, *, is_last: bool) -> Session:
         session, rng = Session(self._pair, planned.title, planned.purpose), random.Random(planned.title)
-        case = Case(rng, session, planned.group, self._values, self._findings, self._reach, planned.has_webhook)
+        case = Case(rng, session, planned.group, self._values, self._findings, self._reach)
+        case.has_webhook, case.is_last_attempt = planned.has_webhook, is_last
         try:
             with contextlib.suppress(Ended):
                 planned.run(case)
+        except Stalled:
+            session.close()
+            raise
         except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError):
             # A fault of the generator fails the run, but does not cost its findings.
             self._counts["errors"] += 1

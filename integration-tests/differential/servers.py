@@ -38,9 +38,12 @@ PROFILES = {
     "least": ["--service-cluster-ip-range=10.96.0.0/24", "--feature-gates=AllBeta=false"],
 }
 ETCD_URL = f"http://{HOST}:20010"
-GODEBUG = "madvdontneed=0,asyncpreemptoff=1"
+GODEBUG = "madvdontneed=0,asyncpreemptoff=1,gcshrinkstackoff=1"
 # For requests that are sent together.
 CONNECTIONS = 25
+# No timeout of a server or a step is shorter, so a failure that takes less time is not caused by a busy machine.
+STALL_SECONDS = 0.9
+ATTEMPTS = 4
 
 
 class Server(Process):
@@ -53,10 +56,15 @@ class Server(Process):
         self.connection = self.connections[0]
 
     def call(self, method: str, path: str, body: Any = None, media_type: str = JSON) -> Reply:
-        """Sends a request that is not compared."""
+        """Sends a request that is not compared, and sends it again if it may have timed out."""
         step = Step(0, method, path, body, {"Content-Type": media_type})
-        self.connection.send(step.encode(step.body_text(), str))
-        return self.connection.receive()
+        for _ in range(ATTEMPTS):
+            start = time.monotonic()
+            self.connection.send(step.encode(step.body_text(), str))
+            reply = self.connection.receive()
+            if 0 < reply.status < 500 or time.monotonic() - start < STALL_SECONDS:
+                break
+        return reply
 
     def get(self, path: str) -> Any:
         """Returns a document, or an empty object."""
@@ -66,7 +74,11 @@ class Server(Process):
     def wait_until_ready(self) -> None:
         """Waits until the server has made its own objects."""
         paths = ["/readyz", "/api/v1/namespaces/default/services/kubernetes"]
-        if not self.wait_until(lambda: all(self.call("GET", path).status == 200 for path in paths)):
+
+        def is_ready() -> bool:
+            return all(self.call("GET", path).status == 200 for path in paths)
+
+        if not any(self.wait_until(is_ready, 0.5) for _ in range(ATTEMPTS)):
             raise SystemExit(f"{self.name} did not start:\n{self.log()}")
 
     def log(self) -> str:

@@ -13,7 +13,7 @@ from . import comparison
 from .accepted import Accepted
 from .answers import Answer, Variables
 from .comparison import Difference, differences
-from .servers import CONNECTIONS, Server
+from .servers import CONNECTIONS, STALL_SECONDS, Server
 from .steps import JSON, MERGE, WEBHOOK_PATCH, Step
 from .webhook import Webhook
 from .wire import Reply
@@ -64,7 +64,9 @@ class Session:
     def __init__(self, pair: Pair, title: str, purpose: str) -> None:
         self.title, self.purpose = title, purpose
         self.exchanges: list[Exchange] = []
-        self._pair = pair
+        # A step took so long that a timeout may have changed an answer.
+        self.has_stalled = False
+        self._pair, self._last_answer = pair, time.monotonic()
         name, namespace = next(pair.names), pair.namespace(purpose)
         self._variables = [Variables(name, namespace) for _ in pair.servers]
         self._created: list[dict[str, None]] = [{} for _ in pair.servers]
@@ -111,6 +113,8 @@ class Session:
             return step, [step.encode(body, variables.fill) for variables in self._variables]
 
     def _record(self, step: Step, replies: list[Reply]) -> Exchange:
+        self.has_stalled |= time.monotonic() - self._last_answer > STALL_SECONDS
+        self._last_answer = time.monotonic()
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
         if not step.is_setup:
             self._judge(exchange)
