@@ -102,7 +102,13 @@ impl PluginSet for FromCluster {
         }
         let params = Arc::new(ParamMirrors::new(cluster));
         let namespaces = mirrors[NAMESPACES.1].lister.clone();
-        let engine = Engine { tables: RestMapper(tables), cluster: Some(params.clone()), namespaces, authorizer };
+        let engine = Engine {
+            tables: RestMapper(tables),
+            cluster: Some(params.clone()),
+            namespaces,
+            authorizer,
+            is_offline: false,
+        };
         let listers = mirrors.iter().map(|(plural, mirror)| (*plural, mirror.lister.clone())).collect();
         let policies = Policies::of(engine, listers, resolver(&mirrors));
         policies.register(registry);

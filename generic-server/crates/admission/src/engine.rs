@@ -29,12 +29,15 @@ use crate::{
 };
 
 /// The server dependencies of both policy kinds.
+#[derive(Clone)]
 pub(crate) struct Engine {
     pub(crate) tables: RestMapper,
     /// The parameters that the tables lack, if the server is an aggregated one.
     pub(crate) cluster: Option<Arc<ParamMirrors>>,
     pub(crate) namespaces: Arc<Lister>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
+    /// See [`crate::Policies::offline`].
+    pub(crate) is_offline: bool,
 }
 
 /// One step in the ordered evaluation of a write.

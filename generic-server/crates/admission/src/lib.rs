@@ -85,8 +85,17 @@ impl Policies {
         services: Arc<Resolver>,
     ) -> Self {
         let own = KINDS.map(|plural| (plural, listers.of("admissionregistration.k8s.io", plural).clone()));
-        let engine = Engine { tables, cluster: None, namespaces: listers.of("", "namespaces").clone(), authorizer };
+        let namespaces = listers.of("", "namespaces").clone();
+        let engine = Engine { tables, cluster: None, namespaces, authorizer, is_offline: false };
         Self::of(engine, HashMap::from(own), services)
+    }
+
+    /// Makes the plugins built from now on check manifests in place of serving a cluster. No webhook is called: each
+    /// one that matches adds a warning with its name. A refusal by validating policies has a cause for each failure.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offline(self) -> Self {
+        Policies { engine: Arc::new(Engine { is_offline: true, ..Engine::clone(&self.engine) }), ..self }
     }
 
     /// Creates the plugins whose configuration `listers` has, by plural.

@@ -284,22 +284,30 @@ pub(crate) struct Validating {
 }
 
 /// The first rejection, which determines the response.
-#[derive(Default)]
-struct Refusal(Option<(String, Str)>);
+struct Refusal {
+    first: Option<(String, Str)>,
+    /// The messages of the later ones, if they are wanted.
+    others: Option<Vec<String>>,
+}
 
 impl Refusal {
     fn add(&mut self, policy: &str, binding: Option<&Binding>, why: &str, reason: &str) {
-        self.0.get_or_insert_with(|| {
+        let message = || {
             let of = match binding {
                 Some(binding) => format!("'{policy}' with binding '{}'", binding.name),
                 None => format!("'{policy}'"),
             };
-            (format!("ValidatingAdmissionPolicy {of} denied request: {why}"), reason.into())
-        });
+            format!("ValidatingAdmissionPolicy {of} denied request: {why}")
+        };
+        match (&self.first, &mut self.others) {
+            (None, _) => self.first = Some((message(), reason.into())),
+            (Some(_), Some(others)) => others.push(message()),
+            (Some(_), None) => {}
+        }
     }
 
     fn into_result(self, a: &Attributes<'_>, object: &Value) -> Result<(), Status> {
-        let Some((message, reason)) = self.0 else { return Ok(()) };
+        let Some((message, reason)) = self.first else { return Ok(()) };
         let (code, reason) = match reason.as_str() {
             "Forbidden" => (403, reason),
             "Unauthorized" => (401, reason),
@@ -307,8 +315,9 @@ impl Refusal {
             "" => (422, Str::new_static("Invalid")),
             _ => (422, reason),
         };
-        let cause = Cause { message: message.clone(), ..Cause::default() };
-        let status = a.forbidden(object, message).with_cause(cause);
+        let status = a.forbidden(object, &message);
+        let messages = [message].into_iter().chain(self.others.into_iter().flatten());
+        let status = messages.fold(status, |status, message| status.with_cause(Cause { message, ..Cause::default() }));
         Err(Status { code, reason, ..status })
     }
 }
@@ -322,7 +331,8 @@ impl Admission for Validating {
     async fn validate(&self, a: &Attributes<'_>, object: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(hooks) = self.source.hooks(a.row).await? else { return Ok(()) };
         let Some(mut found) = self.engine.begin(a, object).await? else { return Ok(()) };
-        let (mut refusal, mut notes) = (Refusal::default(), Notes::default());
+        let mut refusal = Refusal { first: None, others: self.engine.is_offline.then(Vec::new) };
+        let mut notes = Notes::default();
         for step in self.engine.plan(&mut found, &hooks).await? {
             match step {
                 EvaluationStep::Misconfigured(policy, binding, why) if policy.fail => {

@@ -50,6 +50,14 @@ struct Target<'h> {
     documents: Documents,
 }
 
+impl Target<'_> {
+    /// Returns the warning that an offline engine gives in place of the call.
+    fn not_called(&self, kind: &str) -> String {
+        let Hook { name, configuration, .. } = self.hook;
+        format!("the {kind} webhook {name:?} of {configuration:?} matches, and was not called")
+    }
+}
+
 /// Builds the plugin `name`, with configurations from `lister` and from files; `None` if the name is unknown.
 ///
 /// # Errors

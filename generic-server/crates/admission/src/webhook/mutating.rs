@@ -47,6 +47,10 @@ impl Mutating {
         warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
         let Some(target) = self.0.target(hook, found).await? else { return Ok(()) };
+        if self.0.engine.is_offline {
+            warnings.push(target.not_called("mutating"));
+            return Ok(());
+        }
         let rounds = &found.subject.a.rounds;
         if !rounds.may_call(PLUGIN, &hook.key) {
             return Ok(());

@@ -28,6 +28,10 @@ impl Admission for Validating {
         for hook in hooks.iter() {
             targets.extend(self.0.target(hook, &mut found).await?);
         }
+        if self.0.engine.is_offline {
+            warnings.extend(targets.iter().map(|target| target.not_called("validating")));
+            return Ok(());
+        }
         let mut refusal = None;
         let calls = targets.iter().enumerate().map(|(index, target)| self.invoke(index, target, &found));
         for (result, told) in join_all(calls).await {
