@@ -15,6 +15,7 @@ mod profile;
 mod report;
 mod scale;
 mod server;
+mod simulation;
 mod standalone;
 mod watch;
 
@@ -46,6 +47,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
             "cluster" => cluster_parts(&options, &report).await,
             "scale" => scale::run(&options, &report).await,
             "standalone" => standalone::run(&options, &report).await,
+            "simulation" => simulation::run(&options, &report).await,
             "in-process" => {
                 let start = start_control_plane.context("this program lacks the server; use the example in_process")?;
                 standalone::start::in_process(&options.named("embedded")?, options.count.unwrap_or(49), start).await

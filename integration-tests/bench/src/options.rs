@@ -18,10 +18,12 @@ bench cluster [PART...]    Compares this server, embedded and on etcd, with the 
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
+bench simulation [PART...] Compares simulated nodes with the stock control plane. By default, all parts:
+                             helm deployment growth
 bench in-process           Compares control planes in one process with server processes
 
   --server PATH        This project's kube-apiserver
-  --go PATH            The Go kube-apiserver. Without it, `cluster` leaves Go out
+  --go PATH            The Go kube-apiserver. Without it, `cluster` and `simulation` leave Go out
   --etcd PATH          etcd [etcd]
   --target NAME        For `run` and `scale`: embedded, etcd or go [embedded]
   --flag FLAG          One more flag for the servers. Can be repeated
@@ -37,7 +39,7 @@ run:
   --before COMMAND     A shell command to run before each measurement. It has $PID and $OPERATION
   --attach COMMAND     One that runs during it, and then gets SIGINT, such as 'perf record -g -p $PID'
   --after COMMAND      One to run after it
-cluster:
+cluster (and --rounds for `simulation`):
   --rounds N           [3]
   --curve-seconds S    A curve ends before the size that would take one server past this time [45]
 scale (and --node-watches for the `nodes` curve):
@@ -199,7 +201,7 @@ impl Options {
     pub(crate) fn print_versions(&self) -> Result<()> {
         let Some(go) = &self.go else { return Ok(()) };
         println!("Go: {}, on {}.\n", version_of(go)?, version_of(&self.etcd)?.replace(" Version:", ""));
-        if !reports_progress(&self.etcd)? {
+        if self.command == "cluster" && !reports_progress(&self.etcd)? {
             println!("Go's watch-lists are left out: they need etcd 3.4.31, 3.5.13 or later (see --etcd).\n");
         }
         Ok(())

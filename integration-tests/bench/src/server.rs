@@ -3,7 +3,7 @@
 use std::{
     fs,
     net::TcpListener,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     sync::Arc,
     time::{Duration, Instant},
@@ -17,6 +17,7 @@ use rustls::{
     client::WantsClientCert,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
+use serde_json::json;
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -164,6 +165,21 @@ impl Server {
 
     pub(crate) fn admin(&self) -> Result<Arc<Client>> {
         self.client("kubectl", "admin", &["system:masters"])
+    }
+
+    /// Writes an administrator's kubeconfig, and returns its path.
+    pub(crate) fn write_kubeconfig(&self) -> Result<PathBuf> {
+        let issued = self.authority.issue("admin", &["system:masters"], &[]);
+        let server = format!("https://127.0.0.1:{}", self.port);
+        let config = json!({"current-context": "bench",
+            "clusters": [{"name": "bench", "cluster": {"server": server, "certificate-authority": "ca.crt"}}],
+            "users": [{"name": "bench", "user": {"client-certificate": "admin.crt", "client-key": "admin.key"}}],
+            "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}]});
+        let files = [("admin.crt", issued.certificate), ("admin.key", issued.key), ("kubeconfig", config.to_string())];
+        for (name, content) in files {
+            fs::write(self.directory().join(name), content)?;
+        }
+        Ok(self.directory().join("kubeconfig"))
     }
 
     /// Returns a client with a new certificate.

@@ -1,4 +1,4 @@
-//! Lists and watches in protobuf, read as a reflector reads them but without decoding the objects.
+//! Lists and watches in protobuf, read as a reflector reads them. Only `Changes` decodes the objects.
 
 use std::{
     sync::{
@@ -9,10 +9,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use apimachinery::codec::protobuf::{MAGIC, watch_event};
-use bytes::Buf as _;
+use apimachinery::codec::protobuf::{self, MAGIC, watch_event};
+use bytes::{Buf as _, Bytes};
 use http::StatusCode;
 use prost::Message as _;
+use serde_json::Value;
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::client::{Body, Client, Refused, Request, TIMEOUT, excerpt};
@@ -78,9 +79,35 @@ async fn open(client: &Client, collection: &str, start: &Start) -> Result<Body> 
     client.open(&Request::get(path)).await
 }
 
-async fn next_event(body: &mut Body) -> Result<Event> {
+async fn next_frame(body: &mut Body) -> Result<Bytes> {
     let length = body.take(4).await?.get_u32();
-    let frame = body.take(length as usize).await?;
+    body.take(length as usize).await
+}
+
+/// A watch whose objects are read.
+pub(crate) struct Changes(Body);
+
+impl Changes {
+    /// Opens a watch that starts with the existing objects. `selection` is a path with a selector.
+    pub(crate) async fn open(client: &Client, selection: &str) -> Result<Self> {
+        Ok(Changes(open(client, selection, &Start::At("0".to_owned())).await?))
+    }
+
+    /// Returns the next object that was added or modified.
+    pub(crate) async fn next(&mut self) -> Result<Value> {
+        loop {
+            let frame = next_frame(&mut self.0).await?;
+            match watch_event(&frame)? {
+                ("ERROR", status) => bail!("{}", excerpt(status)),
+                ("ADDED" | "MODIFIED", object) => return Ok(serde_json::to_value(protobuf::decode(object)?)?),
+                _ => {}
+            }
+        }
+    }
+}
+
+async fn next_event(body: &mut Body) -> Result<Event> {
+    let frame = next_frame(body).await?;
     Ok(match watch_event(&frame)? {
         ("ERROR", status) => bail!("{}", excerpt(status)),
         ("BOOKMARK", object) if memchr::memmem::find(object, b"initial-events-end").is_some() => Event::EndOfObjects,

@@ -3,7 +3,7 @@
 mod deletion;
 mod memory;
 mod requests;
-mod server;
+pub(crate) mod server;
 pub(crate) mod start;
 
 use anyhow::{Result, ensure};

@@ -3,7 +3,7 @@
 use std::{
     fs,
     os::unix::fs::MetadataExt as _,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     sync::Arc,
     time::{Duration, Instant},
@@ -25,13 +25,13 @@ use crate::{
     server::{Target, free_ports},
 };
 
-pub(super) struct Standalone {
-    pub(super) process: Process,
+pub(crate) struct Standalone {
+    pub(crate) process: Process,
     /// The time from the spawn until the store was open and requests were served.
     pub(super) serving: Duration,
     /// The time from the spawn until the server printed `ready`.
     pub(super) ready: Duration,
-    pub(super) admin: Arc<Client>,
+    pub(crate) admin: Arc<Client>,
     port: u16,
     tls: ClientConfig,
     // Last, so that it is removed after the process is gone.
@@ -39,7 +39,7 @@ pub(super) struct Standalone {
 }
 
 impl Standalone {
-    pub(super) async fn start(target: &Target, flags: &[&str]) -> Result<Self> {
+    pub(crate) async fn start(target: &Target, flags: &[&str]) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("bench-").tempdir()?;
         fs::write(directory.path().join("tokens"), "token,admin,admin,system:masters\n")?;
         Standalone::start_in(directory, target, flags).await
@@ -81,6 +81,10 @@ impl Standalone {
     /// Returns an administrator with a connection of its own.
     pub(super) fn client(&self) -> Arc<Client> {
         Client::new(self.port, self.tls.clone(), "kubectl", Some("token"))
+    }
+
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
+        self.directory.path().join("data/admin.kubeconfig")
     }
 
     /// Sends a request, and decodes its response.
