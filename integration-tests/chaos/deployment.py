@@ -1,6 +1,5 @@
 """A whole control plane: its store, servers, balancer and controllers."""
 
-import json
 import random
 import signal
 import threading
@@ -8,9 +7,9 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from .client import ADMIN_TOKEN, Client, Endpoint
+from .client import Client, Endpoint
 from .network import HOST, Network
-from .processes import ApiServer, EtcdMember, Process, write_server_files
+from .processes import ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
 
 SNAPSHOT_PATH = "/debug/storage/snapshot"
 
@@ -90,16 +89,7 @@ class Deployment:
 
     def kubeconfig(self, name: str, port: int) -> Path:
         """Writes an administrator's kubeconfig for a port."""
-        cluster = {"server": f"https://{HOST}:{port}", "insecure-skip-tls-verify": True}
-        config = {
-            "clusters": [{"name": name, "cluster": cluster}],
-            "users": [{"name": name, "user": {"token": ADMIN_TOKEN}}],
-            "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
-            "current-context": name,
-        }
-        path = self.directory / f"{name}.kubeconfig"
-        path.write_text(json.dumps(config))
-        return path
+        return write_kubeconfig(self.directory, name, port)
 
     def _backends(self) -> list[int]:
         healthy = [server.endpoint.port for server in self.servers if server.healthy]

@@ -172,3 +172,17 @@ def write_server_files(directory: Path) -> None:
     subprocess.run(f"{command} {subject}".split(), cwd=directory, check=True, capture_output=True)
     (directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n")
     (directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))
+
+
+def write_kubeconfig(directory: Path, name: str, port: int) -> Path:
+    """Writes an administrator's kubeconfig for a port."""
+    cluster = {"server": f"https://{HOST}:{port}", "insecure-skip-tls-verify": True}
+    config = {
+        "clusters": [{"name": name, "cluster": cluster}],
+        "users": [{"name": name, "user": {"token": ADMIN_TOKEN}}],
+        "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
+        "current-context": name,
+    }
+    path = directory / f"{name}.kubeconfig"
+    path.write_text(json.dumps(config))
+    return path

@@ -70,9 +70,9 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     if our_causes or go_causes:
         # The message repeats the causes.
         bodies = [_without_causes(body, keep_message=not found) for body in bodies]
-    found += _walk("body", *bodies)
+    found += walk("body", *bodies)
     found += _unmatched("warning", ours.warnings, go.warnings)
-    found += _walk("review", ours.review, go.review)
+    found += walk("review", ours.review, go.review)
     if ours.media_type != go.media_type:
         found.append(Difference("type", ours.media_type, go.media_type))
     return sorted(
@@ -117,12 +117,13 @@ def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Differenc
         yield Difference(f"repeated {place}" if is_repeated else place, ABSENT, text)
 
 
-def _walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
+def walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
+    """Yields the differences between two values at a place."""
     if ours == go:
         return
     if isinstance(ours, dict) and isinstance(go, dict):
         for name in sorted(ours.keys() | go.keys()):
-            yield from _walk(f"{place}.{name}", ours.get(name, ...), go.get(name, ...))
+            yield from walk(f"{place}.{name}", ours.get(name, ...), go.get(name, ...))
     elif isinstance(ours, list) and isinstance(go, list) and len(ours) == len(go):
         if place.endswith(".managedFields"):
             # Servers sort the entries by their time.
@@ -130,7 +131,7 @@ def _walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
         elif place in UNORDERED:
             ours, go = (sorted(entries, key=_text) for entries in (ours, go))
         for pair in zip(ours, go, strict=True):
-            yield from _walk(f"{place}[]", *pair)
+            yield from walk(f"{place}[]", *pair)
     elif not (isinstance(ours, str) and isinstance(go, str) and _is_equivalent(place, ours, go)):
         yield Difference(place, _text(ours), _text(go))
 

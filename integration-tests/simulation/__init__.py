@@ -1,0 +1,1 @@
+"""Compares the simulated controllers and scheduler with the stock ones."""

@@ -1,0 +1,109 @@
+"""Compares the simulated controllers and scheduler with the stock ones. README.md explains the method."""
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+from collections import defaultdict
+from pathlib import Path
+
+from chaos.seeds import ISOLATE, TESTS, seed_list
+from differential import accepted
+from differential.comparison import Difference
+
+from .run import Run, Trial
+from .scenarios import KINDS
+
+TABLE = Path(__file__).with_name("accepted.tsv")
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Parses the command line."""
+    parser = argparse.ArgumentParser(prog="simulation", description=__doc__)
+    add = parser.add_argument
+    add("server", type=Path, help="this project's kube-apiserver")
+    add("--peers", type=Path, help="the directory of the stock programs (default: that of tools/go-peers)")
+    add("--kinds", type=lambda text: text.lower().split(","), default=list(KINDS), help=f"of {','.join(KINDS)}")
+    add("--seeds", type=seed_list, default=seed_list("1-20"), help="each gives a scenario per kind (default: 1-20)")
+    add("--steps", type=int, default=12, help="the steps of a scenario (default: 12)")
+    add("--at-once", type=int, default=30, help="the scenarios that share a pair of clusters (default: 30)")
+    add("--repeats", type=int, default=3, help="the further runs in which a difference must show (default: 3)")
+    add("--manager-flag", action="append", default=[], help="such as --manager-flag=--controllers=*,-job")
+    add("--stock-against-stock", action="store_true", help="use the stock programs twice, to find this tool's noise")
+    add("--out", type=Path, help="keep the logs and stores in this directory")
+    add("--isolated", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if unknown := set(arguments.kinds) - set(KINDS):
+        parser.error(f"no such kind: {', '.join(unknown)}")
+    return arguments
+
+
+def play(arguments: argparse.Namespace, table: accepted.Accepted, scenarios: list[str]) -> list[Trial]:
+    """Runs scenarios, which are named KIND-SEED, and returns their trials and those of the nodes."""
+    played = []
+    for first in range(0, len(scenarios), arguments.at_once):
+        trials = [Trial("nodes", "", [])]
+        for number, name in enumerate(scenarios[first : first + arguments.at_once]):
+            trials.append(Trial(name, f"scenario{number}", KINDS[name.partition("-")[0]](name).steps(arguments.steps)))
+        run = Run(arguments, table)
+        run.play(trials)
+        played += trials
+        steps, apart = sum(len(it.history) for it in trials[1:]), sum(bool(it.found) for it in trials)
+        print(f"{len(trials) - 1} scenarios, {steps} steps, {run.objects} objects, {run.events} events: {apart} differ")
+    return played
+
+
+def confirm(trials: list[Trial], again: list[Trial]) -> None:
+    """Drops the differences that another trial of the same scenario lacks, as controllers race and choose by chance."""
+    for trial in trials:
+        others = [{it.place for it in other.found} for other in again if other.scenario == trial.scenario]
+        for difference in [it for it in trial.found if not all(it.place in places for places in others)]:
+            print(f"not repeated: {trial.scenario}, step {trial.found.pop(difference)[1]}: {difference.place}")
+
+
+def report(trials: list[Trial]) -> None:
+    """Prints the earliest difference at each place, and then the steps that led to them."""
+    places = defaultdict[str, list[tuple[int, str, str, Difference]]](list)
+    for trial in trials:
+        for difference, (name, step) in trial.found.items():
+            places[difference.place].append((step, trial.scenario, name, difference))
+    shown = defaultdict[str, int](int)
+    for place, findings in sorted(places.items()):
+        step, scenario, name, difference = min(findings, key=lambda it: it[:3])
+        shown[scenario] = max(shown[scenario], step)
+        print(f"\n{place} ({len(findings)} times), of {name} in {scenario} after step {step}")
+        print(f"  ours:  {difference.ours}\n  stock: {difference.go}")
+    for scenario, history in {it.scenario: it.history for it in trials if it.scenario in shown and it.found}.items():
+        print(f"\n{scenario}", *(f"{i + 1:3}. {title}" for i, title in enumerate(history[: shown[scenario]])), sep="\n")
+
+
+def compare(arguments: argparse.Namespace) -> bool:
+    """Returns whether the clusters agree."""
+    table = accepted.Accepted(accepted.parse(TABLE.name, TABLE.read_text()))
+    scenarios = [f"{kind}-{seed}" for seed in arguments.seeds for kind in arguments.kinds]
+    trials = play(arguments, table, scenarios)
+    # The nodes take part in every run.
+    suspects = [scenarios[0] if it.scenario == "nodes" else it.scenario for it in trials if it.found]
+    confirm(trials, play(arguments, table, sorted(set(suspects)) * arguments.repeats))
+    report(trials)
+    return not any(trial.found for trial in trials)
+
+
+def main() -> int:
+    """Returns the exit status."""
+    arguments = parse_arguments()
+    if arguments.isolated:
+        return 0 if compare(arguments) else 1
+    peers = arguments.peers or subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
+    # A store in memory needs no time to sync.
+    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
+        out = Path(arguments.out or directory).resolve()
+        out.mkdir(parents=True, exist_ok=True)
+        own = [f"--peers={Path(peers).resolve()}", f"--out={out}", "--isolated"]
+        command = [*ISOLATE, sys.executable, "-B", "-u", "-m", "simulation", *sys.argv[1:], *own]
+        return subprocess.run(command, check=False).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main())
