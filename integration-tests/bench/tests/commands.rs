@@ -40,3 +40,12 @@ fn scale_runs_without_errors() {
     }
     assert!(std::fs::read_to_string(charts.path().join("scale-memory.svg")).unwrap().contains("<polyline"));
 }
+
+#[test]
+fn simulation_prints_tables() {
+    let charts = tempfile::tempdir().unwrap();
+    let markdown = bench("simulation helm deployment --nodes=1 --pods=2 --rounds=1", charts.path());
+    for row in ["| Seconds that the cluster adds | ", "| A Deployment of 2 replicas on 1 nodes | "] {
+        assert!(markdown.contains(row), "{row}: {markdown}");
+    }
+}
