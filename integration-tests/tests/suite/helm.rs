@@ -44,3 +44,27 @@ fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     assert_eq!(helm(&server, &["list", "--short"]), "");
     assert!(!server.log().contains("panicked"), "{}", server.log());
 }
+
+#[test]
+fn starter_chart_runs_on_simulated_nodes() {
+    let mut server = Server::prepare();
+    server.use_default_controllers();
+    server.set_arguments(&["--simulate-nodes=1"]);
+    server.run();
+    let chart = server.dir().join("starter").to_string_lossy().into_owned();
+    let ready = || server.kubectl(&["get", "deployment", "r-starter", "-o", "jsonpath={.status.readyReplicas}"]);
+    helm(&server, &["create", &chart]);
+
+    helm(&server, &["install", "r", &chart, "--wait"]);
+    assert_eq!(ready(), "1");
+    assert!(helm(&server, &["test", "r"]).contains("Succeeded"));
+
+    helm(&server, &["upgrade", "r", &chart, "--wait", "--set", "replicaCount=2,image.tag=2,service.type=LoadBalancer"]);
+    assert_eq!(ready(), "2");
+    assert_ne!(server.kubectl(&["get", "service", "r-starter", "-o", "jsonpath={.status.loadBalancer.ingress}"]), "");
+
+    helm(&server, &["uninstall", "r", "--wait"]);
+    // Helm leaves the pod of its test.
+    let left = || server.kubectl(&["get", "deployments,replicasets,pods", "-o", "name"]);
+    server.in_the_end("the release's pods are gone", || left() == "pod/r-starter-test-connection\n");
+}

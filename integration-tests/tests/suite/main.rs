@@ -43,6 +43,7 @@ mod kube_rs;
 mod kubectl;
 mod kubectl_apply;
 mod kubectl_operations;
+mod kubectl_workloads;
 mod kubelet;
 mod large_bodies;
 mod leader_election;
