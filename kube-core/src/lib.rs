@@ -28,6 +28,8 @@ mod review;
 mod row;
 mod server;
 pub mod service_accounts;
+#[doc(hidden)]
+pub mod simulated;
 mod strategy;
 pub mod subresources;
 mod validation;

@@ -2,6 +2,7 @@
 //! tests.
 
 mod controller;
+mod placement;
 mod workloads;
 
 use controllers::framework::{Framework, Office};

@@ -8,14 +8,14 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::{
-    endpoint::Endpoint, handlers::transform, negotiate::Offer, request::Request, response, response::Response,
+    Body, endpoint::Endpoint, handlers::transform, negotiate::Offer, request::Request, response, response::Response,
 };
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use registry::options::parse_int;
 use streaming::websocket::is_websocket;
 
-use super::{Outlets, container, target::with_query, websocket};
+use super::{Outlets, container, simulated, target::with_query, websocket};
 
 /// Serves logs.
 pub(super) struct Logs {
@@ -49,6 +49,11 @@ impl Endpoint for Logs {
             nothing.headers_mut().clear();
             return Ok(nothing);
         }
+        if simulated::has_node(&self.outlets.kubelets.nodes, node).await? {
+            transform::streamed(accepted)?;
+            let (time, line) = simulated::log(&pod, container, options.previous)?;
+            return answered(&mut request, Body::full(options.shown(time, line)));
+        }
         let kubelet = self.outlets.kubelets.find(node, &self.outlets.pods.group_resource()).await?;
         transform::streamed(accepted)?;
         let path = with_query(&format!("/containerLogs/{namespace}/{name}/{container}"), options.query(self.splits));
@@ -65,11 +70,16 @@ impl Endpoint for Logs {
         if !(200..=206).contains(&answer.status().as_u16()) {
             return Err(refusal(answer, &name).await);
         }
-        if is_websocket(&request.headers) {
-            return websocket::messages(&mut request, answer.into_body());
-        }
-        Ok(response::bytes(StatusCode::OK, "text/plain", answer.into_body()))
+        answered(&mut request, answer.into_body())
     }
+}
+
+/// Sends a log as a response body, or as messages to a WebSocket.
+fn answered(request: &mut Request, log: Body) -> Result<Response, Status> {
+    if is_websocket(&request.headers) {
+        return websocket::messages(request, log);
+    }
+    Ok(response::bytes(StatusCode::OK, "text/plain", log))
 }
 
 /// Converts a kubelet's error response to a status for the client.
@@ -145,6 +155,14 @@ impl Options {
             None => {}
         }
         errors
+    }
+
+    /// Returns what the options show of a log with one line, which was written at `time`.
+    fn shown(&self, time: &str, line: String) -> Vec<u8> {
+        let mut log = if self.timestamps { format!("{time} {line}") } else { line }.into_bytes();
+        let limit = if self.tail_lines == Some(0) { Some(0) } else { self.limit_bytes };
+        log.truncate(limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX));
+        log
     }
 
     /// Builds the query for the kubelet.

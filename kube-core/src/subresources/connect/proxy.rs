@@ -16,6 +16,7 @@ use outbound::HttpsClient;
 use super::{
     Outlets, admit,
     rewrite::{Place, cleaned, rewritten},
+    simulated,
     target::{authority, is_proxyable, parse},
     warned,
 };
@@ -94,6 +95,7 @@ impl Proxy {
         let invalid = || Status::bad_request(format!("invalid pod request {id:?}"));
         let (scheme, name, port) = parse(id).ok_or_else(invalid)?;
         let pod = self.outlets.pods.get_value(namespace, name).await?;
+        simulated::refuse_pod(&self.outlets.kubelets.nodes, &pod).await?;
         let port = if port.is_empty() { first_port(&pod) } else { port.to_owned() };
         let ip = pod_ips(&pod).next().unwrap_or_default();
         if !ip.parse().is_ok_and(is_proxyable) {
@@ -127,32 +129,36 @@ impl Proxy {
         if subsets.is_empty() {
             return Err(none(name));
         }
-        let mut open = Vec::new();
+        let (mut open, mut refusal) = (Vec::new(), None);
         for subset in subsets {
             let list = |key: &str| subset.get(key).and_then(Value::as_array).unwrap_or_default();
             let named = list("ports").iter().find(|p| p.str_at(&["name"]).unwrap_or_default() == port);
             let Some(number) = named.and_then(|p| p.get("port")).and_then(Value::as_i64) else { continue };
             for address in list("addresses") {
-                if let Some(ip) = self.checked_ip(namespace, address).await {
-                    open.push(authority(ip, &number.to_string()));
+                if let Some((ip, pod)) = self.checked_ip(namespace, address).await {
+                    match simulated::refuse_pod(&self.outlets.kubelets.nodes, &pod).await {
+                        Ok(()) => open.push(authority(ip, &number.to_string())),
+                        Err(status) => refusal = Some(status),
+                    }
                 }
             }
         }
         if open.is_empty() {
-            return Err(none(id));
+            return Err(refusal.unwrap_or_else(|| none(id)));
         }
         let any = uuid::Uuid::new_v4().as_u64_pair().0 as usize % open.len();
         Ok(self.plain(scheme, open.swap_remove(any)))
     }
 
-    /// Returns an endpoint's IP if it belongs to the referenced pod, since anyone may have written the endpoint.
-    async fn checked_ip<'v>(&self, namespace: &str, address: &'v Value) -> Option<&'v str> {
+    /// Returns an endpoint's IP and the referenced pod, if the IP is that pod's, since anyone may have written the endpoint.
+    async fn checked_ip<'v>(&self, namespace: &str, address: &'v Value) -> Option<(&'v str, Value)> {
         let ip = address.str_at(&["ip"])?;
         if address.str_at(&["targetRef", "namespace"]) != Some(namespace) {
             return None;
         }
         let pod = self.outlets.pods.get_value(namespace, address.str_at(&["targetRef", "name"])?).await.ok()?;
-        pod_ips(&pod).any(|own| own == ip).then_some(ip)
+        let is_own = pod_ips(&pod).any(|own| own == ip);
+        is_own.then_some((ip, pod))
     }
 
     async fn node(&self, id: &str) -> Result<Location<'_>, Status> {
@@ -160,6 +166,10 @@ impl Proxy {
         let (scheme, name, port) = parse(id).ok_or_else(invalid)?;
         let kubelets = &self.outlets.kubelets;
         let kubelet = kubelets.find(name, &kubelets.nodes.group_resource()).await?;
+        if simulated::has_node(&kubelets.nodes, name).await? {
+            let why = format!("node {name} is simulated (--simulate-nodes): it has no kubelet to connect to");
+            return Err(Status::bad_request(why));
+        }
         let resolved = tokio::net::lookup_host((kubelet.host.as_str(), 0)).await;
         let addresses: Vec<IpAddr> =
             resolved.map_err(|e| Status::bad_request(e.to_string()))?.map(|a| a.ip()).collect();

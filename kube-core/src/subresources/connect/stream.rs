@@ -20,8 +20,8 @@ use streaming::{
 };
 
 use super::{
-    Outlets, Websockets, admit, container, kubelet::Kubelet, metrics::StreamMetrics, target::with_query, warned,
-    websocket,
+    Outlets, Websockets, admit, container, kubelet::Kubelet, metrics::StreamMetrics, simulated, target::with_query,
+    warned, websocket,
 };
 
 /// The kind of stream.
@@ -77,6 +77,7 @@ impl Stream {
         if node.is_empty() {
             return Err(Status::bad_request(format!("pod {name} does not have a host assigned")));
         }
+        simulated::refuse_pod(&outlets.kubelets.nodes, &pod).await?;
         let kubelet = outlets.kubelets.find(node, &outlets.pods.group_resource()).await?;
         let path = with_query(&path, parameters(self.what, &request.query));
         let url = format!("https://{}{path}", kubelet.authority());

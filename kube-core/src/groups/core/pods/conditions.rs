@@ -3,7 +3,7 @@
 use apimachinery::{Value, array};
 
 /// Sets a status condition, keeping its last transition time if its status is unchanged.
-pub(super) fn put(object: &mut Value, mut condition: Value) {
+pub fn put(object: &mut Value, mut condition: Value) {
     let conditions = object.at_mut(&["status", "conditions"]);
     if conditions.as_array().is_none() {
         *conditions = array![];
@@ -23,7 +23,7 @@ pub(super) fn put(object: &mut Value, mut condition: Value) {
 }
 
 /// Returns the condition of the given type.
-pub(super) fn get<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
+pub fn get<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     let conditions = object.at(&["status", "conditions"]).and_then(Value::as_array)?;
     conditions.iter().find(|c| c.str_at(&["type"]) == Some(kind))
 }

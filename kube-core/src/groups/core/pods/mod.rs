@@ -3,7 +3,7 @@
 mod affinity;
 mod apparmor;
 mod binding;
-mod conditions;
+pub(crate) mod conditions;
 mod defaults;
 mod ephemeral_containers;
 mod eviction;
@@ -11,7 +11,7 @@ mod image;
 pub(crate) mod image_volumes;
 mod printer;
 mod resize;
-mod resources;
+pub(crate) mod resources;
 mod strategy;
 pub(crate) mod template;
 pub(crate) mod validation;

@@ -13,7 +13,7 @@ fn amounts(holder: &Value, list: &str) -> Amounts {
 }
 
 /// Parses a resource list, skipping invalid quantities, which validation rejects.
-pub(crate) fn amounts_in(list: Option<&Value>) -> Amounts {
+pub fn amounts_in(list: Option<&Value>) -> Amounts {
     let list = list.and_then(Value::as_object);
     let parsed = |(name, value): &(Str, Value)| Some((name.clone(), Quantity::from_value(value).ok()?));
     list.into_iter().flatten().filter_map(parsed).collect()
@@ -63,7 +63,7 @@ pub(crate) fn container_limits(spec: &Value) -> Amounts {
 }
 
 /// Returns a pod's requests: the container total, overridden by pod-level values.
-pub(crate) fn pod_requests(spec: &Value) -> Amounts {
+pub fn pod_requests(spec: &Value) -> Amounts {
     pod_amounts(spec, "requests", &|container| amounts(container, "requests"))
 }
 

@@ -1,0 +1,55 @@
+//! The answers for pods on simulated nodes, whose addresses are made up and must never be dialed.
+
+use apimachinery::{
+    Value,
+    meta::{Meta, status::Status},
+};
+use registry::{Lister, printer::items};
+
+use crate::simulated::{is_simulated, node_number};
+
+/// Returns whether a node is simulated, or was before it was deleted.
+pub(super) async fn has_node(nodes: &Lister, name: &str) -> Result<bool, Status> {
+    if node_number(name).is_none() {
+        return Ok(false);
+    }
+    match nodes.get_value("", name).await {
+        Ok(node) => Ok(is_simulated(&node)),
+        Err(status) if status.is_not_found() => Ok(true),
+        Err(status) => Err(status),
+    }
+}
+
+/// Refuses a connection to a pod on a simulated node.
+pub(super) async fn refuse_pod(nodes: &Lister, pod: &Value) -> Result<(), Status> {
+    let (name, node) = (Meta::of(pod).name(), pod.str_at(&["spec", "nodeName"]).unwrap_or_default());
+    if has_node(nodes, node).await? {
+        return Err(Status::bad_request(format!(
+            "pod {name} is simulated (--simulate-nodes): it has no process to run a command in or to connect to"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the time and the text of a container's only log line.
+///
+/// # Errors
+/// 400, in a kubelet's words, if the container has not run.
+pub(super) fn log<'a>(pod: &'a Value, container: &str, previous: bool) -> Result<(&'a str, String), Status> {
+    let (meta, lists) = (Meta::of(pod), ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]);
+    let mut statuses = lists.into_iter().flat_map(|list| items(pod, &["status", list]));
+    let status = statuses.find(|status| status.str_at(&["name"]) == Some(container)).unwrap_or(&Value::Null);
+    let started = |state, kind| status.str_at(&[state, kind, "startedAt"]);
+    let (name, last) = (meta.name(), started("lastState", "terminated"));
+    if previous && last.is_none() {
+        let why = format!("previous terminated container {container:?} in pod {name:?} not found");
+        return Err(Status::bad_request(why));
+    }
+    if let (Some(reason), None) = (status.str_at(&["state", "waiting", "reason"]), last) {
+        let why = format!("container {container:?} in pod {name:?} is waiting to start: {reason}");
+        return Err(Status::bad_request(why));
+    }
+    let current = started("state", "running").or(started("state", "terminated")).filter(|_| !previous);
+    let time = current.or(last).or(meta.creation_timestamp()).unwrap_or_default();
+    Ok((time, format!("Pod {name} is simulated (--simulate-nodes): container {container} runs no process.\n")))
+}
