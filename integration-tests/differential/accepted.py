@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -25,6 +25,8 @@ class Line:
     # The patterns match the only parts of the texts that may differ.
     is_mask: bool
     reason: str
+    # One of our server's causes must match this, if it is given.
+    beside: re.Pattern[str] | None = None
 
 
 def parse(name: str, text: str) -> list[Line]:
@@ -33,12 +35,13 @@ def parse(name: str, text: str) -> list[Line]:
     for number, row in enumerate(text.splitlines(), 1):
         if row and not row.startswith("#"):
             columns = row.split("\t")
-            if len(columns) != 6 or columns[4] not in ("end", "continue", "mask") or not columns[5]:
+            if len(columns) not in (6, 7) or columns[4] not in ("end", "continue", "mask") or not columns[5]:
                 raise ValueError(f"{name}:{number}: expected request, place, ours, Go, what follows, and a reason")
             special = {"*": ".*", "-": f"^{re.escape(ABSENT)}$"}
             request, place, ours, go = (re.compile(special.get(it, it), re.DOTALL) for it in columns[:4])
-            then, reason = columns[4:]
-            lines.append(Line(f"{name}:{number}", request, place, ours, go, then == "end", then == "mask", reason))
+            then, reason = columns[4:6]
+            origin, beside = f"{name}:{number}", re.compile(columns[6], re.DOTALL) if columns[6:] else None
+            lines.append(Line(origin, request, place, ours, go, then == "end", then == "mask", reason, beside))
     return lines
 
 
@@ -54,7 +57,7 @@ class Accepted:
         """Reads every table."""
         return cls([line for file in sorted(DIRECTORY.glob("*.tsv")) for line in parse(file.name, file.read_text())])
 
-    def find(self, difference: Difference, request: Callable[[], str]) -> Line | None:
+    def find(self, difference: Difference, request: Callable[[], str], our_causes: Sequence[str] = ()) -> Line | None:
         """Returns the first line that covers a difference, or the last of the masks that cover it together."""
         ours, go, masks = list(difference.ours), list(difference.go), []
         for line in self.lines:
@@ -62,6 +65,7 @@ class Accepted:
                 line.place.fullmatch(difference.place)
                 and line.ours.search(difference.ours)
                 and line.go.search(difference.go)
+                and (not line.beside or any(map(line.beside.search, our_causes)))
                 and line.request.search(request())
             ):
                 if not line.is_mask:

@@ -60,7 +60,7 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     """Returns the differences, the most telling first."""
     if ours == go:
         return []
-    our_causes, go_causes = _causes(ours), _causes(go)
+    our_causes, go_causes = causes(ours), causes(go)
     if ours.status != go.status:
         if (ours.ok and go_causes) or (go.ok and our_causes):
             return list(_unmatched("cause", our_causes, go_causes))
@@ -80,11 +80,12 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     )
 
 
-def _causes(answer: Answer) -> list[str]:
+def causes(answer: Answer) -> list[str]:
+    """Returns the causes of a failure as text."""
     if answer.ok or not isinstance(answer.body, dict):
         return []
-    causes = (answer.body.get("details") or {}).get("causes") or []
-    return [f"{it.get('field', '')}: {it.get('message', '')} ({it.get('reason', '')})" for it in causes]
+    listed = (answer.body.get("details") or {}).get("causes") or []
+    return [f"{it.get('field', '')}: {it.get('message', '')} ({it.get('reason', '')})" for it in listed]
 
 
 def _without_causes(body: Any, *, keep_message: bool) -> Any:

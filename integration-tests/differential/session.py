@@ -147,7 +147,7 @@ class Session:
         ours, go, step = exchange.ours, exchange.go, exchange.step
         context, ends = functools.cache(lambda: self._context(exchange)), False
         for difference in differences(ours, go):
-            line = self._pair.accepted.find(_with_new_version(difference, step), context)
+            line = self._pair.accepted.find(_with_new_version(difference, step), context, comparison.causes(ours))
             if line is None:
                 exchange.unexplained.append(difference)
             ends |= bool(line and line.ends_case)

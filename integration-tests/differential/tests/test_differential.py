@@ -116,6 +116,11 @@ class Tables(unittest.TestCase):
             line = f"*\tbody.a\t*\t*\t{then}\tnewer"
             self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2", a=1)), expected)
 
+    def test_line_needs_another_cause(self):
+        line, many, item = "*\tcause\t-\t^a.0\tcontinue\tnewer\tToo many", ("a", "Too many"), ("a.0", "x")
+        self.assertEqual(unexplained(line, invalid(many), invalid(many, item)), [])
+        self.assertEqual(unexplained(line, invalid(("a", "y")), invalid(("a", "y"), item)), ["cause"])
+
     def test_reason_is_required(self):
         self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
         self.assertTrue(accepted.Accepted.load().lines)
