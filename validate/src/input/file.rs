@@ -1,0 +1,78 @@
+//! A file's text, and the lines and columns of its offsets.
+
+use std::{ops::Range, sync::OnceLock};
+
+use apimachinery::codec::text;
+
+/// The distance between the offsets whose positions are kept. Lines are no guide, because one can be the whole file.
+const STRIDE: usize = 256;
+
+/// The number of leading lines in which Helm's comment is looked for.
+const HEADER_LINES: usize = 16;
+
+pub(super) struct SourceFile {
+    pub(super) name: String,
+    pub(super) is_stdin: bool,
+    /// UTF-8 without a byte order mark, in which `\n` ends every line, as kubectl passes it to the parser.
+    pub(super) text: String,
+    /// The warning for bytes that were not text, and are now U+FFFD.
+    pub(super) malformed: Option<String>,
+    marks: OnceLock<Vec<Position>>,
+}
+
+/// A line, and a column in characters. Both count from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position {
+    pub(crate) line: usize,
+    pub(crate) column: usize,
+}
+
+impl Position {
+    fn after(self, bytes: &[u8]) -> Position {
+        bytes.iter().fold(self, |at, byte| match *byte {
+            b'\n' => Position { line: at.line + 1, column: 1 },
+            0x80..0xc0 => at,
+            _ => Position { column: at.column + 1, ..at },
+        })
+    }
+}
+
+impl SourceFile {
+    pub(super) fn new(name: String, bytes: &[u8]) -> SourceFile {
+        let (mut text, malformed) = text::decode(bytes);
+        if !text.ends_with('\n') {
+            text.reserve_exact(1);
+            text.push('\n');
+        }
+        let malformed = malformed.map(|warning| warning.cause);
+        SourceFile { name, is_stdin: false, text, malformed, marks: OnceLock::new() }
+    }
+
+    pub(super) fn position(&self, offset: usize) -> Position {
+        let bytes = self.text.as_bytes();
+        let marks = self.marks.get_or_init(|| {
+            let mut marks = vec![Position { line: 1, column: 1 }];
+            for chunk in bytes.chunks(STRIDE) {
+                marks.push(marks[marks.len() - 1].after(chunk));
+            }
+            marks
+        });
+        marks[offset / STRIDE].after(&bytes[offset - offset % STRIDE..offset])
+    }
+
+    /// Returns the offset of the first character that is not blank in a line of a document, counted from 1.
+    pub(super) fn offset_of_line(&self, document: &Range<usize>, line: usize) -> usize {
+        let text = self.text[document.clone()].trim_end();
+        let before: usize = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
+        document.start + text.len() - text[before..].trim_start_matches([' ', '\t']).len()
+    }
+
+    /// Returns the template that Helm names in a comment before a document's content.
+    pub(super) fn template(&self, document: &Range<usize>) -> Option<&str> {
+        let end = self.text.floor_char_boundary(document.end.min(document.start + HEADER_LINES * STRIDE));
+        let lines = self.text[document.start..end].lines().take(HEADER_LINES).map(str::trim);
+        lines
+            .take_while(|line| line.is_empty() || line.starts_with('#'))
+            .find_map(|line| line.strip_prefix("# Source: "))
+    }
+}

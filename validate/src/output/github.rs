@@ -1,0 +1,39 @@
+//! The report as the workflow commands from which GitHub Actions makes annotations.
+
+use std::io::{self, Write};
+
+use super::{Report, relative, text, visible};
+use crate::outcome::{Severity, Verdict};
+
+pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
+    for (outcome, findings) in report.documents() {
+        for located in &findings {
+            let command = match located.finding.severity {
+                Severity::Error => "error",
+                Severity::Warning => "warning",
+                Severity::Unchecked => "notice",
+            };
+            let mut properties = String::new();
+            if let Some(path) = report.reader.path(outcome.origin) {
+                properties = format!("file={},", property(relative(path)));
+                properties.extend(located.position.map(|at| format!("line={},col={},", at.line, at.column)));
+            }
+            // The log shows only the message, so that has the place too.
+            let place = report.place(outcome.origin, located.position);
+            let message = data(&format!("{place}: {}", report.sentence(outcome, located)));
+            writeln!(out, "::{command} {properties}title={}::{message}", located.finding.rule.name())?;
+        }
+        if report.verbose || findings.is_empty() && outcome.verdict != Verdict::Valid {
+            writeln!(out, "{}", text::verdict_line(report, outcome))?;
+        }
+    }
+    text::write_end(report, out)
+}
+
+fn data(text: &str) -> String {
+    text.split('\n').map(|line| visible(line).replace('%', "%25")).collect::<Vec<_>>().join("%0A")
+}
+
+fn property(text: &str) -> String {
+    data(text).replace(':', "%3A").replace(',', "%2C")
+}

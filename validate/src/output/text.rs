@@ -1,0 +1,70 @@
+//! The report for people, in a compiler's form.
+
+use std::io::{self, Write};
+
+use annotate_snippets::{AnnotationKind, Group, Level, Origin, Renderer, Snippet};
+
+use super::{Report, headline, object_name, verdict_name, visible};
+use crate::{
+    input::Located,
+    outcome::{Outcome, Severity, Verdict},
+};
+
+/// More than any excerpt needs, so that the renderer does not cut it again.
+const WIDTH: usize = 2000;
+
+pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
+    let renderer = if report.colored { Renderer::styled() } else { Renderer::plain() }.term_width(WIDTH);
+    for (outcome, findings) in report.documents() {
+        for located in &findings {
+            writeln!(out, "{}\n", render(report, &renderer, outcome, located))?;
+        }
+        if report.verbose || findings.is_empty() && outcome.verdict != Verdict::Valid {
+            writeln!(out, "{}", verdict_line(report, outcome))?;
+        }
+    }
+    write_end(report, out)
+}
+
+pub(super) fn verdict_line(report: &Report<'_>, outcome: &Outcome) -> String {
+    let (verdict, file) = (verdict_name(outcome.verdict).replace('-', " "), report.reader.name(outcome.origin));
+    visible(format!("{verdict}: {file}: {}", object_name(&outcome.identity)).trim_end_matches([':', ' ']))
+}
+
+/// Writes the skipped files and the summary.
+pub(super) fn write_end(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
+    for (file, reason) in report.listed_files() {
+        writeln!(out, "skipped: {}: {}", visible(file), reason.text())?;
+    }
+    writeln!(out, "{}", report.summary())
+}
+
+pub(super) fn render(report: &Report<'_>, renderer: &Renderer, outcome: &Outcome, located: &Located<'_>) -> String {
+    let level = match located.finding.severity {
+        Severity::Error => Level::ERROR,
+        Severity::Unchecked => Level::INFO.with_name("not checked"),
+        Severity::Warning => Level::WARNING,
+    };
+    // An error in a CEL expression has further lines, with a caret. Their prefix keeps them from being commands.
+    let headline = headline(located);
+    let mut lines = headline.lines().map(visible);
+    let title = level.clone().primary_title(lines.next().unwrap_or_default()).id(located.finding.rule.name());
+    let mut notes: Vec<_> = lines.map(|line| Level::NOTE.no_name().message(line)).collect();
+    notes.extend(report.notes(outcome, located).iter().map(|note| Level::NOTE.message(visible(note))));
+    let mut origin = Origin::path(visible(report.reader.name(outcome.origin)));
+    let Some(position) = located.position else {
+        return renderer.render(&[title.element(origin).elements(notes)]);
+    };
+    origin = origin.line(position.line).char_column(position.column);
+    let Some(excerpt) = &located.excerpt else {
+        notes.push(Level::NOTE.message("the line is not shown, because it may hold a secret"));
+        return renderer.render(&[title.element(origin).elements(notes)]);
+    };
+    let [before, marked, after] =
+        [&excerpt.before, &excerpt.marked, &excerpt.after].map(|part| visible(&part.replace('\t', "    ")));
+    let mark = AnnotationKind::Primary.span(before.len()..before.len() + marked.len());
+    let snippet = Snippet::source(format!("{before}{marked}{after}")).line_start(position.line).annotation(mark);
+    // Apart, because the renderer would count the column in the excerpt, which is cut, masked and escaped.
+    let head = renderer.render(&[title.element(origin)]);
+    format!("{head}\n{}", renderer.render(&[Group::with_level(level).element(snippet).elements(notes)]))
+}
