@@ -12,6 +12,7 @@ mod health;
 pub(crate) mod identity;
 mod pages;
 mod parts;
+mod refusals;
 pub(crate) mod remotes;
 mod servers;
 pub(crate) mod stores;
@@ -30,6 +31,8 @@ use generic_server::{
 };
 use outbound::egress::Egress;
 pub use parts::{Chain, build};
+pub use refusals::Refusal;
+pub(crate) use refusals::RefusalLog;
 use storage::encrypt::Encryption;
 
 use crate::{config::Config, pki::Pki};

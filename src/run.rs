@@ -8,14 +8,17 @@ use generic_server::{logging, transport::Lifecycle};
 use crate::{
     chain::{self, Environment},
     config::Config,
-    flags::Parsed,
+    flags::{AddedFlags, Parsed, VARIABLE},
     instance::{self, Instance},
     record::Record,
 };
 
-/// Runs the server until a signal ends it.
-pub(crate) fn server(flags: &Parsed) -> Result<()> {
+/// Runs the server until a signal ends it. The flags include those `added` by the environment.
+pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
     let config = instance::configure(flags, |config| logging::start(&config.logging))?;
+    if let Some(added) = added {
+        tracing::info!(flags = %added, "added the flags in {VARIABLE}");
+    }
     platform::raise_descriptor_limit();
     let ended = runtime()?.block_on(run(config, Record::of(flags), chain::authorization::fallback_warning(flags)));
     logging::finish();

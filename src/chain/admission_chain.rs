@@ -11,21 +11,24 @@ use registry::{
     admission::{Admission, AdmissionMetrics, AlwaysAdmit, AlwaysDeny, OwnChain},
 };
 
-use super::assembly::Assembly;
+use super::{assembly::Assembly, refusals};
 
 /// Builds the configured admission plugins, in order. Some write objects themselves, which go through the whole chain.
 pub(super) fn chain(
-    Assembly { config, tables, metrics, environment, .. }: &Assembly<'_>,
+    assembly: &Assembly<'_>,
     listers: &Listers,
     (policies, manifests): (&Policies, &Manifests),
     (rbac, authorizer): (Arc<Rbac>, &Arc<dyn Authorizer>),
 ) -> Result<Arc<dyn Admission>> {
+    let Assembly { config, tables, metrics, environment, .. } = assembly;
+    let recording = refusals::authorizer(authorizer.clone(), assembly.refusals());
     let (tables, mut errors) = (&RestMapper(tables.all()), Vec::new());
     let chain = Arc::new_cyclic(|chain| {
-        let surroundings = kube_core::admission::Surroundings {
+        let surroundings = |name: &str| kube_core::admission::Surroundings {
             listers,
             chain: OwnChain(chain.clone()),
-            authorizer,
+            // Other plugins also ask questions that refuse nothing.
+            authorizer: if name == "OwnerReferencesPermissionEnforcement" { &recording } else { authorizer },
             tables,
             settings: &config.admission.settings,
         };
@@ -36,7 +39,7 @@ pub(super) fn chain(
                 name => {
                     let found = policies.plugin(name, manifests);
                     let found = found.map_err(|why| anyhow::anyhow!("admission plugin {name:?}: {why}"))?;
-                    found.or_else(|| kube_core::admission::plugin(name, &surroundings))
+                    found.or_else(|| kube_core::admission::plugin(name, &surroundings(name)))
                 }
             };
             // Fail startup if a plugin that the table marks as built is missing.
@@ -51,7 +54,8 @@ pub(super) fn chain(
                 Err(why) => errors.push(why),
             }
         }
-        plugins.push(("NoEscalation", no_escalation(rbac, authorizer.clone())));
+        let no_escalation = no_escalation(rbac, authorizer.clone());
+        plugins.push(("NoEscalation", refusals::escalation(no_escalation, assembly.refusals())));
         admission::Chain::new(plugins, Some(&AdmissionMetrics::new(metrics.registry())))
     });
     for error in errors {

@@ -31,7 +31,7 @@ pub(crate) struct ServerTables {
 
 impl ServerTables {
     /// Returns the tables in chain order.
-    pub(super) fn all(&self) -> Vec<Arc<ArcSwap<ResourceTable>>> {
+    pub(crate) fn all(&self) -> Vec<Arc<ArcSwap<ResourceTable>>> {
         vec![self.aggregator.clone(), self.core.clone(), self.custom.clone()]
     }
 

@@ -2,14 +2,14 @@
 
 use std::{
     path::Path,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use anyhow::{Error, Result, anyhow, ensure};
 use rustix::fs::{Access, access};
 use storage::embedded::{FileSystem as _, LocalFiles};
 
-use super::assembly::ServerTables;
+use super::{RefusalLog, assembly::ServerTables};
 use crate::{plain_io_error, record::Record};
 
 /// The free space below which the store refuses a large object, in bytes.
@@ -24,6 +24,8 @@ pub(crate) struct Environment {
     pub(crate) is_disposable: bool,
     /// The tables that the server fills.
     pub(crate) tables: ServerTables,
+    /// The requests that it refuses, with `--record-refusals`.
+    pub(crate) refusals: Arc<RefusalLog>,
     /// The command line, unless a program has built the configuration.
     pub(crate) record: Option<Record>,
     /// The errors so far, if this is a dry run: a start that writes nothing, binds nothing, and goes on after a failure.

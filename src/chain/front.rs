@@ -18,7 +18,7 @@ use traces::Tracer;
 
 use super::{
     assembly::{Access, Assembly, Storage},
-    auditing, health, identity, pages, remotes,
+    auditing, health, identity, pages, refusals, remotes,
 };
 use crate::{backup, config::Config, version};
 
@@ -33,7 +33,10 @@ impl Assembly<'_> {
     ) -> Result<Builder> {
         let Assembly { config, egress, server, metrics, lifecycle, tables, environment, .. } = self;
         let front = self.with_storage_versions(aggregator, core);
-        let front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all());
+        let mut front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all());
+        if let Some(log) = self.refusals() {
+            front = front.unlisted("/debug/refusals", log.clone());
+        }
         Ok(health::add(front, config, storage.backing.encryption.as_ref())
             .options(options(config))
             .lifecycle((*lifecycle).clone())
@@ -43,7 +46,7 @@ impl Assembly<'_> {
             .tracing(environment.step(tracing(config, server, egress, metrics.registry()))?.flatten())
             .cors(environment.step(cors(config))?.flatten())
             .flow_control(access.flow_control)
-            .authorizer(access.authorizer))
+            .authorizer(refusals::authorizer(access.authorizer, self.refusals())))
     }
 
     /// Publishes the versions that this server reads and writes, if that API is served, and holds writes back until

@@ -13,7 +13,7 @@ use self::report::Report;
 use super::{Command, print};
 use crate::{
     config::{Config, collect_warnings},
-    flags::Parsed,
+    flags::{AddedFlags, Parsed, VARIABLE},
     pem_files::PemFiles,
     record,
 };
@@ -39,10 +39,19 @@ fn run(given: &Parsed) -> Result<()> {
     let recorded = given.arguments().all(|(flag, _)| flag == "data-dir").then(|| record::complete(given));
     let flags = recorded.as_ref().unwrap_or(given);
     let added: BTreeSet<_> = flags.arguments().map(|(flag, _)| flag).filter(|flag| !given.is_given(flag)).collect();
-    if !added.is_empty() {
+    let is_last_start = !added.is_empty();
+    if is_last_start {
         print(&format!("Using the flags of the last start: --{}.\n", Vec::from_iter(added).join(", --")))?;
     }
     let mut report = Report::default();
+    // The last start's flags include what the variable added then.
+    let variable = if is_last_start { Ok(None) } else { AddedFlags::from_environment() };
+    let variable = variable.map_err(|error| report.error(error)).unwrap_or_default();
+    if let Some(variable) = &variable {
+        print(&format!("Adding the flags in {VARIABLE}: {variable}\n"))?;
+    }
+    let extended = variable.map(|variable| variable.after(flags));
+    let flags = extended.as_ref().unwrap_or(flags);
     flags.errors.iter().for_each(|error| report.error(error));
     let (config, errors) = Config::with_errors(flags);
     errors.into_iter().for_each(|error| report.error(error));

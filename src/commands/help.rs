@@ -10,6 +10,12 @@ pub(super) const SUMMARY: &str = "Kubernetes API server";
 pub(super) const DESCRIPTION: &str = "The Kubernetes API server. Without a command, it runs the server. By default it \
     stores all data in ./data, generates its certificates and an admin kubeconfig there, and listens on port 6443.";
 
+/// The paragraph about the environment.
+pub(super) const ENVIRONMENT: &str = "KUBE_APISERVER_TEST_FLAGS adds flags to a server that a test framework starts. \
+    They are split and quoted as in a shell, and follow the command line, so they replace its single values and extend \
+    its lists. An empty value discards a list, and --authorization-mode is always replaced. Of the commands, only \
+    check reads the variable.";
+
 /// A part of a description.
 pub(super) enum Block {
     /// Running text, which may be broken anywhere.
@@ -48,10 +54,11 @@ pub(super) fn of_server() -> String {
     let width = width();
     let command = |command: &Command| wrap(&format!("  {:<12}", command.name), command.summary, width);
     format!(
-        "{}\nUsage:\n  kube-apiserver [flags]\n  kube-apiserver COMMAND [flags]\n\nCommands:\n{}\n{}{}",
+        "{}\nUsage:\n  kube-apiserver [flags]\n  kube-apiserver COMMAND [flags]\n\nCommands:\n{}\n{}\nEnvironment:\n{}{}",
         wrap("", DESCRIPTION, width),
         COMMANDS.iter().map(command).collect::<String>(),
         wrap("", "Run \"kube-apiserver COMMAND --help\" for the help of a command.", width),
+        wrap("  ", ENVIRONMENT, width),
         flags::help(),
     )
 }

@@ -23,7 +23,7 @@ use registry::features::Versions;
 
 use crate::{
     VERSION, config,
-    flags::{self, Flag, FlagError, Parsed},
+    flags::{self, AddedFlags, Flag, FlagError, Parsed, VARIABLE},
     owner::Handover,
     version,
 };
@@ -106,12 +106,20 @@ fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
     match flags.text("version").as_str() {
         "raw" => print(&format!("{}\n", version::build(VERSION, Versions::default()).raw())),
         // Either unset or the version to report.
-        text if text.is_empty() || text.starts_with('v') => {
-            let _handover = Handover::for_server(&flags);
-            crate::run::server(&flags)
-        }
+        text if text.is_empty() || text.starts_with('v') => serve(&flags),
         _ => print(&format!("Kubernetes {VERSION}\n")),
     }
+}
+
+/// Runs the server, with the flags that the environment adds. An error then names them, since no command line does.
+fn serve(given: &Parsed) -> Result<()> {
+    let run = |flags: &Parsed, added: Option<&AddedFlags>| {
+        let _handover = Handover::for_server(flags);
+        crate::run::server(flags, added)
+    };
+    let Some(added) = AddedFlags::from_environment()? else { return run(given, None) };
+    let flags = added.after(given);
+    run(&flags, Some(&added)).with_context(|| format!("with {added} from {VARIABLE}"))
 }
 
 /// Returns the end of the message for an argument that looks like a mistyped or misplaced subcommand.

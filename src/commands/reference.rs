@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 
 use super::{
     COMMANDS, Command,
-    help::{Block, DESCRIPTION, SUMMARY, blocks},
+    help::{Block, DESCRIPTION, ENVIRONMENT, SUMMARY, blocks},
     print,
 };
 use crate::{
@@ -67,6 +67,8 @@ fn body(format: &Format) -> String {
         }
         text += &(format.flags)(command.flags);
     }
+    text += &(format.heading)(2, "Environment");
+    text += &(format.paragraph)(ENVIRONMENT);
     text += &(format.heading)(2, "Server flags");
     for (title, flags) in flags::sections() {
         text += &(format.heading)(3, title);

@@ -132,6 +132,15 @@ pub(crate) fn data_dir(flags: &Parsed) -> PathBuf {
     PathBuf::from(flags.text(if beside_certificates { "cert-dir" } else { "data-dir" }))
 }
 
+/// Returns all flags with their values. A server that simulates nodes is for tests, so it records refusals by default.
+fn effective(flags: &Parsed) -> BTreeMap<&'static str, String> {
+    let mut all = flags.all();
+    if all.get("simulate-nodes").is_some_and(|count| count != "0") && !flags.is_given("record-refusals") {
+        all.insert("record-refusals", "true".to_owned());
+    }
+    all
+}
+
 impl Config {
     /// Validates the flags and builds a configuration, checking that named files can be opened.
     ///
@@ -195,7 +204,7 @@ impl Config {
             debug_socket: Some(PathBuf::from(flags.text("debug-socket-path")))
                 .filter(|path| !path.as_os_str().is_empty()),
             shows_logs: flags.bool("enable-logs-handler"),
-            flags: flags.all(),
+            flags: effective(flags),
             without_effect: flags.without_effect().collect(),
             warnings: std::mem::take(&mut findings.warnings),
         };

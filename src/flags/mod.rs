@@ -4,6 +4,7 @@ mod help;
 mod table;
 #[cfg(test)]
 mod tests;
+mod variable;
 
 use std::ffi::OsString;
 
@@ -11,6 +12,7 @@ use flags::Parser;
 pub(crate) use flags::{Flag, FlagError, Parsed, ValueKind, width, wrap};
 pub(crate) use help::{entry, help, sections, value_lines};
 pub(crate) use table::FLAGS;
+pub(crate) use variable::{AddedFlags, VARIABLE};
 
 /// Parses the server's arguments, excluding the program name.
 ///

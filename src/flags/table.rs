@@ -85,6 +85,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Ours, "cluster-signing-legacy-unknown-key-file", String, "", Used, "PEM file with the private key for --cluster-signing-legacy-unknown-cert-file."),
     row(Ours, "root-ca-file", String, "", Used, "PEM file with the CA bundle that is published in the kube-root-ca.crt ConfigMaps, for pods to verify this server. Reloaded when it changes. If unset, the CA of the serving certificate is used."),
     row(Ours, "from-snapshot", String, "", Used, "Snapshot, fork (from /debug/storage/snapshot or /debug/storage/fork) or backup file to initialize the embedded store from. Ignored if --data-dir already has a store."),
+    row(Ours, "record-refusals", Bool, "", Used, "For tests: keep the requests that authorization refused, show them to administrators at /debug/refusals, and log each different one. On by default with --simulate-nodes or KUBE_APISERVER_TEST_FLAGS."),
     row(Ours, "history", Duration, "", Used, "Minimum time that the embedded store retains old revisions, for reads with resourceVersion or ?at=TIME. If unset, about one --etcd-compaction-interval."),
     row(Ours, "tls-san", Strings, "", Used, "Additional DNS names and IP addresses (subject alternative names) for the generated serving certificate, which is reissued when they change. No effect with --tls-cert-file."),
     row(Ours, "backup-dir", String, "", Used, "Directory for scheduled backups of the embedded store, certificates and keys. Unset: no scheduled backups."),
