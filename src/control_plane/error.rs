@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-/// An error starting or stopping a [`ControlPlane`](super::ControlPlane).
+/// An error starting, using or stopping a [`ControlPlane`](super::ControlPlane).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControlPlaneError {
@@ -31,6 +31,22 @@ pub enum ControlPlaneError {
     /// The server failed, with the message that the binary would print.
     #[error("{0}")]
     Server(String),
+    /// Another file is unreadable, a value is unfit, or the server refuses one of their objects.
+    #[error("{}{reason}", path.as_ref().map(|path| format!("{}: ", path.display())).unwrap_or_default())]
+    Object {
+        /// The file or directory, unless the object was given as a value.
+        path: Option<PathBuf>,
+        /// What is wrong.
+        reason: String,
+    },
+    /// A user's certificate or token cannot be issued.
+    #[error("cannot make a kubeconfig for {user:?}: {reason}")]
+    Credentials {
+        /// The user's name.
+        user: String,
+        /// What is wrong.
+        reason: String,
+    },
 }
 
 impl ControlPlaneError {

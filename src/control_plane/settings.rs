@@ -28,7 +28,8 @@ impl Settings {
             return Err(ControlPlaneError::ProcessFlag(flag));
         }
         // A later value replaces an earlier one, except in a list.
-        let mut arguments: Vec<OsString> = vec!["--bind-address=127.0.0.1".into(), "--secure-port=0".into()];
+        let mut arguments: Vec<OsString> =
+            ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals"].map(Into::into).into();
         if !flags.is_given("authorization-mode") && !flags.is_given("authorization-config") {
             arguments.push("--authorization-mode=Node,RBAC".into());
         }

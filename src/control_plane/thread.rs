@@ -1,17 +1,26 @@
 //! The thread that owns a control plane's runtime and files.
 
-use std::{net::SocketAddr, path::PathBuf, thread, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, thread, time::Duration};
 
+use admission::RestMapper;
 use generic_server::transport::Lifecycle;
 use server_local::Scope;
-use tokio::sync::oneshot;
+use tokio::{runtime::Handle, sync::oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{Builder, ControlPlaneError, crds::Manifests, settings::Settings};
+use super::{
+    Builder, ControlPlaneError,
+    client::Client,
+    manifests::Manifests,
+    report::Report,
+    settings::Settings,
+    webhooks::{WebhookOptions, WebhookServing},
+};
 use crate::{
     chain::Environment,
     config::Config,
     instance::{self, Instance},
+    pki::Cluster,
 };
 
 /// A test's requests are few, and a process may hold many servers.
@@ -26,7 +35,18 @@ pub(super) struct Endpoint {
     pub(super) address: SocketAddr,
     pub(super) kubeconfig: String,
     pub(super) kubeconfig_path: PathBuf,
-    pub(super) data_dir: PathBuf,
+    pub(super) cluster: Cluster,
+    pub(super) config: Box<Config>,
+    pub(super) client: Client,
+    pub(super) runtime: Handle,
+    pub(super) webhooks: Option<WebhookServing>,
+    pub(super) refusals: Report,
+}
+
+/// What is installed once the server is ready.
+struct Contents {
+    manifests: Manifests,
+    webhooks: Option<WebhookOptions>,
 }
 
 /// A handle that ends the server and waits for its thread when it is dropped.
@@ -80,14 +100,14 @@ fn panicked() -> ControlPlaneError {
 fn run(builder: Builder, signals: &Signals, ready: oneshot::Sender<Endpoint>) -> Outcome<()> {
     let scope = Scope::default();
     scope.enter();
-    let manifests = Manifests::read(&builder.crds)?;
+    let contents = Contents { manifests: Manifests::read(&builder.sources)?, webhooks: builder.webhooks };
     let Settings { config, record, directory } = Settings::new(builder.flags)?;
     let environment =
         Environment { is_disposable: directory.is_some(), record: Some(record), ..Environment::default() };
     let of_workers = scope.clone();
     let mut runtime = instance::runtime_builder();
     let runtime = runtime.worker_threads(WORKERS).on_thread_start(move || of_workers.enter()).build()?;
-    let outcome = runtime.block_on(serve(&config, &environment, &manifests, signals, ready));
+    let outcome = runtime.block_on(serve(&config, &environment, contents, signals, ready));
     drop(runtime);
     environment.tables.clear();
     if !scope.wait_for_threads(THREADS_END_WITHIN) {
@@ -100,7 +120,7 @@ fn run(builder: Builder, signals: &Signals, ready: oneshot::Sender<Endpoint>) ->
 async fn serve(
     config: &Config,
     environment: &Environment,
-    manifests: &Manifests,
+    contents: Contents,
     signals: &Signals,
     ready: oneshot::Sender<Endpoint>,
 ) -> Outcome<()> {
@@ -118,7 +138,7 @@ async fn serve(
         return Ok(());
     };
     let instance = instance.map_err(ControlPlaneError::of_server)?;
-    let prepared = lifecycle.requested().run_until_cancelled(prepare(&instance, config, manifests)).await;
+    let prepared = lifecycle.requested().run_until_cancelled(prepare(&instance, config, environment, contents)).await;
     let failure = match prepared {
         Some(Ok(endpoint)) => {
             let _ = ready.send(endpoint); // a caller that has gone has also aborted the server
@@ -134,11 +154,31 @@ async fn serve(
     failure.map_or(Ok(()), Err)
 }
 
-/// Waits until the server is ready, and installs the CRDs.
-async fn prepare(instance: &Instance, config: &Config, manifests: &Manifests) -> Outcome<Endpoint> {
+/// Waits until the server is ready, and installs the objects.
+async fn prepare(
+    instance: &Instance,
+    config: &Config,
+    environment: &Environment,
+    Contents { mut manifests, webhooks }: Contents,
+) -> Outcome<Endpoint> {
     instance.server.ready().await.map_err(|error| ControlPlaneError::Server(error.to_string()))?;
-    manifests.install(instance.server.pipeline()).await?;
+    let serving = webhooks.as_ref().map(|options| WebhookServing::new(options, &config.data_dir)).transpose()?;
+    if let Some((serving, options)) = serving.as_ref().zip(webhooks.as_ref()) {
+        serving.redirect(options, &mut manifests)?;
+    }
+    let pipeline = Arc::downgrade(instance.server.pipeline());
+    let client = Client { pipeline, kinds: RestMapper(environment.tables.all()) };
+    manifests.install(&client).await?;
     let kubeconfig_path = instance.kubeconfig.clone().ok_or(ControlPlaneError::NoAdministrator)?;
-    let kubeconfig = std::fs::read_to_string(&kubeconfig_path)?;
-    Ok(Endpoint { address: instance.server.address(), kubeconfig, kubeconfig_path, data_dir: config.data_dir.clone() })
+    Ok(Endpoint {
+        address: instance.server.address(),
+        kubeconfig: std::fs::read_to_string(&kubeconfig_path)?,
+        cluster: Cluster::read(&kubeconfig_path).ok_or(ControlPlaneError::NoAdministrator)?,
+        kubeconfig_path,
+        config: Box::new(config.clone()),
+        client,
+        runtime: Handle::current(),
+        webhooks: serving,
+        refusals: Report::new(environment.refusals.clone()),
+    })
 }

@@ -36,6 +36,17 @@ impl Cluster {
 
     /// Renders a kubeconfig with one context.
     pub(crate) fn kubeconfig(&self, context: &str, user: &str, credentials: &Credentials) -> String {
+        let (certificate, key) = (STANDARD.encode(&credentials.certificate), STANDARD.encode(&credentials.key));
+        self.render(context, user, &format!("client-certificate-data: {certificate}\n    client-key-data: {key}"), None)
+    }
+
+    /// Renders a kubeconfig with a bearer token and a default namespace.
+    pub(crate) fn kubeconfig_with_token(&self, user: &str, token: &str, namespace: &str) -> String {
+        self.render("local", user, &format!("token: {}", scalar(token)), Some(namespace))
+    }
+
+    fn render(&self, context: &str, user: &str, credentials: &str, namespace: Option<&str>) -> String {
+        let namespace = namespace.map(|name| format!("\n    namespace: {}", scalar(name))).unwrap_or_default();
         let server_name = self.server_name.as_ref().map(|name| format!("\n    tls-server-name: {}", scalar(name)));
         format!(
             "apiVersion: v1
@@ -48,13 +59,12 @@ clusters:
 users:
 - name: {user}
   user:
-    client-certificate-data: {certificate}
-    client-key-data: {key}
+    {credentials}
 contexts:
 - name: {context}
   context:
     cluster: local
-    user: {user}
+    user: {user}{namespace}
 current-context: {context}
 ",
             server = scalar(&self.server),
@@ -62,8 +72,6 @@ current-context: {context}
             user = scalar(user),
             context = scalar(context),
             ca = STANDARD.encode(&self.authorities),
-            certificate = STANDARD.encode(&credentials.certificate),
-            key = STANDARD.encode(&credentials.key),
         )
     }
 }

@@ -307,6 +307,14 @@ pub(crate) fn store_service_account_key(directory: &Path, key: &rcgen::KeyPair) 
     authority::store_service_account_key(&Folder::open(directory)?, key)
 }
 
+/// Generates `tls.crt` and `tls.key` for a server on this machine, with a CA of its own in `ca.crt`.
+pub(crate) fn ensure_local_server(directory: &Path) -> Result<(), PkiError> {
+    let (folder, pass) = (Folder::open(directory)?, Pass::now(Phase::Start));
+    let ca = Authority::ensure(&folder, "ca", "localhost-ca", pass)?;
+    let names = ["localhost", "127.0.0.1"].map(San::parse);
+    Leaf::server("localhost", names.into()).ensure(&folder, "tls", &ca, pass).map(drop)
+}
+
 /// Returns whether a path is empty, which stands for a file that is neither given nor generated.
 pub(crate) fn is_unset(path: &Path) -> bool {
     path.as_os_str().is_empty()
