@@ -52,6 +52,11 @@ pub struct Environment {
 impl Environment {
     /// Starts the control plane, with a directory in `temp` for each of the two processes.
     pub fn start(assets: &Assets, temp: &Path, number: usize) -> Environment {
+        Self::start_with(assets, temp, number, "")
+    }
+
+    /// Like [`Environment::start`], with these flags in `KUBE_APISERVER_TEST_FLAGS`.
+    pub fn start_with(assets: &Assets, temp: &Path, number: usize, flags: &str) -> Environment {
         let folder = |name: &str| {
             let folder = temp.join(format!("k8s_test_framework_{number}_{name}"));
             std::fs::create_dir_all(&folder).expect("a folder");
@@ -71,10 +76,10 @@ impl Environment {
             format!("--listen-peer-urls=http://127.0.0.1:{peer_port}"),
         ];
         arguments.extend(unsafe_no_fsync.map(str::to_owned));
-        let mut etcd = Process::start(&assets.etcd, &arguments, etcd_dir);
+        let mut etcd = Process::start(&assets.etcd, &arguments, etcd_dir, flags);
         etcd.wait(|| plain_get(etcd_port, "/health") == Some(200));
         let mut api_server =
-            Process::start(&assets.api_server, &api_server_arguments(&certificates, &url, port), certificates);
+            Process::start(&assets.api_server, &api_server_arguments(&certificates, &url, port), certificates, flags);
         let healthz = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         api_server.wait(|| raw(port, healthz).is_ok_and(|reply| reply.status == 200));
         Environment { etcd, api_server, port, kubeconfig, took: began.elapsed() }
@@ -105,9 +110,11 @@ struct Process {
 }
 
 impl Process {
-    fn start(program: &Path, arguments: &[String], folder: PathBuf) -> Process {
+    fn start(program: &Path, arguments: &[String], folder: PathBuf, flags: &str) -> Process {
         let log = std::fs::File::create(folder.join("log")).expect("a log");
-        let child = crate::server::isolated(program).args(arguments).stdout(Stdio::null()).stderr(log).spawn();
+        let mut command = crate::server::isolated(program);
+        let child =
+            command.args(arguments).env("KUBE_APISERVER_TEST_FLAGS", flags).stdout(Stdio::null()).stderr(log).spawn();
         Process { child: child.expect("the program starts"), folder }
     }
 

@@ -17,9 +17,10 @@ use crate::{
     scratch,
 };
 
-/// Prepares a command that inherits none of the variables that configure outbound clients.
+/// Prepares a command that inherits none of the variables that configure outbound clients or add flags.
 pub(crate) fn isolated(program: &Path) -> Command {
     let mut command = Command::new(program);
+    command.env_remove("KUBE_APISERVER_TEST_FLAGS");
     for (name, _) in std::env::vars_os() {
         let upper = name.to_string_lossy().to_uppercase();
         if upper.ends_with("_PROXY") || upper.starts_with("OTEL_") || upper.contains("HTTP2") {

@@ -1,5 +1,8 @@
 //! A typical kube-rs controller: it watches a custom resource and its dependents, creates children with server-side
-//! apply, reports status, and cleans up through a finalizer.
+//! apply, reports status, and cleans up through a finalizer. It runs under its own role.
+
+mod access;
+mod webhooks;
 
 use std::{
     fmt,
@@ -104,12 +107,18 @@ async fn wait_for<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -
     panic!("{what}");
 }
 
+async fn client(kubeconfig: &str) -> Client {
+    let kubeconfig = Kubeconfig::from_yaml(kubeconfig).expect("a kubeconfig");
+    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a config");
+    Client::try_from(config).expect("a client")
+}
+
 #[tokio::test]
 async fn a_controller_runs_its_loop() {
-    let control_plane = ControlPlane::builder().crds("tests/crds").start().await.expect("a control plane");
-    let kubeconfig = Kubeconfig::from_yaml(control_plane.kubeconfig()).expect("a kubeconfig");
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a config");
-    let client = Client::try_from(config).expect("a client");
+    let control_plane = ControlPlane::builder().crds("tests/crds").objects("tests/rbac");
+    let control_plane = control_plane.start().await.expect("a control plane");
+    let account = control_plane.service_account_kubeconfig("operators", "cache-operator").await.expect("a token");
+    let (admin, client) = (client(control_plane.kubeconfig()).await, client(&account).await);
     let kind = GroupVersionKind::gvk("operator.test", "v1", "Cache");
     // The resource is discoverable as soon as the definition exists.
     let (resource, _) = kube::discovery::pinned_kind(&client, &kind).await.expect("discovered");
@@ -119,7 +128,8 @@ async fn a_controller_runs_its_loop() {
         .run(reconcile, |_, _, _| Action::requeue(Duration::from_millis(200)), context.clone());
     let running = tokio::spawn(controller.for_each(|_| std::future::ready(())));
 
-    let (caches, maps) = (context.caches(), context.maps());
+    let caches = Api::<DynamicObject>::default_namespaced_with(admin.clone(), &resource);
+    let maps = Api::<ConfigMap>::default_namespaced(admin);
     for (name, size) in [("a", 2), ("b", 3)] {
         let cache = DynamicObject::new(name, &resource).data(json!({"spec": {"size": size}}));
         caches.create(&PostParams::default(), &cache).await.expect("created");
@@ -141,5 +151,6 @@ async fn a_controller_runs_its_loop() {
     wait_for("the finalizer ran", || async { caches.get("a").await.is_err() && maps.get("a").await.is_err() }).await;
     assert_eq!(context.cleaned.load(Ordering::SeqCst), 1);
     assert!(ready("b", 3).await);
+    assert_eq!(control_plane.refusals(), []);
     running.abort();
 }

@@ -74,3 +74,16 @@ fn environments_at_once_do_not_meet() {
     }
     assert_eq!(std::fs::read_dir(temp.path()).expect("it is there").count(), 0, "nothing is left");
 }
+
+#[test]
+fn one_variable_gives_a_whole_cluster() {
+    let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let environment = Environment::start_with(&Assets::built(), temp.path(), 0, "--simulate-nodes=2");
+    let run = |arguments: &[&str]| kubectl(&environment, home.path(), arguments);
+    run(&["create", "namespace", "demo"]);
+    run(&["-n", "demo", "create", "deployment", "web", "--image=web", "--replicas=2"]);
+    run(&["-n", "demo", "rollout", "status", "deployment/web", "--timeout=2m"]);
+    run(&["delete", "namespace", "demo", "--timeout=2m"]);
+    assert_eq!(run(&["get", "--raw=/debug/refusals?format=text"]), "");
+    environment.stop();
+}
