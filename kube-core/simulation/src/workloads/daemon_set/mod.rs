@@ -1,0 +1,169 @@
+//! Keeps a pod of a DaemonSet on each node that fits.
+
+mod plan;
+
+use std::collections::HashMap;
+
+use apimachinery::{
+    Value, array,
+    meta::{GrRef, status::Status},
+    object,
+};
+use plan::{Node, Update};
+use storage::cache::Object;
+
+use super::{
+    fields::{Fields, count, scanned},
+    history::{self, History},
+    kind::{Kind, Owned},
+    owner::{BURST, Owner},
+    pod::{Phase, Pod, REVISION},
+};
+use crate::placement::{matches_node, tolerates};
+
+pub(super) const NODES: GrRef<'static> = GrRef::new("", "nodes");
+
+/// The taints under `node.kubernetes.io/` that every daemon tolerates. The last is only for the host's network.
+const TOLERATED: [(&str, &str); 7] = [
+    ("not-ready", "NoExecute"),
+    ("unreachable", "NoExecute"),
+    ("disk-pressure", "NoSchedule"),
+    ("memory-pressure", "NoSchedule"),
+    ("pid-pressure", "NoSchedule"),
+    ("unschedulable", "NoSchedule"),
+    ("network-unavailable", "NoSchedule"),
+];
+/// The seconds after its creation at which a finished pod is replaced at the earliest.
+const REPLACEMENT_DELAY: i64 = 2;
+
+pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
+    if owner.meta().is_terminating() {
+        return Ok(());
+    }
+    let claimed = owner.claim(Owned::Pods, |_| true).await?;
+    let history = History::record(owner).await?;
+    let revision = history::label(Kind::DaemonSet, &history.latest);
+    let template = template(&owner.object, revision);
+    let mut pods: Vec<&Pod> = claimed.iter().map(|pod| pod.pod()).collect();
+    pods.retain(|pod| !(pod.is_finished() && pod.is_terminating));
+    pods.sort_by_key(|pod| (!pod.is_bound, pod.created));
+
+    let lister = owner.context().lister(NODES.group, NODES.resource).clone();
+    let snapshot = lister.current().await?;
+    let mut by_node: HashMap<&str, Vec<&Pod>> = HashMap::new();
+    for pod in &pods {
+        by_node.entry(&pod.node).or_default().push(pod);
+    }
+    let mut nodes = Vec::new();
+    for node in lister.objects(&snapshot, "") {
+        let node = node?;
+        nodes.push(judge(&template.part(&["spec"]), node, by_node.remove(node.name()).unwrap_or_default()));
+    }
+    owner.scanned += nodes.len();
+
+    let update = update(owner, revision, count(nodes.iter().filter(|node| node.is_wanted)), &pods);
+    let mut step = update.step(&nodes);
+    // Nobody else deletes a pod that waits for a node that is gone.
+    step.delete.extend(by_node.into_values().flatten().filter(|pod| !pod.is_bound && pod.is_active()));
+    step.delete.extend(finished(owner, &pods).await);
+    step.delete.truncate(BURST);
+    let new: Vec<Value> = step.create.iter().take(BURST).map(|node| new_pod(owner, &template, node)).collect();
+    let created = owner.create_pods(&new).await;
+    let deleted = owner.delete_pods(&step.delete).await;
+    let used = claimed.iter().map(|pod| pod.pod().revision.as_str()).collect();
+    let trimmed = history.trim(owner, used).await;
+    let written = owner.write_status(status(&owner.object, &update, &nodes)).await;
+    created.and(deleted).and(trimmed).and(written)
+}
+
+/// Returns the set's template, with the labels and tolerations that its pods get.
+fn template(set: &Value, revision: &str) -> Value {
+    let mut template = set.part(&["spec", "template"]);
+    template.set(&["metadata", "labels", REVISION], revision);
+    if let Some(generation) = set.at(&["metadata", "annotations", "deprecated.daemonset.template.generation"]) {
+        template.set(&["metadata", "labels", "pod-template-generation"], generation.clone());
+    }
+    let mut tolerations = template.items(&["spec", "tolerations"]).to_vec();
+    for (name, effect) in &TOLERATED[..TOLERATED.len() - usize::from(!template.is_true(&["spec", "hostNetwork"]))] {
+        let new =
+            object! { "key" => format!("node.kubernetes.io/{name}"), "operator" => "Exists", "effect" => *effect };
+        let is_same = |old: &Value| ["key", "operator", "effect"].iter().all(|field| old.get(field) == new.get(field));
+        match tolerations.iter().position(is_same) {
+            Some(old) => tolerations[old] = new,
+            None => tolerations.push(new),
+        }
+    }
+    template.set(&["spec", "tolerations"], tolerations);
+    template
+}
+
+fn judge<'a>(spec: &Value, node: &'a Object, pods: Vec<&'a Pod>) -> Node<'a> {
+    let name = node.name();
+    let matches = ["", name].contains(&spec.text(&["nodeName"])) && matches_node(spec, name, node.labels());
+    let taints = scanned(node.bytes(), &["spec", "taints"]);
+    let bears = |effect: &str| {
+        let mut taints = taints.items(&[]).iter().filter(|taint| taint.text(&["effect"]) == effect);
+        taints.all(|taint| tolerates(spec.items(&["tolerations"]), taint))
+    };
+    let is_tolerated = matches && bears("NoExecute");
+    Node { name, is_wanted: is_tolerated && bears("NoSchedule"), is_tolerated, pods }
+}
+
+fn update<'a>(owner: &Owner, revision: &'a str, wanted: i64, pods: &[&Pod]) -> Update<'a> {
+    let strategy = owner.object.part(&["spec", "updateStrategy"]);
+    let is_rolling = strategy.text(&["type"]) != "OnDelete";
+    let limit = |name: &str| strategy.amount(&["rollingUpdate", name]).rounded_up(wanted);
+    Update {
+        revision,
+        surge: if is_rolling { limit("maxSurge") } else { 0 },
+        unavailable: is_rolling.then(|| limit("maxUnavailable").max(1)),
+        cutoff: owner.availability_cutoff(pods),
+    }
+}
+
+/// Returns the finished pods that are due to be replaced, and says so in events.
+async fn finished<'a>(owner: &Owner, pods: &[&'a Pod]) -> Vec<&'a Pod> {
+    let mut due = Vec::new();
+    for &pod in pods {
+        if !pod.is_finished() {
+            continue;
+        }
+        if owner.now < pod.created.0 + REPLACEMENT_DELAY {
+            owner.wake_at(pod.created.0 + REPLACEMENT_DELAY);
+            continue;
+        }
+        let found = format!("daemon pod {}/{} on node {}, will try to", owner.key.namespace, pod.name, pod.node);
+        match pod.phase {
+            Phase::Failed => owner.warn("FailedDaemonPod", &format!("Found failed {found} kill it")).await,
+            _ => owner.note("SucceededDaemonPod", &format!("Found succeeded {found} delete it")).await,
+        }
+        due.push(pod);
+    }
+    due
+}
+
+/// Returns a pod that the scheduler can bind to this node only.
+fn new_pod(owner: &Owner, template: &Value, node: &str) -> Value {
+    let field = object! { "key" => "metadata.name", "operator" => "In", "values" => array![node] };
+    let required = object! { "nodeSelectorTerms" => array![object! { "matchFields" => array![field] }] };
+    let mut pod = owner.new_pod(template);
+    pod.set(&["spec", "affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution"], required);
+    pod
+}
+
+fn status(set: &Value, update: &Update<'_>, nodes: &[Node<'_>]) -> Value {
+    let wanted = || nodes.iter().filter(|node| node.is_wanted);
+    let oldest = || wanted().filter_map(|node| node.pods.first());
+    let available = count(oldest().filter(|pod| pod.is_available(update.cutoff)));
+    object! {
+        "observedGeneration" => set.int(&["metadata", "generation"]),
+        "desiredNumberScheduled" => count(wanted()),
+        "currentNumberScheduled" => count(oldest()),
+        "updatedNumberScheduled" => count(oldest().filter(|pod| pod.revision == update.revision)),
+        "numberMisscheduled" => count(nodes.iter().filter(|node| !node.is_wanted && !node.pods.is_empty())),
+        "numberReady" => count(oldest().filter(|pod| pod.is_ready())),
+        "numberAvailable" => available,
+        "numberUnavailable" => count(wanted()) - available,
+        "collisionCount" => set.part(&["status", "collisionCount"]),
+    }
+}
