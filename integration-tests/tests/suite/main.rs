@@ -87,5 +87,6 @@ mod upgrades;
 mod watches;
 mod webhook_requests;
 mod webhooks;
+mod workloads;
 mod workspace;
 mod writes;
