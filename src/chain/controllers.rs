@@ -1,11 +1,11 @@
-//! Sets up the in-process controllers (`--controllers`).
+//! Sets up the in-process controllers (`--controllers` and `--simulate-nodes`).
 
 use std::sync::Arc;
 
 use anyhow::Result;
 use apimachinery::Str;
 use arc_swap::ArcSwap;
-use controllers::{Authorities, AuthorityFiles, ControllerOptions, PipelineSlot};
+use controllers::{Authorities, AuthorityFiles, ControllerOptions, PipelineSlot, framework::Framework};
 use generic_server::{table::ResourceTable, tasks::Task};
 use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers};
@@ -22,7 +22,8 @@ pub(super) fn controllers(
 ) -> Result<(Vec<Task>, PipelineSlot)> {
     let pipeline_slot = PipelineSlot::default();
     let settings = &config.controllers;
-    if settings.selection.is_empty() {
+    let simulated_nodes = config.flags.get("simulate-nodes").and_then(|count| count.parse().ok()).unwrap_or(0);
+    if settings.selection.is_empty() && simulated_nodes == 0 {
         return Ok((Vec::new(), pipeline_slot));
     }
     let root_ca = pki.root_ca().follow()?;
@@ -39,7 +40,14 @@ pub(super) fn controllers(
         root_ca: root_ca.borrow().clone(),
         authorities,
     };
-    Ok((controllers::build_reloading(options, token_keys, root_ca), pipeline_slot))
+    let framework = Framework::new(options, Some(&token_keys), &root_ca);
+    let (tasks, leadership) = framework.selected().unzip();
+    let mut tasks = tasks.unwrap_or_default();
+    match simulated_nodes {
+        0 => tasks.extend(leadership.map(|leadership| simulation::hint(&framework, &leadership))),
+        count => tasks.extend(simulation::tasks(&framework, count)),
+    }
+    Ok((tasks, pipeline_slot))
 }
 
 /// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client

@@ -31,7 +31,11 @@ fn is_standalone(flags: &Parsed) -> bool {
 
 impl Controllers {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
-        let selection = match flags.is_given("controllers") || is_standalone(flags) {
+        let simulated_nodes = findings.count(flags, "simulate-nodes");
+        if simulated_nodes > u64::from(simulation::MAX_NODES) {
+            findings.error(format!("--simulate-nodes can be at most {}", simulation::MAX_NODES));
+        }
+        let selection = match flags.is_given("controllers") || is_standalone(flags) || simulated_nodes > 0 {
             true => Selection::parse(&flags.list("controllers")),
             false => Ok(Selection::default()),
         };

@@ -63,16 +63,17 @@ impl Framework {
         Framework { shared, selection: options.selection.clone(), identity: options.identity }
     }
 
-    /// Builds the tasks of the selected built-in controllers and of their election.
-    pub fn selected(&self) -> Vec<Task> {
+    /// Builds the tasks of the selected built-in controllers and of their election, whose result is also returned.
+    /// Returns `None` if none is selected.
+    pub fn selected(&self) -> Option<(Vec<Task>, Leadership)> {
         if self.selection.is_empty() {
-            return Vec::new();
+            return None;
         }
         let (election, leadership) = self.election(leadership::CONTROLLERS);
         let can_run = |name: &str| name != token_secrets::NAME || self.shared.token_keys.is_some();
         let selected = NAMES.iter().filter(|known| self.selection.has(known.name) && can_run(known.name));
         let tasks = selected.map(|known| self.controller(known.name, known.account, &leadership, known.work));
-        std::iter::once(election).chain(tasks).collect()
+        Some((std::iter::once(election).chain(tasks).collect(), leadership))
     }
 
     /// Builds the task of an election, and the handle to its result.

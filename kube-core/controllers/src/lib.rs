@@ -1,8 +1,8 @@
 //! The controllers that make the API self-contained: namespace deletion, garbage collection, and provisioning of the
 //! service account and root CA that pods need.
 //!
-//! Controllers that create pods or need nodes (deployments, jobs, scheduling) are left to kube-controller-manager.
-//! While it holds its lease, all controllers here stand down.
+//! Controllers that create pods or need nodes (deployments, jobs, scheduling) are left to kube-controller-manager,
+//! or to the crate `simulation`. While the former holds its lease, all controllers here stand down.
 //!
 //! ```
 //! use controllers::Selection;
@@ -88,5 +88,5 @@ fn tasks(options: ControllerOptions<'_>, token_keys: Option<&KeySource>, root_ca
     if options.selection.is_empty() {
         return Vec::new();
     }
-    Framework::new(options, token_keys, root_ca).selected()
+    Framework::new(options, token_keys, root_ca).selected().map(|(tasks, _)| tasks).unwrap_or_default()
 }

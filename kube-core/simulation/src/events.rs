@@ -1,0 +1,40 @@
+//! Events about objects, and the allowance that keeps routine ones from costing more than the pods that they describe.
+
+use std::{sync::Mutex, time::Duration};
+
+use apimachinery::{Value, meta::Meta};
+use controllers::framework::About;
+use tokio::time::Instant;
+
+use crate::controller::lock;
+
+/// The number of pods that get their routine events in a burst.
+const BURST: u32 = 100;
+/// The time after which one more pod gets them.
+const REFILL: Duration = Duration::from_millis(100);
+
+/// Returns the reference to an object of the core group.
+pub(crate) fn about<'a>(kind: &'a str, object: &'a Value) -> About<'a> {
+    let meta = Meta::of(object);
+    About { api_version: "v1", kind, namespace: meta.namespace(), name: meta.name(), uid: meta.uid() }
+}
+
+/// A rate limit for Normal events. It holds the time at which the whole burst is available again.
+pub(crate) struct Allowance(Mutex<Instant>);
+
+impl Allowance {
+    pub(crate) fn new() -> Self {
+        Allowance(Mutex::new(Instant::now()))
+    }
+
+    /// Returns whether one more pod gets its events.
+    pub(crate) fn take(&self) -> bool {
+        let (mut full, now) = (lock(&self.0), Instant::now());
+        let next = (*full).max(now) + REFILL;
+        let is_allowed = next <= now + REFILL * BURST;
+        if is_allowed {
+            *full = next;
+        }
+        is_allowed
+    }
+}

@@ -1,0 +1,282 @@
+//! The life of one container: waiting, running, exiting and backing off.
+
+use std::time::{Duration, SystemTime};
+
+use apimachinery::{
+    Value,
+    meta::{GoDuration, Meta, TimeForm, Timestamp},
+    object,
+};
+use registry::printer::int;
+
+use super::dependencies::Missing;
+use crate::{annotations::Behavior, controller::time_at};
+
+const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// The longest wait before a restart, as a kubelet's. The first is a second and not ten, for the sake of tests.
+const MAX_BACKOFF_SECONDS: i64 = 300;
+
+/// The time of a step.
+#[derive(Clone, Copy)]
+pub(super) struct Clock {
+    pub(super) now: Timestamp,
+    /// When the pod's status was last written, if that is known.
+    pub(super) written: Option<Timestamp>,
+}
+
+impl Clock {
+    /// Returns the time since a stored timestamp. That lacks its fraction of a second, so unless the last write
+    /// supplies it, the end of the second is assumed: a delay may be longer than was asked for, but never shorter.
+    pub(super) fn since(self, stored: Timestamp) -> Duration {
+        let exact = self.written.filter(|written| written.seconds() == stored.seconds());
+        let then = exact.unwrap_or(stored.plus_seconds(1));
+        SystemTime::from(self.now).duration_since(then.into()).unwrap_or_default()
+    }
+
+    pub(super) fn text(self) -> String {
+        self.now.text(TimeForm::Seconds)
+    }
+}
+
+/// What a step has to say besides the status.
+#[derive(Default)]
+pub(super) struct Report {
+    /// The reasons and messages of Normal events about what happened in it.
+    pub(super) routine: Vec<(&'static str, String)>,
+    /// Those of warnings that apply after it.
+    pub(super) warnings: Vec<(&'static str, String)>,
+    /// When the next step is due, if time alone brings one.
+    pub(super) due: Option<Duration>,
+}
+
+impl Report {
+    /// Returns whether a delay is over, and otherwise asks for a step at its end.
+    pub(super) fn is_over(&mut self, delay: Duration, elapsed: Duration) -> bool {
+        if elapsed < delay {
+            self.wake(delay - elapsed);
+        }
+        elapsed >= delay
+    }
+
+    fn wake(&mut self, after: Duration) {
+        self.due = Some(self.due.map_or(after, |due| due.min(after)));
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It completes as soon as it starts.
+    Init,
+    /// It runs as long as the pod does: a sidecar or an ephemeral container.
+    Companion,
+    /// It does what the annotations say.
+    Main,
+}
+
+/// How the main containers end by themselves.
+#[derive(Clone, Copy)]
+struct Exit {
+    code: u8,
+    after: Duration,
+    restarts: bool,
+}
+
+/// One step in the life of a pod.
+pub(super) struct Step<'a> {
+    pub(super) pod: &'a Value,
+    pub(super) behavior: Behavior,
+    pub(super) missing: &'a Missing,
+    pub(super) clock: Clock,
+    pub(super) report: Report,
+}
+
+/// Returns the status of a container that has not been looked at.
+pub(super) fn untouched(container: &Value, reason: &str) -> Value {
+    object! {
+        "name" => container.get("name").cloned(), "image" => container.str_at(&["image"]).unwrap_or_default(),
+        "imageID" => "", "ready" => false, "started" => false, "restartCount" => 0, "lastState" => object! {},
+        "state" => object! { "waiting" => object! { "reason" => reason } },
+    }
+}
+
+/// Returns whether a container is `waiting`, `running` or `terminated`.
+pub(super) fn is(status: &Value, state: &str) -> bool {
+    status.at(&["state", state]).is_some()
+}
+
+fn name(status: &Value) -> &str {
+    status.str_at(&["name"]).unwrap_or_default()
+}
+
+fn backoff_seconds(status: &Value) -> i64 {
+    match int(status, &["restartCount"]) {
+        ..=0 => 0,
+        restarts => (1 << (restarts - 1).min(30)).min(MAX_BACKOFF_SECONDS),
+    }
+}
+
+fn wait(status: &mut Value, reason: &str, message: String) {
+    status.set(&["state"], object! { "waiting" => object! { "reason" => reason, "message" => message } });
+}
+
+/// Makes a terminated container's state its last one, to run it again.
+fn retire(status: &mut Value) {
+    let ended = std::mem::replace(status.at_mut(&["state"]), object! { "waiting" => object! {} });
+    status.set(&["lastState"], ended);
+}
+
+impl Step<'_> {
+    /// Returns whether the pod is meant to end.
+    pub(super) fn runs_to_completion(&self) -> bool {
+        self.pod.str_at(&["spec", "restartPolicy"]) != Some("Always")
+    }
+
+    fn exit(&self) -> Option<Exit> {
+        let Behavior { crashes, exit_code, run_for, .. } = self.behavior;
+        let exits = crashes || exit_code.is_some() || run_for.is_some() || self.runs_to_completion();
+        let code = exit_code.unwrap_or(u8::from(crashes));
+        let restarts = match self.pod.str_at(&["spec", "restartPolicy"]) {
+            Some("Never") => false,
+            Some("OnFailure") => code != 0,
+            _ => true,
+        };
+        (exits && run_for != Some(Duration::MAX)).then(|| Exit { code, after: run_for.unwrap_or_default(), restarts })
+    }
+
+    /// Returns whether a delay that began at a time in a status is over.
+    pub(super) fn is_over(&mut self, delay: Duration, status: &Value, since: &[&str]) -> bool {
+        let elapsed = time_at(status, since).map_or(Duration::ZERO, |since| self.clock.since(since));
+        self.report.is_over(delay, elapsed)
+    }
+
+    /// Takes a container as far as it gets now.
+    pub(super) fn advance(&mut self, container: &Value, status: &mut Value, role: Role) {
+        let exit = self.exit().filter(|_| role == Role::Main);
+        if is(status, "running") {
+            if status.get("image") != container.get("image") || role == Role::Main && self.behavior.lacks_image {
+                let message = format!("Container {} definition changed, will be restarted", name(status));
+                self.report.routine.push(("Killing", message));
+                self.terminate(status, 0);
+                retire(status);
+            } else if let Some(exit) =
+                exit.filter(|e| self.is_over(e.after, status, &["state", "running", "startedAt"]))
+            {
+                self.end(status, exit);
+            }
+        }
+        // The first restart does not wait, so this repeats at most once.
+        while is(status, "waiting") && !self.backs_off(status, exit) && !self.is_blocked(container, status, role) {
+            self.start(container, status);
+            match exit {
+                // A container that fails at once is never seen running, so its pod is never ready.
+                Some(exit) if exit.after.is_zero() && (exit.code != 0 || exit.restarts) => self.end(status, exit),
+                Some(exit) => self.report.wake(exit.after),
+                None if role == Role::Init => self.terminate(status, 0),
+                None => {}
+            }
+        }
+        if is(status, "running") {
+            status.set(&["ready"], !(role == Role::Main && self.behavior.is_unready));
+            // A resize is granted at once.
+            status.set(&["resources"], container.get("resources").cloned().unwrap_or_else(Value::object));
+            if let Some(requests) = container.at(&["resources", "requests"]) {
+                status.set(&["allocatedResources"], requests.clone());
+            }
+        } else if role == Role::Init {
+            status.set(&["ready"], is(status, "terminated"));
+        }
+    }
+
+    fn backs_off(&mut self, status: &Value, exit: Option<Exit>) -> bool {
+        let has_crashed = status.str_at(&["state", "waiting", "reason"]) == Some(CRASH_LOOP);
+        let delay = Duration::from_secs(backoff_seconds(status).unsigned_abs());
+        let backs_off = has_crashed
+            && exit.is_some_and(|exit| exit.restarts)
+            && !self.is_over(delay, status, &["lastState", "terminated", "finishedAt"]);
+        if backs_off {
+            let message = format!("Back-off restarting failed container {} in pod {}", name(status), self.pod_name());
+            self.report.warnings.push(("BackOff", message));
+        }
+        backs_off
+    }
+
+    /// Returns whether a container lacks its image or its environment, and says so in its status.
+    fn is_blocked(&mut self, container: &Value, status: &mut Value, role: Role) -> bool {
+        if role == Role::Main && self.behavior.lacks_image {
+            let image = container.str_at(&["image"]).unwrap_or_default();
+            let why =
+                format!("Failed to pull image {image:?}: the annotation simulation.test/image-pull-error is true");
+            if matches!(status.str_at(&["state", "waiting", "reason"]), Some("ErrImagePull" | "ImagePullBackOff")) {
+                wait(status, "ImagePullBackOff", format!("Back-off pulling image {image:?}: ErrImagePull: {why}"));
+                self.report.warnings.push(("Failed", "Error: ImagePullBackOff".to_owned()));
+            } else {
+                wait(status, "ErrImagePull", why.clone());
+                self.report.warnings.extend([("Failed", why), ("Failed", "Error: ErrImagePull".to_owned())]);
+                self.report.wake(Duration::ZERO);
+            }
+            return true;
+        }
+        let Some(why) = self.missing.environments.get(name(status)) else { return false };
+        wait(status, "CreateContainerConfigError", why.clone());
+        self.report.warnings.push(("Failed", format!("Error: {why}")));
+        true
+    }
+
+    fn start(&mut self, container: &Value, status: &mut Value) {
+        let restarts = int(status, &["restartCount"]) + i64::from(status.at(&["lastState", "terminated"]).is_some());
+        let image = container.str_at(&["image"]).unwrap_or_default();
+        let id = format!("simulated://{}-{}-{restarts}", Meta::of(self.pod).uid(), name(status));
+        status.set(&["containerID"], id);
+        status.set(&["image"], image);
+        status.set(&["imageID"], format!("simulated://{image}"));
+        status.set(&["restartCount"], restarts);
+        status.set(&["started"], true);
+        status.set(&["state"], object! { "running" => object! { "startedAt" => self.clock.text() } });
+        self.report.routine.extend([
+            ("Pulled", format!("Container image {image:?} already present on machine")),
+            ("Created", "Container created".to_owned()),
+            ("Started", "Container started".to_owned()),
+        ]);
+    }
+
+    fn end(&mut self, status: &mut Value, exit: Exit) {
+        self.terminate(status, exit.code);
+        if exit.restarts {
+            retire(status);
+            let delay = GoDuration::from_secs(backoff_seconds(status));
+            let message =
+                format!("back-off {delay} restarting failed container={} pod={}", name(status), self.pod_name());
+            wait(status, CRASH_LOOP, message);
+            // Its times are this step's, whatever an earlier write in the same second says.
+            self.clock.written = Some(self.clock.now);
+        }
+    }
+
+    /// Ends a running container with an exit code.
+    pub(super) fn terminate(&self, status: &mut Value, code: u8) {
+        let terminated = object! {
+            "exitCode" => i32::from(code), "reason" => if code == 0 { "Completed" } else { "Error" },
+            "startedAt" => status.at(&["state", "running", "startedAt"]).cloned(), "finishedAt" => self.clock.text(),
+            "containerID" => status.get("containerID").cloned(),
+        };
+        status.set(&["state"], object! { "terminated" => terminated });
+        status.set(&["ready"], false);
+        status.set(&["started"], false);
+    }
+
+    /// Ends a container because its pod ends. One that never ran stays as it is.
+    pub(super) fn stop(&mut self, status: &mut Value, code: u8) {
+        if is(status, "running") {
+            self.report.routine.push(("Killing", format!("Stopping container {}", name(status))));
+            self.terminate(status, code);
+        } else if is(status, "waiting") && status.at(&["lastState", "terminated"]).is_some() {
+            let last = std::mem::replace(status.at_mut(&["lastState"]), Value::object());
+            status.set(&["state"], last);
+        }
+    }
+
+    fn pod_name(&self) -> String {
+        let meta = Meta::of(self.pod);
+        format!("{}_{}({})", meta.name(), meta.namespace(), meta.uid())
+    }
+}

@@ -1,0 +1,183 @@
+//! What kube-controller-manager does about the state of nodes, for the simulated ones: it taints those that are not
+//! ready or are cordoned, evicts pods that do not tolerate a NoExecute taint, and removes the pods of deleted nodes.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use apimachinery::{
+    Str, Value,
+    json::scan,
+    meta::{Meta, TimeForm, Timestamp, status::Status},
+    object,
+};
+use controllers::framework::{
+    Backoff, Client, ControllerContext, Deletion, Events, Outcome, Queue, Ready,
+    objects::{self, Key, written},
+};
+use kube_core::simulated::{condition, is_simulated, node_number, put_condition};
+use registry::{
+    Lister,
+    printer::{flag, items},
+};
+use storage::cache::Object;
+
+use crate::{
+    controller::{NODES, PODS, Sources, cached, is_final, lock, new_condition, part, patch_of, pods_on, time_at, work},
+    events::about,
+    nodes::{NOT_READY, is_ready},
+    placement::toleration_of,
+};
+
+const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+/// How long a pod that was created with a node's name waits for that node to appear.
+const QUARANTINE_SECONDS: i64 = 40;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Subject {
+    Node(Key),
+    Pod(Key),
+}
+
+/// NoExecute taints, each with the time at which it was first seen.
+type Evicting = Vec<(Value, Timestamp)>;
+
+struct Lifecycle {
+    nodes: Arc<Lister>,
+    pods: Arc<Lister>,
+    client: Client,
+    events: Events,
+    queue: Queue<Subject>,
+    /// The nodes that have a simulated node's name. One that is not simulated evicts nothing.
+    evicting: Mutex<HashMap<Str, Evicting>>,
+}
+
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
+    let this = Arc::new(Lifecycle {
+        nodes: shared.lister("", "nodes").clone(),
+        pods: shared.lister("", "pods").clone(),
+        client: shared.client(),
+        events: shared.events("taint-eviction-controller"),
+        queue: Queue::new("simulated_node_lifecycle", Backoff::default(), &shared.metrics),
+        evicting: Mutex::default(),
+    });
+    let sources = Sources::new().follow(&this.nodes, |key, _, new| this.node_changed(key, new));
+    let sources = sources.follow(&this.pods, |key, _, new| {
+        let node = new.and_then(|pod| scan::text(pod.bytes(), &["spec", "nodeName"]));
+        let node = node.filter(|node| node_number(node).is_some());
+        if node.is_some_and(|node| lock(&this.evicting).get(&*node).is_none_or(|taints| !taints.is_empty())) {
+            this.queue.add(Subject::Pod(key));
+        }
+    });
+    sources.run(work(&this, &this.queue, ready, Lifecycle::sync)).await;
+}
+
+impl Lifecycle {
+    fn node_changed(&self, key: Key, new: Option<&Arc<Object>>) {
+        if node_number(&key.name).is_none() {
+            return;
+        }
+        let mut evicting = lock(&self.evicting);
+        let before = evicting.remove(&key.name).unwrap_or_default();
+        if let Some(node) = new.map(|node| part(node, &[])) {
+            let since = |taint: &Value| before.iter().find(|(known, _)| known == taint).map(|(_, since)| *since);
+            let taints = if is_simulated(&node) { items(&node, &["spec", "taints"]) } else { &[] };
+            let taints = taints.iter().filter(|taint| taint.str_at(&["effect"]) == Some("NoExecute"));
+            let taints: Evicting = taints.map(|t| (t.clone(), since(t).unwrap_or_else(Timestamp::now))).collect();
+            let is_same = taints == before;
+            evicting.insert(key.name.clone(), taints);
+            self.queue.add(Subject::Node(key.clone()));
+            if is_same {
+                return;
+            }
+        }
+        pods_on(&self.pods, &key.name).into_iter().for_each(|pod| self.queue.add(Subject::Pod(pod)));
+    }
+
+    async fn sync(self: Arc<Self>, subject: Subject) -> Result<Outcome, Status> {
+        match subject {
+            Subject::Node(key) => self.taint(&key).await,
+            Subject::Pod(key) => self.check(&key).await,
+        }
+    }
+
+    async fn taint(&self, key: &Key) -> Result<Outcome, Status> {
+        let Some(node) = cached(&self.nodes, key).await?.filter(is_simulated) else { return Ok(Outcome::Done) };
+        let (is_down, is_cordoned) = (!is_ready(&node), flag(&node, &["spec", "unschedulable"]));
+        let old = items(&node, &["spec", "taints"]);
+        let mut taints = old.to_vec();
+        let rules = [
+            (NOT_READY, "NoSchedule", is_down),
+            (NOT_READY, "NoExecute", is_down),
+            (UNSCHEDULABLE, "NoSchedule", is_cordoned),
+        ];
+        for (name, effect, is_wanted) in rules {
+            let is_it = |t: &Value| t.str_at(&["key"]) == Some(name) && t.str_at(&["effect"]) == Some(effect);
+            if !is_wanted {
+                taints.retain(|taint| !is_it(taint));
+            } else if !taints.iter().any(is_it) {
+                let now = Timestamp::now().text(TimeForm::Seconds);
+                taints.push(object! { "key" => name, "effect" => effect, "timeAdded" => now });
+            }
+        }
+        if taints == old {
+            return Ok(Outcome::Done);
+        }
+        written(self.client.merge(&key.path(NODES), &patch_of(&node, "spec", object! { "taints" => taints })).await)
+    }
+
+    /// Removes a pod if its node is gone or evicts it.
+    async fn check(&self, key: &Key) -> Result<Outcome, Status> {
+        let Some(pod) = cached(&self.pods, key).await? else { return Ok(Outcome::Done) };
+        let node = pod.str_at(&["spec", "nodeName"]).filter(|node| node_number(node).is_some());
+        let Some(node) = node else { return Ok(Outcome::Done) };
+        let taints = lock(&self.evicting).get(node).cloned();
+        let Some(due) = removal_time(&pod, taints.as_ref()) else { return Ok(Outcome::Done) };
+        let left = due.saturating_sub(Timestamp::now().seconds());
+        if left > 0 {
+            return Ok(Outcome::After(Duration::from_secs(left.min(i32::MAX.into()).unsigned_abs())));
+        }
+        // If the store says otherwise, the cache will tell of it, and the pod is checked again.
+        let stored = self.nodes.value_in_store("", node).await?;
+        match (taints, stored) {
+            (None, None) => self.remove(key, pod, "DeletionByPodGC", "PodGC: node no longer exists").await,
+            (Some(taints), Some(node)) if taints.iter().all(|(t, _)| items(&node, &["spec", "taints"]).contains(t)) => {
+                let message = format!("Marking for deletion Pod {}/{}", key.namespace, key.name);
+                self.events.make(&about("Pod", &pod), "Normal", "TaintManagerEviction", &message).await;
+                self.remove(key, pod, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint").await
+            }
+            _ => Ok(Outcome::Retry),
+        }
+    }
+
+    /// Marks a pod as disrupted, and deletes it. Without a node, no kubelet will end it, so that is done here.
+    async fn remove(&self, key: &Key, mut pod: Value, reason: &str, message: &str) -> Result<Outcome, Status> {
+        let (path, is_orphan) = (key.path(PODS), reason == "DeletionByPodGC");
+        if !is_final(pod.str_at(&["status", "phase"])) {
+            put_condition(&mut pod, new_condition("DisruptionTarget", true, reason, message));
+            if is_orphan {
+                pod.set(&["status", "phase"], "Failed");
+            }
+            if written(self.client.update(&format!("{path}/status"), &pod).await)? == Outcome::Retry {
+                return Ok(Outcome::Retry);
+            }
+        }
+        let deletion = Deletion::unchanged(&pod).in_any_version();
+        objects::delete(&self.client, &path, if is_orphan { deletion.immediately() } else { deletion }).await
+    }
+}
+
+/// Returns the second at which a pod must go from a node with these taints, or from one that is missing.
+fn removal_time(pod: &Value, taints: Option<&Evicting>) -> Option<i64> {
+    let created = time_at(pod, &["metadata", "creationTimestamp"]).map_or(0, Timestamp::seconds);
+    let Some(taints) = taints else {
+        return Some(if condition(pod, "PodScheduled").is_some() { 0 } else { created + QUARANTINE_SECONDS });
+    };
+    let limit = |(taint, since): &(Value, Timestamp)| match toleration_of(items(pod, &["spec", "tolerations"]), taint) {
+        Some(found) => Some(since.seconds().max(created).saturating_add(found.get("tolerationSeconds")?.as_i64()?)),
+        None => Some(0),
+    };
+    taints.iter().filter_map(limit).min().filter(|_| !Meta::of(pod).is_terminating())
+}
