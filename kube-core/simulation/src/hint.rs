@@ -16,11 +16,11 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 use controllers::framework::{About, Backoff, ControllerContext, Events, Outcome, Queue, Ready, objects::Key};
-use kube_core::leader_election::NAMESPACE;
+use kube_core::{leader_election::NAMESPACE, simulated::NODE_PREFIX};
 use storage::cache::Object;
 
 use crate::{
-    controller::{Sources, work},
+    controller::{Sources, cached, named, work},
     nodes::MANAGER_LEASE,
 };
 
@@ -63,6 +63,10 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     }
     let synced = async {
         has_synced.store(true, Relaxed);
+        let nodes = shared.lister("", "nodes");
+        if shared.single && cached(nodes, &named(&format!("{NODE_PREFIX}1"))).await.is_ok_and(|node| node.is_some()) {
+            tracing::warn!("the store has simulated nodes, whose pods neither start nor end without --simulate-nodes");
+        }
         work(&this, queue, ready, Hints::sync).await;
     };
     sources.run(synced).await;

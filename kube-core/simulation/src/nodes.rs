@@ -192,7 +192,7 @@ fn new_node(number: u32, name: &str) -> Value {
         "topology.kubernetes.io/region" => "simulated", "topology.kubernetes.io/zone" => zone,
         "simulation.test/node" => "true",
     };
-    let capacity = object! { "cpu" => "64", "memory" => "256Gi", "ephemeral-storage" => "1Ti", "pods" => "1000" };
+    let capacity = object! { "cpu" => "64", "memory" => "256Gi", "ephemeral-storage" => "1Ti", "pods" => "1024" };
     object! {
         "apiVersion" => "v1", "kind" => "Node",
         "metadata" => object! { "name" => name, "labels" => labels },

@@ -10,7 +10,10 @@ use kube_core::simulated::{amounts_in, pod_requests};
 use registry::printer::{flag, items};
 use storage::cache::Object;
 
-use crate::placement::{NodeSelector, tolerates};
+use crate::{
+    nodes::{NOT_READY, is_ready},
+    placement::{NodeSelector, tolerates},
+};
 
 /// Amounts by resource: thousandths of a CPU, and whole units of the others.
 type Amounts = BTreeMap<Str, i128>;
@@ -102,10 +105,12 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn of(object: &Arc<Object>, node: &Value) -> Self {
         let is_hard = |taint: &&Value| taint.str_at(&["effect"]) != Some("PreferNoSchedule");
+        // The taint follows the condition, and no pod may slip in between.
+        let not_ready = (!is_ready(node)).then(|| object! { "key" => NOT_READY, "effect" => "NoSchedule" });
         Node {
             object: object.clone(),
             is_cordoned: flag(node, &["spec", "unschedulable"]),
-            taints: items(node, &["spec", "taints"]).iter().filter(is_hard).cloned().collect(),
+            taints: items(node, &["spec", "taints"]).iter().filter(is_hard).cloned().chain(not_ready).collect(),
             allocatable: amounts(amounts_in(node.at(&["status", "allocatable"]))),
         }
     }
