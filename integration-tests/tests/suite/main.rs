@@ -70,6 +70,7 @@ mod safe_deletions;
 mod scenarios;
 mod service_controllers;
 mod several_servers;
+mod simulated_nodes;
 mod slow_watchers;
 mod snapshots;
 mod soak;

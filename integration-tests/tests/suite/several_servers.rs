@@ -268,3 +268,20 @@ fn of_two_servers_one_compacts() {
     let before = etcd.version_of("compact_rev_key");
     second.in_the_end("it goes on", || etcd.version_of("compact_rev_key") >= before + 2);
 }
+
+#[test]
+fn a_server_simulates_nodes_while_another_runs_the_controllers() {
+    let etcd = Etcd::start();
+    let plain = server_with(&etcd, "192.0.2.1", &["--controllers=*"]);
+    let _simulating = server_with(&etcd, "192.0.2.2", &["--simulate-nodes=2"]);
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let spec = json!({"replicas": 4, "selector": {"matchLabels": {"a": "b"}}, "template": template});
+    plain.made("/apis/apps/v1/namespaces/default/deployments", json!({"metadata": {"name": "web"}, "spec": spec}));
+    let running = || items(&plain, "/api/v1/pods?fieldSelector=status.phase=Running");
+    plain.in_the_end("the pods run", || running().len() == 4);
+    let pods = running();
+    let distinct = |pointer| texts(&pods, pointer).into_iter().collect::<BTreeSet<_>>().len();
+    assert_eq!((distinct("/status/podIP"), distinct("/spec/nodeName")), (4, 2));
+    let log = format!("/api/v1/namespaces/default/pods/{}/log", texts(&pods, "/metadata/name")[0]);
+    assert!(plain.request("GET", &log, None).text().contains("is simulated"));
+}
