@@ -1,6 +1,7 @@
 //! Finds what a cluster would say to manifests, by applying them to a control plane in memory.
 
 mod document;
+pub mod engine;
 pub mod input;
 mod outcome;
 pub mod output;

@@ -1,0 +1,244 @@
+//! Applies one document as `kubectl apply` does, and collects all that is wrong with it.
+
+use std::sync::Arc;
+
+use apimachinery::{
+    Value,
+    codec::json,
+    meta::{Meta, Status, kind_of},
+};
+use auth::User;
+use bytes::Bytes;
+use generic_server::table::TableEntry;
+use registry::{Registry, resource::Resource};
+
+use super::{
+    Session,
+    cluster::{Answer, Sender, find, key},
+    collector::Notes,
+    context::LAST_APPLIED,
+    decoding,
+    definitions::without_webhook,
+    findings::{self, error, unchecked, warning},
+    merge,
+    order::{RBAC, Stage, defined_kind},
+};
+use crate::outcome::{Finding, Origin, Rule};
+
+/// The metadata that a server sets, and that a document has if it was read from a cluster.
+const SERVER_SET: [&str; 6] =
+    ["uid", "resourceVersion", "creationTimestamp", "generation", "managedFields", "selfLink"];
+
+/// The size that an object's annotations may have together, in bytes.
+const ANNOTATIONS_SIZE: usize = 256 << 10;
+
+/// What has become of a document.
+#[derive(Default)]
+pub(super) struct Applied {
+    pub(super) findings: Vec<Finding>,
+    /// What it breaks in other objects, without being wrong itself.
+    pub(super) breaks: Vec<Finding>,
+    /// The object after defaults and mutations, if it could be decoded.
+    pub(super) admitted: Option<Value>,
+    /// The object that it replaces.
+    pub(super) old: Option<Value>,
+    /// The server's response, if it accepted the document.
+    pub(super) stored: Option<Bytes>,
+}
+
+/// Gives an object the default namespace if it needs one, and removes one that it cannot have, as kubectl does.
+pub(super) fn place(row: &Resource, object: &mut Value, default: &str) {
+    if !row.namespaced {
+        object.remove_at(&["metadata", "namespace"]);
+    } else if Meta::of(object).namespace().is_empty() {
+        object.set(&["metadata", "namespace"], default);
+    }
+}
+
+/// Returns an object without the metadata that differs from one cluster to the next.
+pub(super) fn without_server_metadata(mut object: Value) -> Value {
+    for field in SERVER_SET {
+        object.remove_at(&["metadata", field]);
+    }
+    object
+}
+
+impl Session<'_> {
+    /// Applies a document of a served kind.
+    pub(super) async fn apply(
+        &mut self,
+        entry: &TableEntry,
+        object: &mut Value,
+        origin: Origin,
+    ) -> Result<Applied, Status> {
+        let row = &entry.row;
+        let mut findings = decoding::check(row, object);
+        place(row, object, &self.options.namespace);
+        let Some(registry) = &entry.registry else {
+            findings.push(unchecked(Rule::Kind, format!("a {} is not stored, and was only decoded", row.kind), None));
+            return Ok(Applied { findings, ..Applied::default() });
+        };
+        if let Some(duplicate) = self.duplicate(key(registry, object), object, origin) {
+            findings.push(duplicate);
+            return Ok(Applied { findings, ..Applied::default() });
+        }
+        let mut sent = object.clone();
+        let is_homeless = !self.prepare(row, &mut sent, &mut findings).await?;
+        let old = find(registry, Meta::of(&sent).namespace(), Meta::of(&sent).name()).await?.filter(|_| !is_homeless);
+        let is_definition = Stage::of(&sent) == Stage::Definitions;
+        let existing = if is_definition && old.is_some() { self.existing(&sent).await? } else { Vec::new() };
+
+        let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), is_homeless).await?;
+        found.extend(self.review_invalid(&self.user, row, &answer.notes, old.as_ref()).await);
+        found.retain(|finding| !decoding::is_consequence(finding, &findings));
+        findings.extend(found);
+        findings.extend(self.limitations(row, registry, &sent));
+        let (stored, admitted, mut breaks) = (answer.result.ok(), answer.notes.object, Vec::new());
+        if let Some(admitted) = admitted.as_ref().filter(|_| stored.is_some() && !is_homeless) {
+            self.controllers.notice(admitted);
+            if is_definition {
+                findings.extend(self.define(admitted).await?);
+                if old.as_ref().is_some_and(|old| old.at(&["spec", "versions"]) != admitted.at(&["spec", "versions"])) {
+                    self.changed.insert(defined_kind(admitted), origin);
+                    breaks = self.no_longer_accepted(admitted, existing);
+                }
+            } else if old.is_some() {
+                findings.extend(self.ratcheted(row, admitted));
+            }
+        }
+        Ok(Applied { findings, breaks, admitted, old, stored })
+    }
+
+    /// Notes the object that a document describes, and returns an error if an earlier one has.
+    pub(super) fn duplicate(&mut self, key: String, object: &Value, origin: Origin) -> Option<Finding> {
+        let name = Some(Meta::of(object).name()).filter(|name| !name.is_empty())?;
+        let first = *self.seen.entry(key).or_insert(origin);
+        let message = format!("duplicate object: another document describes the {} {name:?}", kind_of(object).kind);
+        (first != origin)
+            .then(|| Finding { related: Some(first), ..error(Rule::DuplicateObject, "metadata.name", message) })
+    }
+
+    /// Brings about what a cluster would have for an object, and names it if the server would. Returns `false` if its
+    /// namespace cannot exist; it is then moved to another, where it must not be stored.
+    async fn prepare(
+        &mut self,
+        row: &Resource,
+        object: &mut Value,
+        findings: &mut Vec<Finding>,
+    ) -> Result<bool, Status> {
+        let meta = Meta::of(object);
+        if meta.name().is_empty() && !meta.generate_name().is_empty() {
+            let message = "kubectl apply cannot use a generated name; this is checked as by kubectl create";
+            findings.push(warning(Rule::Warning, "metadata.generateName", message));
+            self.generated += 1;
+            let name = super::generated_name(meta.generate_name(), self.generated);
+            object.set(&["metadata", "name"], name);
+        }
+        let mut is_placed = true;
+        if row.namespaced {
+            if let Err(status) = self.controllers.assume(&self.cluster, Meta::of(object).namespace()).await {
+                let causes = findings::of_status(Rule::Validation, "", &status).into_iter();
+                findings.extend(causes.map(|cause| Finding { field: "metadata.namespace".to_owned(), ..cause }));
+                object.set(&["metadata", "namespace"], "default");
+                is_placed = false;
+            }
+            self.controllers.furnish(&self.cluster, Meta::of(object).namespace()).await?;
+            self.controllers.count_quotas(&self.cluster).await?;
+        }
+        // Aggregating after each role would take quadratic time, so roles are judged by the rules from before the first.
+        if self.options.user.is_some() && (row.kind != "ClusterRole" || !std::mem::replace(&mut self.has_roles, true)) {
+            self.controllers.aggregate_roles(&self.cluster).await?;
+        }
+        self.services.prepare(&self.cluster, object).await?;
+        Ok(is_placed)
+    }
+
+    /// Sends the requests of an apply as the user. If one is not allowed, the administrator finds what else is wrong.
+    async fn submit(
+        &self,
+        entry: &TableEntry,
+        object: &Value,
+        old: Option<&Value>,
+        is_dry_run: bool,
+    ) -> Result<(Answer, Vec<Finding>), Status> {
+        let (row, mut findings) = (&entry.row, Vec::new());
+        if self.options.user.is_some()
+            && Meta::of(object).generate_name().is_empty()
+            && !Meta::of(object).name().is_empty()
+            && let Err(status) = self.cluster.may_get(&self.user, row, object).await
+        {
+            findings.push(error(Rule::Authorization, "", status.message));
+        }
+        let offline = without_webhook(object);
+        let mut sender = Sender { user: &self.user, is_judged: true, is_dry_run: is_dry_run || offline.is_some() };
+        let mut answer = self.write(sender, entry, object, old).await?;
+        let mut found = findings::of_answer(row, &answer);
+        if self.options.user.is_some() && found.iter().any(|finding| finding.rule == Rule::Authorization) {
+            findings.extend(found.into_iter().filter(|finding| finding.rule == Rule::Authorization));
+            // A binding that the user may not make must not allow the documents after it.
+            let is_binding = row.group == RBAC && row.kind.ends_with("Binding");
+            sender = Sender { user: &self.administrator, is_dry_run: sender.is_dry_run || is_binding, ..sender };
+            answer = self.write(sender, entry, object, old).await?;
+            found = findings::of_answer(row, &answer);
+        }
+        findings.extend(found);
+        if is_dry_run && answer.result.as_ref().is_err_and(Status::is_already_exists) {
+            findings.retain(|finding| finding.rule != Rule::Validation);
+        }
+        if let Some(offline) = offline.filter(|_| answer.result.is_ok()) {
+            let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run };
+            findings.extend(findings::of_result(&self.write(sender, entry, &offline, old).await?));
+        }
+        Ok((answer, findings))
+    }
+
+    /// Creates an object, or patches the one that is `live`.
+    pub(super) async fn write(
+        &self,
+        sender: Sender<'_>,
+        entry: &TableEntry,
+        object: &Value,
+        live: Option<&Value>,
+    ) -> Result<Answer, Status> {
+        let (row, object) = (&entry.row, without_server_metadata(object.clone()));
+        let Some((live, registry)) = live.zip(entry.registry.as_ref()) else {
+            return Ok(self.cluster.create(sender, row, &object).await);
+        };
+        let live = registry.value_as(row, live.clone()).await?;
+        let earlier = self.earlier.get(&key(registry, &object)).filter(|earlier| earlier.refusal.is_none());
+        let last = without_server_metadata(earlier.map(|earlier| earlier.applied.clone()).unwrap_or_default());
+        let patch = merge::patch(row.built_in.then(|| &*row.schema), &last, &object, &live);
+        Ok(self.cluster.patch(sender, row, &object, &patch).await)
+    }
+
+    /// Returns what admission says to an object that validation has kept from it.
+    pub(super) async fn review_invalid(
+        &self,
+        user: &Arc<User>,
+        row: &Resource,
+        notes: &Notes,
+        old: Option<&Value>,
+    ) -> Vec<Finding> {
+        let Some(object) = notes.object.as_ref().filter(|_| !notes.is_complete) else { return Vec::new() };
+        let mut found = findings::of_notes(row, &self.cluster.collector.review(user, row, object, old).await);
+        // An expression may count on what validation guarantees.
+        found.retain(|finding| !finding.message.contains("resulted in error"));
+        found
+    }
+
+    /// Returns what was not checked about an object, and what only kubectl would refuse.
+    fn limitations(&self, row: &Resource, registry: &Registry, object: &Value) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.conversion(row));
+        if let Some(earlier) = self.earlier.get(&key(registry, object))
+            && let Some(refusal) = &earlier.refusal
+        {
+            let message = format!("not compared with the earlier document, which is invalid: {refusal}");
+            findings.push(unchecked(Rule::Validation, message, earlier.origin));
+        }
+        if json::is_longer_than(object, ANNOTATIONS_SIZE) {
+            let message = format!("too large for the annotation {LAST_APPLIED}; use kubectl apply --server-side");
+            findings.push(warning(Rule::Warning, "", message));
+        }
+        findings
+    }
+}

@@ -1,0 +1,225 @@
+//! The control plane in memory: requests through its pipeline, and direct access to its objects.
+
+use std::{collections::HashMap, sync::Arc};
+
+use admission::RestMapper;
+use apimachinery::{
+    Str, Value,
+    codec::json,
+    meta::{GroupKind, GroupVersionKind, GvrRef, Meta, Status},
+};
+use auth::User;
+use bytes::Bytes;
+use generic_server::{
+    pipeline::Pipeline,
+    table::{Lookup, TableEntry, confirm},
+};
+use http::{
+    Method,
+    header::{CONTENT_TYPE, WARNING},
+};
+use http_body_util::BodyExt as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use registry::{Lister, Listers, printer::items, resource::Resource};
+use storage::{Expect, KeyValue, Store};
+
+use super::collector::{Collector, Notes};
+
+/// The characters that are escaped in a segment of a path.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':');
+
+/// A started control plane that nothing else writes to.
+pub struct Cluster {
+    pipeline: Arc<Pipeline>,
+    tables: RestMapper,
+    store: Arc<dyn Store>,
+    pub(super) listers: Listers,
+    pub(super) collector: Collector,
+    /// The plural of each kind that is served, or was.
+    plurals: HashMap<GroupKind, Str>,
+}
+
+/// How a write is sent.
+#[derive(Clone, Copy)]
+pub(super) struct Sender<'a> {
+    pub(super) user: &'a Arc<User>,
+    /// Whether admission may refuse it.
+    pub(super) is_judged: bool,
+    pub(super) is_dry_run: bool,
+}
+
+/// The server's answer to a request.
+pub(super) struct Answer {
+    pub(super) result: Result<Bytes, Status>,
+    /// The warnings that are not from admission.
+    pub(super) warnings: Vec<String>,
+    pub(super) notes: Notes,
+}
+
+impl Cluster {
+    /// Takes the parts of a control plane whose admission plugins `collector` has wrapped.
+    pub fn new(
+        pipeline: Arc<Pipeline>,
+        tables: RestMapper,
+        listers: Listers,
+        store: Arc<dyn Store>,
+        collector: Collector,
+    ) -> Self {
+        let mut plurals = HashMap::new();
+        for table in &tables.0 {
+            let table = table.load();
+            let rows = table.entries().map(|entry| &entry.row);
+            plurals.extend(rows.map(|row| (GroupKind::new(row.group.clone(), row.kind.clone()), row.plural.clone())));
+        }
+        Cluster { pipeline, tables, store, listers, collector, plurals }
+    }
+
+    /// Returns the entries of a resource in all served versions.
+    pub(super) fn versions(&self, group: &str, plural: &str) -> Vec<Arc<TableEntry>> {
+        let mut found = Vec::new();
+        for table in &self.tables.0 {
+            found.extend(table.load().group(group).into_iter().flat_map(|rows| rows.resource(plural)).cloned());
+        }
+        found
+    }
+
+    /// Returns the entries of a kind in all served versions.
+    pub(super) fn versions_of(&self, kind: &GroupKind) -> Vec<Arc<TableEntry>> {
+        let mut found = self.plurals.get(kind).map_or_else(Vec::new, |plural| self.versions(&kind.group, plural));
+        found.retain(|entry| entry.row.kind == kind.kind);
+        found
+    }
+
+    /// Returns the entry of a kind, if it is served.
+    pub(super) fn entry(&self, kind: &GroupVersionKind) -> Option<Arc<TableEntry>> {
+        let resource = GvrRef::new(&kind.group, &kind.version, self.plurals.get(&kind.group_kind())?);
+        let entry = self.tables.0.iter().find_map(|table| table.load().get(resource).cloned());
+        entry.filter(|entry| entry.row.kind == kind.kind)
+    }
+
+    /// Returns the kinds of a group that belongs to the server itself, or `None` if CRDs may define it.
+    pub(super) fn built_in_kinds(&self, group: &str) -> Option<Vec<Str>> {
+        let rows = self.tables.0.iter().find_map(|table| table.load().group(group).cloned());
+        rows.filter(|rows| rows.is_built_in()).map(|rows| rows.built_in().map(|entry| entry.row.kind.clone()).collect())
+    }
+
+    /// Waits until a stored CRD is served. Returns its kind, unless another CRD has taken its names.
+    pub(super) async fn serve(&mut self, definition: &Value) -> Option<GroupKind> {
+        let text = |path: &[&str]| definition.str_at(path).unwrap_or_default();
+        let (group, plural) = (text(&["spec", "group"]), text(&["spec", "names", "plural"]));
+        let version = items(definition, &["spec", "versions"]).first()?.str_at(&["name"])?;
+        confirm(&self.tables.0, Lookup::Resource(GvrRef::new(group, version, plural))).await.ok()?;
+        let kind = GroupKind::new(group, self.versions(group, plural).first()?.row.kind.clone());
+        self.plurals.insert(kind.clone(), plural.into());
+        Some(kind)
+    }
+
+    /// Creates an object.
+    pub(super) async fn create(&self, sender: Sender<'_>, row: &Resource, object: &Value) -> Answer {
+        let path = collection(row, Meta::of(object).namespace());
+        self.write(sender, (Method::POST, "application/json"), &path, object).await
+    }
+
+    /// Sends a JSON merge patch for an object.
+    pub(super) async fn patch(&self, sender: Sender<'_>, row: &Resource, object: &Value, patch: &Value) -> Answer {
+        self.write(sender, (Method::PATCH, "application/merge-patch+json"), &path(row, object), patch).await
+    }
+
+    /// Returns the refusal, if a user may not read an object.
+    pub(super) async fn may_get(&self, user: &Arc<User>, row: &Resource, object: &Value) -> Result<(), Status> {
+        let (result, _) = self.send(user, http::Request::get(path(row, object)), Bytes::new()).await;
+        result.err().filter(|status| status.code == 403).map_or(Ok(()), Err)
+    }
+
+    async fn write(&self, sender: Sender<'_>, (method, media): (Method, &str), path: &str, body: &Value) -> Answer {
+        // Unknown fields have been reported, and must not hide what comes after decoding.
+        let dry_run = if sender.is_dry_run { "&dryRun=All" } else { "" };
+        let uri = format!("{path}?fieldManager=kubectl-client-side-apply&fieldValidation=Ignore{dry_run}");
+        let request = http::Request::builder().method(method).uri(uri).header(CONTENT_TYPE, media);
+        self.collector.begin(sender.user, sender.is_judged);
+        let (result, warnings) = self.send(sender.user, request, json::encode(body).into()).await;
+        Answer { result, warnings, notes: self.collector.end() }
+    }
+
+    async fn send(
+        &self,
+        user: &Arc<User>,
+        request: http::request::Builder,
+        body: Bytes,
+    ) -> (Result<Bytes, Status>, Vec<String>) {
+        let request = match request.body(body) {
+            Ok(request) => request,
+            Err(error) => return (Err(Status::bad_request(error.to_string())), Vec::new()),
+        };
+        let (head, body) = self.pipeline.clone().handle_as(user.clone(), request).await.into_parts();
+        let warnings = head.headers.get_all(WARNING).iter().map(|header| warning(header.as_bytes())).collect();
+        let result = match body.collect().await.map(|body| body.to_bytes()) {
+            Ok(body) if head.status.is_success() => Ok(body),
+            Ok(body) => Err(json::decode(&body)
+                .ok()
+                .as_ref()
+                .and_then(Status::from_value)
+                .unwrap_or_else(|| Status::new(head.status.as_u16(), "", String::from_utf8_lossy(&body).trim()))),
+            Err(error) => Err(Status::internal_error(error)),
+        };
+        (result, warnings)
+    }
+
+    /// Stores an object as it is, with its UID and status, as if another server had written it.
+    pub(super) async fn put(&self, lister: &Lister, mut object: Value) -> Result<(), Status> {
+        object.remove_at(&["metadata", "resourceVersion"]);
+        object.remove_at(&["metadata", "managedFields"]);
+        let key = key(lister, &object);
+        let value = Bytes::from(json::encode(&object));
+        let stored = KeyValue { key: key.as_str().into(), value: value.clone(), create_revision: 1, mod_revision: 1 };
+        // An unreadable object would fail every write that consults its resource.
+        lister.served_json(&stored).map_err(|error| Status::bad_request(error.0))?;
+        let (current, _) = self.store.get(&key).await.map_err(Status::internal_error)?;
+        let expect = current.map_or(Expect::Absent, |current| Expect::Revision(current.mod_revision));
+        self.store.put(&key, value, expect, None).await.map(drop).map_err(Status::internal_error)
+    }
+}
+
+/// Returns the key of an object in the store, which all versions of its kind share.
+pub(super) fn key(lister: &Lister, object: &Value) -> String {
+    lister.key(Meta::of(object).namespace(), Meta::of(object).name())
+}
+
+/// Reads an object, in its storage version.
+pub(super) async fn find(lister: &Lister, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
+    let snapshot = lister.current().await?;
+    let object = snapshot.get(&lister.key(namespace, name)).and_then(|entry| entry.object());
+    object.map(|object| json::decode(object.bytes()).map_err(Status::internal_error)).transpose()
+}
+
+/// Reads the objects of a namespace, or all if it is empty.
+pub(super) async fn list(lister: &Lister, namespace: &str) -> Result<Vec<Value>, Status> {
+    let snapshot = lister.current().await?;
+    let objects = lister.objects(&snapshot, namespace);
+    objects.map(|object| json::decode(object?.bytes()).map_err(Status::internal_error)).collect()
+}
+
+fn collection(row: &Resource, namespace: &str) -> String {
+    let root = if row.group.is_empty() { "api" } else { "apis" };
+    let (version, plural) = (row.api_version(), &row.plural);
+    match row.namespaced {
+        true => format!("/{root}/{version}/namespaces/{}/{plural}", utf8_percent_encode(namespace, SEGMENT)),
+        false => format!("/{root}/{version}/{plural}"),
+    }
+}
+
+fn path(row: &Resource, object: &Value) -> String {
+    let meta = Meta::of(object);
+    format!("{}/{}", collection(row, meta.namespace()), utf8_percent_encode(meta.name(), SEGMENT))
+}
+
+/// Returns the text of a Warning header.
+fn warning(header: &[u8]) -> String {
+    let header = String::from_utf8_lossy(header);
+    let quoted = header.split_once('"').and_then(|(_, rest)| rest.strip_suffix('"')).unwrap_or(&header);
+    let (mut text, mut characters) = (String::new(), quoted.chars());
+    while let Some(character) = characters.next() {
+        text.extend(if character == '\\' { characters.next() } else { Some(character) });
+    }
+    text
+}

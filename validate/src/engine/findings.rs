@@ -1,0 +1,106 @@
+//! Turns the server's answers into findings, one for each cause.
+
+use std::collections::HashSet;
+
+use apimachinery::meta::Status;
+use registry::resource::Resource;
+
+use super::{
+    cluster::Answer,
+    collector::{Notes, REFUSED},
+};
+use crate::outcome::{Finding, Origin, Rule, Severity};
+
+/// Returns an error at a field.
+pub(super) fn error(rule: Rule, field: impl Into<String>, message: impl Into<String>) -> Finding {
+    let (field, message) = (field.into(), message.into());
+    Finding { severity: Severity::Error, rule, field, message, related: None, offset: None }
+}
+
+/// Returns a warning at a field.
+pub(super) fn warning(rule: Rule, field: impl Into<String>, message: impl Into<String>) -> Finding {
+    Finding { severity: Severity::Warning, ..error(rule, field, message) }
+}
+
+/// Returns a note that something about a document was not checked, perhaps because of another.
+pub(super) fn unchecked(rule: Rule, message: impl Into<String>, related: Option<Origin>) -> Finding {
+    Finding { severity: Severity::Unchecked, related, ..error(rule, "", message) }
+}
+
+pub(super) fn has_error(findings: &[Finding]) -> bool {
+    findings.iter().any(|finding| finding.severity == Severity::Error)
+}
+
+/// Returns all that an answer holds.
+pub(super) fn of_answer(row: &Resource, answer: &Answer) -> Vec<Finding> {
+    let mut findings = of_result(answer);
+    findings.extend(of_notes(row, &answer.notes));
+    for text in &answer.warnings {
+        let is_deprecation = row.deprecation.as_ref().is_some_and(|deprecation| deprecation.warning == *text);
+        findings.push(if is_deprecation { warning(Rule::Deprecation, "apiVersion", text) } else { of_warning(text) });
+    }
+    findings
+}
+
+/// Returns the reasons for a refusal that are not from admission.
+pub(super) fn of_result(answer: &Answer) -> Vec<Finding> {
+    match &answer.result {
+        Err(status) if status.is(REFUSED) => Vec::new(),
+        Err(status) if status.code == 403 => of_status(Rule::Authorization, "", status),
+        Err(status) => of_status(Rule::Validation, "", status),
+        Ok(_) => Vec::new(),
+    }
+}
+
+/// Returns what the admission plugins have said.
+pub(super) fn of_notes(row: &Resource, notes: &Notes) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (plugin, status) in &notes.refusals {
+        let rule = if *plugin == "NoEscalation" { Rule::Authorization } else { Rule::Admission };
+        findings.extend(of_status(rule, field_of(plugin, &row.kind), status));
+    }
+    for (plugin, text) in &notes.warnings {
+        findings.push(match plugin.ends_with("Webhook") {
+            true => unchecked(Rule::Webhook, text, None),
+            false => warning(Rule::Admission, field_of(plugin, &row.kind), text),
+        });
+    }
+    findings
+}
+
+/// Returns the field that a plugin's messages are about.
+fn field_of(plugin: &str, kind: &str) -> &'static str {
+    match (plugin, kind) {
+        ("ServiceAccount", "Pod") => "spec.serviceAccountName",
+        ("Priority", "Pod") => "spec.priorityClassName",
+        ("RuntimeClass", "Pod") => "spec.runtimeClassName",
+        ("PodSecurity", "Pod" | "Namespace") => "",
+        ("PodSecurity", "PodTemplate") => "template",
+        ("PodSecurity", "CronJob") => "spec.jobTemplate.spec.template",
+        ("PodSecurity", _) => "spec.template",
+        ("NoEscalation", "Role" | "ClusterRole") => "rules",
+        ("NoEscalation", _) => "roleRef",
+        _ => "",
+    }
+}
+
+/// Returns an error for each cause of a status, or else one for its message at `field`.
+pub(super) fn of_status(rule: Rule, field: &str, status: &Status) -> Vec<Finding> {
+    let causes = status.details.iter().flat_map(|details| &details.causes);
+    let own = |field: &str| if matches!(field, "<nil>" | "[]") { String::new() } else { field.to_owned() };
+    let findings: Vec<_> = causes.map(|cause| error(rule, own(&cause.field), &cause.message)).collect();
+    if findings.is_empty() { vec![error(rule, field, &status.message)] } else { findings }
+}
+
+/// Reads a warning, which may begin with its field.
+fn of_warning(text: &str) -> Finding {
+    let is_field = |start: &str| !start.contains(' ') && start.starts_with(|first: char| first.is_ascii_lowercase());
+    let (field, message) = text.split_once(": ").filter(|(start, _)| is_field(start)).unwrap_or(("", text));
+    warning(Rule::Warning, field, message)
+}
+
+/// Removes repetitions: a plugin may speak in both phases, and a server may validate a field twice.
+pub(super) fn deduplicate(findings: &mut Vec<Finding>) {
+    let mut seen = HashSet::new();
+    findings.retain(|found| seen.insert((found.field.clone(), found.message.clone(), found.offset, found.related)));
+}

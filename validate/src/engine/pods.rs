@@ -1,0 +1,126 @@
+//! Checks the pods and claims that a workload would create, and reports at their templates.
+
+use std::{collections::HashSet, sync::Arc};
+
+use apimachinery::{
+    Value,
+    meta::{Meta, Status, kind_of},
+};
+use auth::User;
+
+use super::{
+    Session,
+    cluster::{Sender, find},
+    findings, quotas,
+    workloads::Workload,
+};
+use crate::outcome::{Finding, Rule, Severity};
+
+/// The fields of a pod that name an object which the real cluster may have, although the input does not.
+const REFERENCES: [&str; 3] = ["spec.serviceAccountName", "spec.priorityClassName", "spec.runtimeClassName"];
+
+impl Session<'_> {
+    /// Adds to a workload's findings. `old` is the object that it replaces.
+    pub(super) async fn check_pods(
+        &self,
+        object: &Value,
+        old: Option<&Value>,
+        findings: &mut Vec<Finding>,
+    ) -> Result<(), Status> {
+        let Some(workload) = Workload::of(object) else { return Ok(()) };
+        let Some(pod) = workload.pod() else { return Ok(()) };
+        let (user, namespace) = (Arc::new(workload.user()), Meta::of(object).namespace());
+        let is_invalid =
+            findings.iter().any(|found| found.severity == Severity::Error && found.rule == Rule::Validation);
+        let is_charged = !is_invalid && quotas::exist(&self.cluster, namespace).await?;
+        let replicas = if is_charged { workload.replicas() } else { 0 };
+        let old = old.and_then(Workload::of).filter(|_| is_charged);
+        let running = old.as_ref().map_or(0, Workload::running);
+        if let Some(old) = old.filter(|_| running > 0).and_then(|old| old.pod()) {
+            self.release(&user, &old, running).await?;
+        }
+
+        let mut found = Vec::new();
+        for mut finding in self.create_copies(&user, &pod, replicas).await? {
+            let is_missing = REFERENCES.contains(&&*finding.field) && finding.message.ends_with("found");
+            if is_missing && !self.knows_cluster {
+                finding.severity = Severity::Unchecked;
+                finding.message.push_str(", unless the cluster has it; give it with --with");
+            }
+            found.push(Finding { field: workload.source_of(&finding.field, &finding.message), ..finding });
+        }
+        for (index, claim) in workload.claims().iter().enumerate() {
+            let claims = self.cluster.listers.of("", "persistentvolumeclaims");
+            let is_new = running == 0 && find(claims, namespace, Meta::of(claim).name()).await?.is_none();
+            if is_new || (1..replicas).contains(&running) {
+                let template = format!("spec.volumeClaimTemplates[{index}]");
+                let of_claim = self.create_copies(&user, claim, (replicas - running).max(0)).await?;
+                found.extend(of_claim.into_iter().map(|finding| Finding {
+                    field: format!("{template}.{}", finding.field).trim_end_matches('.').into(),
+                    ..finding
+                }));
+            }
+        }
+        for finding in found.iter_mut().filter(|finding| workload.is_idle() && finding.severity == Severity::Error) {
+            finding.severity = Severity::Warning;
+            finding.message.insert_str(0, "once it has pods: ");
+        }
+        merge(findings, found, is_invalid);
+        Ok(())
+    }
+
+    /// Gives back the quota of the pods that an update replaces.
+    async fn release(&self, user: &Arc<User>, pod: &Value, running: i64) -> Result<(), Status> {
+        let Some(entry) = self.cluster.entry(&kind_of(pod)) else { return Ok(()) };
+        let answer = self.cluster.create(Sender { user, is_judged: false, is_dry_run: true }, &entry.row, pod).await;
+        let Some(admitted) = answer.notes.object else { return Ok(()) };
+        quotas::charge(&self.cluster, &entry.row.plural, &admitted, -running).await.map(drop)
+    }
+
+    /// Tries to create an object, and charges quotas for so many copies. The work does not depend on their number.
+    async fn create_copies(&self, user: &Arc<User>, object: &Value, copies: i64) -> Result<Vec<Finding>, Status> {
+        let Some(entry) = self.cluster.entry(&kind_of(object)) else { return Ok(Vec::new()) };
+        let (row, sender) = (&entry.row, Sender { user, is_judged: true, is_dry_run: true });
+        let answer = self.cluster.create(sender, row, object).await;
+        // The server's own warnings repeat those about the template.
+        let mut found = findings::of_notes(row, &answer.notes);
+        if !answer.result.as_ref().is_err_and(Status::is_already_exists) {
+            found.extend(findings::of_result(&answer));
+        }
+        found.extend(self.review_invalid(user, row, &answer.notes, None).await);
+        found.extend(self.gaps.of(row, Meta::of(object).namespace()));
+        let is_refused =
+            found.iter().any(|found| found.severity == Severity::Error && !REFERENCES.contains(&&*found.field));
+        if let Some(admitted) = answer.notes.object.filter(|_| copies > 0 && !is_refused) {
+            let created = quotas::charge(&self.cluster, &row.plural, &admitted, copies).await?;
+            if created < copies {
+                let mut notes = self.cluster.create(sender, row, object).await.notes;
+                notes.refusals.retain(|(plugin, _)| *plugin == "ResourceQuota");
+                for mut finding in findings::of_notes(row, &notes).into_iter().filter(|f| f.severity == Severity::Error)
+                {
+                    finding.message.insert_str(0, &format!("only {created} of {copies} would be created: "));
+                    found.push(finding);
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Adds the findings about a workload's pods to its own, so that each cause appears once.
+fn merge(own: &mut Vec<Finding>, mut of_pods: Vec<Finding>, is_invalid: bool) {
+    let is_error = |finding: &&Finding| finding.severity == Severity::Error;
+    let fields: HashSet<&str> = own.iter().filter(is_error).map(|finding| finding.field.as_str()).collect();
+    let messages: HashSet<&str> = own.iter().map(|finding| finding.message.as_str()).collect();
+    of_pods.retain(|finding| {
+        let is_repeated = fields.contains(&*finding.field) || !finding.field.contains("template.spec.");
+        !messages.contains(&*finding.message) && !(is_invalid && finding.rule == Rule::Validation && is_repeated)
+    });
+    // Pod Security warns of a template, and refuses its pods.
+    let violation = |finding: &Finding| finding.message.split_once(" PodSecurity \"").map(|(_, rest)| rest.to_owned());
+    let refused: HashSet<String> = of_pods.iter().filter_map(violation).collect();
+    own.retain(|finding| {
+        finding.severity == Severity::Error || violation(finding).is_none_or(|rest| !refused.contains(&rest))
+    });
+    own.extend(of_pods);
+}

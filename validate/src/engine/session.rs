@@ -1,0 +1,293 @@
+//! One run: loads the context, takes the documents in order, and gives each its verdict.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use apimachinery::{
+    Str, Value,
+    codec::json,
+    meta::{GroupKind, GroupVersionKind, Meta, Status, kind_of},
+};
+use auth::User;
+
+use super::{
+    Cluster, Inputs, Options,
+    apply::{Applied, without_server_metadata},
+    cluster,
+    context::{Context, Earlier, Source},
+    controllers::Controllers,
+    findings::{self, error, has_error},
+    gaps::Gaps,
+    order::{ADMISSION, Parameters, Stage},
+    services::Services,
+    unserved::{self, Unserved},
+    user,
+};
+use crate::{
+    document::Document,
+    outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Verdict},
+};
+
+/// Returns the outcome of each document, and of each object of the context that is needed but invalid. `progress` is
+/// told how many documents are done, and of how many.
+///
+/// # Errors
+/// The control plane has failed.
+pub async fn run(
+    cluster: Cluster,
+    inputs: Inputs,
+    options: &Options,
+    progress: impl Fn(usize, usize),
+) -> Result<Vec<Outcome>, Status> {
+    let Inputs { documents, with, snapshot, against } = inputs;
+    let mut session = Session::new(cluster, options, &documents, !snapshot.is_empty());
+    let of = |source| move |Document { value, origin, .. }| Context { value, origin: Some(origin), source };
+    let snapshot = snapshot.into_iter().map(|value| Context { value, origin: None, source: Source::With });
+    let mut context: Vec<Context> = snapshot
+        .chain(with.into_iter().map(of(Source::With)))
+        .chain(against.into_iter().map(of(Source::Against)))
+        .collect();
+    context.sort_by_cached_key(|context| Stage::of(&context.value));
+
+    let values: Vec<&Value> = documents.iter().map(|document| &document.value).collect();
+    let all = || context.iter().map(|context| &context.value).chain(values.iter().copied());
+    let stages = Parameters::of(all()).stages(&values, &options.namespace);
+    let is_default_range =
+        |object: &Value| kind_of(object).kind == "ServiceCIDR" && Meta::of(object).name() == "kubernetes";
+    session.services.knows_range = options.knows_service_range || all().any(is_default_range);
+    session.services.hold(&session.cluster, all()).await;
+    let mut documents: Vec<_> = stages.into_iter().zip(documents).collect();
+    documents.sort_by_key(|(stage, _)| *stage);
+
+    let (total, mut done) = (context.len() + documents.len(), 0);
+    let mut advance = || {
+        done += 1;
+        progress(done, total);
+    };
+    for context in context {
+        session.load(context).await?;
+        advance();
+    }
+    for (stage, document) in documents {
+        session.judge(stage, document).await?;
+        advance();
+    }
+    for (document, applied) in std::mem::take(&mut session.early) {
+        session.review(document, applied).await?;
+    }
+    session.outcomes.sort_by_key(|outcome| outcome.origin);
+    Ok(session.outcomes)
+}
+
+/// The state of a run. Objects are identified by their keys in the store.
+pub(super) struct Session<'a> {
+    pub(super) cluster: Cluster,
+    pub(super) options: &'a Options,
+    pub(super) user: Arc<User>,
+    pub(super) administrator: Arc<User>,
+    /// Whether an object that is missing here is missing in the real cluster.
+    pub(super) knows_cluster: bool,
+    pub(super) controllers: Controllers,
+    pub(super) services: Services,
+    pub(super) gaps: Gaps,
+    /// The objects that the input describes, by kind, namespace and name.
+    pub(super) described: HashSet<(GroupKind, Str, Str)>,
+    /// The objects that have been loaded.
+    pub(super) earlier: HashMap<String, Earlier>,
+    /// The objects to load once their CRD is there.
+    pub(super) waiting: HashMap<GroupKind, Vec<Context>>,
+    /// The first document for each object.
+    pub(super) seen: HashMap<String, Origin>,
+    /// The kinds whose schemas the input changes, with their CRDs.
+    pub(super) changed: HashMap<GroupKind, Origin>,
+    /// The kinds that have a conversion webhook.
+    pub(super) converted: HashSet<GroupKind>,
+    /// The number of generated names.
+    pub(super) generated: usize,
+    /// Whether a ClusterRole has been applied.
+    pub(super) has_roles: bool,
+    /// Whether a document has been invalid.
+    has_failed: bool,
+    /// The documents that were applied before all policies were.
+    early: Vec<(Document, Applied)>,
+    pub(super) outcomes: Vec<Outcome>,
+}
+
+impl<'a> Session<'a> {
+    fn new(cluster: Cluster, options: &'a Options, documents: &[Document], knows_cluster: bool) -> Self {
+        let administrator = Arc::new(user("kubernetes-admin", &[User::MASTERS.to_owned()]));
+        let mut described = HashSet::new();
+        for Document { value, .. } in documents {
+            let meta = Meta::of(value);
+            let namespace = if meta.namespace().is_empty() { &options.namespace } else { meta.namespace() };
+            // Whether the kind has namespaces is not known yet.
+            described.extend([namespace, ""].map(|at| (kind_of(value).group_kind(), at.into(), meta.name().into())));
+        }
+        Session {
+            cluster,
+            options,
+            user: options.user.clone().map_or_else(|| administrator.clone(), Arc::new),
+            administrator,
+            knows_cluster,
+            controllers: Controllers::default(),
+            services: Services::default(),
+            gaps: Gaps::default(),
+            described,
+            earlier: HashMap::new(),
+            waiting: HashMap::new(),
+            seen: HashMap::new(),
+            changed: HashMap::new(),
+            converted: HashSet::new(),
+            generated: 0,
+            has_roles: false,
+            has_failed: false,
+            early: Vec::new(),
+            outcomes: Vec::new(),
+        }
+    }
+
+    async fn judge(&mut self, stage: Stage, mut document: Document) -> Result<(), Status> {
+        let (kind, origin) = (kind_of(&document.value), document.origin);
+        if self.has_failed && self.options.stops_at_error {
+            self.skip(&document, Vec::new());
+            return Ok(());
+        }
+        let is_rejected = is_listed(&self.options.rejected, &kind);
+        if is_rejected || is_listed(&self.options.skipped, &kind) {
+            if stage < Stage::Others {
+                self.load(Context { value: document.value.clone(), origin: Some(origin), source: Source::Skipped })
+                    .await?;
+            }
+            let rejection = error(Rule::Kind, "kind", format!("prohibited resource kind {}", kind.kind));
+            if is_rejected {
+                self.conclude(document, vec![rejection], None)
+            } else {
+                self.skip(&document, Vec::new())
+            }
+            return Ok(());
+        }
+        let Some(entry) = self.cluster.entry(&kind) else { return self.judge_unserved(document, &kind).await };
+        let mut applied = self.apply(&entry, &mut document.value, origin).await?;
+        applied.findings.splice(0..0, std::mem::take(&mut document.findings));
+        self.relax(&mut applied.findings);
+        // Neither of these keeps the object from governing others.
+        let is_harmless = |finding: &Finding| matches!(finding.rule, Rule::Authorization | Rule::DuplicateObject);
+        if applied.findings.iter().any(|finding| finding.severity == Severity::Error && !is_harmless(finding)) {
+            self.add_gap(&document.value, Some(origin)).await?;
+        }
+        if stage.is_early() {
+            self.has_failed |= has_error(&applied.findings);
+            self.early.push((document, applied));
+            return Ok(());
+        }
+        self.finish(document, applied).await
+    }
+
+    async fn judge_unserved(&mut self, mut document: Document, kind: &GroupVersionKind) -> Result<(), Status> {
+        let meta = Meta::of(&document.value);
+        let namespace = if meta.namespace().is_empty() { &self.options.namespace } else { meta.namespace() };
+        let key = format!("{} {namespace}/{}", kind.group_kind(), meta.name());
+        let duplicate = self.duplicate(key, &document.value, document.origin);
+        document.findings.extend(duplicate);
+        self.relax(&mut document.findings);
+        let finding = match unserved::explain(&self.cluster, &self.gaps, kind).await? {
+            Unserved::WithoutDefinition(_) if self.options.ignores_missing_schemas => {
+                let note = unserved::without_definition(kind);
+                if !has_error(&document.findings) {
+                    self.skip(&document, vec![note]);
+                    return Ok(());
+                }
+                note
+            }
+            Unserved::WithoutDefinition(finding) | Unserved::Other(finding) => finding,
+        };
+        self.add_gap(&document.value, Some(document.origin)).await?;
+        self.conclude(document, vec![finding], None);
+        Ok(())
+    }
+
+    /// Judges a parameter, or what one needs, by the policies that came after it.
+    async fn review(&mut self, document: Document, mut applied: Applied) -> Result<(), Status> {
+        if let Some((entry, object)) = self.cluster.entry(&kind_of(&document.value)).zip(applied.admitted.as_ref()) {
+            let notes = self.cluster.collector.review(&self.user, &entry.row, object, applied.old.as_ref()).await;
+            applied.findings.extend(findings::of_notes(&entry.row, &notes));
+        }
+        self.finish(document, applied).await
+    }
+
+    async fn finish(&mut self, document: Document, applied: Applied) -> Result<(), Status> {
+        let Applied { mut findings, breaks, admitted, old, stored } = applied;
+        let stored = stored.filter(|_| self.options.keeps_objects && !has_error(&findings));
+        findings.extend(breaks);
+        if let Some(entry) = self.cluster.entry(&kind_of(&document.value)) {
+            let gaps = self.gaps.of(&entry.row, Meta::of(&document.value).namespace());
+            findings.extend(gaps.into_iter().filter(|gap| gap.related != Some(document.origin)));
+        }
+        if let Some(admitted) = admitted {
+            self.check_pods(&admitted, old.as_ref(), &mut findings).await?;
+        }
+        let stored = stored.and_then(|stored| json::decode(&stored).ok()).map(without_server_metadata);
+        self.conclude(document, findings, stored);
+        Ok(())
+    }
+
+    /// Notes that an invalid object leaves those unchecked that it would govern.
+    pub(super) async fn add_gap(&mut self, object: &Value, origin: Option<Origin>) -> Result<(), Status> {
+        let kind = kind_of(object);
+        let policies = kind.kind.strip_suffix("PolicyBinding").filter(|_| kind.group == ADMISSION);
+        let policies = policies.map(|start| format!("{}policies", start.to_ascii_lowercase()));
+        let policy = match policies.and_then(|plural| self.cluster.listers.get(ADMISSION, &plural)) {
+            Some(policies) => cluster::find(policies, "", object.str_at(&["spec", "policyName"]).unwrap_or("")).await?,
+            None => None,
+        };
+        self.gaps.add(object, policy.as_ref(), origin);
+        Ok(())
+    }
+
+    /// Makes warnings of unknown and duplicate fields, if they are allowed.
+    pub(super) fn relax(&self, findings: &mut [Finding]) {
+        for finding in findings.iter_mut().filter(|_| self.options.allows_unknown_fields) {
+            if matches!(finding.rule, Rule::UnknownField | Rule::DuplicateField) {
+                finding.severity = Severity::Warning;
+            }
+        }
+    }
+
+    fn skip(&mut self, document: &Document, findings: Vec<Finding>) {
+        let outcome = self.outcome(document.origin, &document.value, Vec::new());
+        self.outcomes.push(Outcome { verdict: Verdict::Skipped, findings, ..outcome });
+    }
+
+    fn conclude(&mut self, mut document: Document, findings: Vec<Finding>, stored: Option<Value>) {
+        document.findings.extend(findings);
+        let outcome = self.outcome(document.origin, &document.value, document.findings);
+        self.has_failed |= outcome.verdict == Verdict::Invalid;
+        self.outcomes.push(Outcome { stored: stored.map(|stored| json::encode(&stored).into()), ..outcome });
+    }
+
+    pub(super) fn outcome(&self, origin: Origin, object: &Value, mut findings: Vec<Finding>) -> Outcome {
+        findings::deduplicate(&mut findings);
+        if self.options.treats_warnings_as_errors {
+            findings.iter_mut().for_each(|finding| finding.severity = Severity::Error);
+        }
+        let verdict = match findings.iter().map(|finding| finding.severity).min() {
+            Some(Severity::Error) => Verdict::Invalid,
+            Some(Severity::Unchecked) => Verdict::NotFullyChecked,
+            Some(Severity::Warning) | None => Verdict::Valid,
+        };
+        let (meta, text) = (Meta::of(object), |field| object.str_at(&[field]).unwrap_or_default().to_owned());
+        let name = if meta.name().is_empty() { meta.generate_name() } else { meta.name() }.to_owned();
+        let identity =
+            Identity { api_version: text("apiVersion"), kind: text("kind"), namespace: meta.namespace().into(), name };
+        Outcome { origin, identity, verdict, findings, stored: None }
+    }
+}
+
+fn is_listed(list: &[String], kind: &GroupVersionKind) -> bool {
+    list.iter().any(|listed| match listed.rsplit_once('/') {
+        Some((version, name)) => kind.kind == name && kind.api_version() == version,
+        None => kind.kind == *listed,
+    })
+}
