@@ -10,6 +10,7 @@ pub(crate) mod environment;
 mod front;
 mod health;
 pub(crate) mod identity;
+pub(crate) mod offline;
 mod pages;
 mod parts;
 mod refusals;

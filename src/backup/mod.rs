@@ -6,6 +6,7 @@
 mod archive;
 mod create;
 mod files;
+mod objects;
 mod readable;
 mod references;
 mod restore;
@@ -24,6 +25,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 pub(crate) use create::backup;
+pub(crate) use objects::{is_snapshot, objects};
 pub(crate) use restore::{Existing, Restored, refuse_interrupted_restore, restore};
 use storage::{
     embedded::{Embedded, Snapshot},

@@ -56,7 +56,10 @@ pub(super) fn chain(
         }
         let no_escalation = no_escalation(rbac, authorizer.clone());
         plugins.push(("NoEscalation", refusals::escalation(no_escalation, assembly.refusals())));
-        admission::Chain::new(plugins, Some(&AdmissionMetrics::new(metrics.registry())))
+        match &environment.collector {
+            Some(collector) => admission::Chain::new(collector.wrap(plugins), None),
+            None => admission::Chain::new(plugins, Some(&AdmissionMetrics::new(metrics.registry()))),
+        }
     });
     for error in errors {
         environment.step::<()>(Err(error))?;

@@ -161,6 +161,7 @@ impl<'a> Assembly<'a> {
         let authorizer = authorization::authorizer(self, &rbac, &nodes);
         let authorizer = environment.step(authorizer)?.unwrap_or_else(|| rbac.clone());
         let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
+        let policies = if environment.collector.is_some() { policies.offline() } else { policies };
         policies.register(registry);
         let configs = config.admission.configs.clone();
         let manifests = Manifests::new(configs, kube_core::resources(), registry, server, stop.clone());

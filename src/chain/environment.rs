@@ -26,6 +26,8 @@ pub(crate) struct Environment {
     pub(crate) tables: ServerTables,
     /// The requests that it refuses, with `--record-refusals`.
     pub(crate) refusals: Arc<RefusalLog>,
+    /// What takes the answers of admission, in a control plane that checks manifests.
+    pub(crate) collector: Option<validate::engine::Collector>,
     /// The command line, unless a program has built the configuration.
     pub(crate) record: Option<Record>,
     /// The errors so far, if this is a dry run: a start that writes nothing, binds nothing, and goes on after a failure.

@@ -99,6 +99,7 @@ fn zsh() -> String {
     let case = |command: &Command| {
         let operand = match choices(command) {
             Some(words) => format!(" ':argument:({words})'"),
+            None if command.operands.last().is_some_and(|last| last.ends_with("...")) => " '*:file:_files'".to_owned(),
             None => " ':file:_files'".repeat(command.operands.len()),
         };
         format!("    {}) own=({}{operand}) ;;\n", command.name, specs(command.flags))

@@ -1,6 +1,6 @@
 //! The `--help` output of the server and of each subcommand.
 
-use super::{COMMANDS, Command};
+use super::{COMMANDS, Command, is_validate};
 use crate::flags::{self, width, wrap};
 
 /// One line about the program.
@@ -74,7 +74,7 @@ pub(super) fn of_command(command: &Command) -> String {
     if !command.flags.is_empty() {
         parts.push(format!("Flags:\n\n{}", command.flags.iter().map(flags::entry).collect::<String>()));
     }
-    if command.uses_server_flags() {
+    if command.uses_server_flags() && !is_validate(command) {
         parts.push(wrap("", "The command also takes the server's flags; see \"kube-apiserver --help\".", width));
     }
     parts.join("\n")

@@ -11,6 +11,7 @@ mod progress;
 mod reference;
 mod repair;
 mod restore;
+mod validate;
 
 use std::{
     ffi::OsString,
@@ -43,6 +44,7 @@ pub(crate) struct Command {
 
 /// All subcommands, in help order.
 pub(crate) static COMMANDS: &[Command] = &[
+    validate::COMMAND,
     check::COMMAND,
     kubeconfig::COMMAND,
     backup::COMMAND,
@@ -64,10 +66,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<validate::Invalid>() => ExitCode::FAILURE,
         Err(error) => {
             // One line: what was attempted, then why it failed.
             let _ = writeln!(io::stderr(), "Error: {}", generic_server::logging::escaped(&format!("{error:#}")));
-            ExitCode::FAILURE
+            if command.is_some_and(is_validate) { ExitCode::from(2) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -81,8 +84,16 @@ pub(crate) fn print(text: &str) -> Result<()> {
     }
 }
 
+/// Returns whether a command is `validate`, which has no data directory, and whose status 1 is its verdict.
+fn is_validate(command: &Command) -> bool {
+    command.name == validate::COMMAND.name
+}
+
 fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {
-    let flags = flags::parse_all(arguments, command.flags, command.operands.len());
+    let flags = match is_validate(command) {
+        true => validate::parse(arguments),
+        false => flags::parse_all(arguments, command.flags, command.operands.len()),
+    };
     if flags.bool("help") {
         return print(&help::of_command(command));
     }
@@ -92,9 +103,9 @@ fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> R
         FlagError::Leftover { argument, .. } => anyhow!("unexpected argument {argument:?}; usage: {}", command.usage()),
         error => error.into(),
     })?;
-    let missing = &command.operands[flags.operands.len()..];
+    let missing = command.operands.get(flags.operands.len()..).unwrap_or_default();
     ensure!(missing.is_empty(), "missing {}; see kube-apiserver {} --help", missing.join(" "), command.name);
-    let _handover = Handover::begin(&config::data_dir(&flags), None);
+    let _handover = (!is_validate(command)).then(|| Handover::begin(&config::data_dir(&flags), None));
     (command.run)(&flags)
 }
 

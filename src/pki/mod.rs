@@ -100,7 +100,7 @@ impl Pki {
     }
 
     /// Returns the files that flags name, with empty paths for the others.
-    fn given(config: &Config) -> Self {
+    pub(crate) fn given(config: &Config) -> Self {
         let or_unset = |files: Option<CertificateFiles>| {
             files.unwrap_or(CertificateFiles { certificate: PathBuf::new(), key: PathBuf::new() })
         };

@@ -85,6 +85,7 @@ mod unreadable;
 mod unsynced;
 mod unusual_requests;
 mod upgrades;
+mod validate;
 mod watches;
 mod webhook_requests;
 mod webhooks;
