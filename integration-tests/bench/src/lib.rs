@@ -17,6 +17,7 @@ mod scale;
 mod server;
 mod simulation;
 mod standalone;
+mod validation;
 mod watch;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -48,6 +49,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
             "scale" => scale::run(&options, &report).await,
             "standalone" => standalone::run(&options, &report).await,
             "simulation" => simulation::run(&options, &report).await,
+            "validate" => validation::run(&options, &report).await,
             "in-process" => {
                 let start = start_control_plane.context("this program lacks the server; use the example in_process")?;
                 standalone::start::in_process(&options.named("embedded")?, options.count.unwrap_or(49), start).await

@@ -20,6 +20,8 @@ bench standalone [PART...] Measures starts, deletions and memory, each on a new 
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
 bench simulation [PART...] Compares simulated nodes with the stock control plane. By default, all parts:
                              helm deployment growth
+bench validate [PART...]   Measures `kube-apiserver validate` on --count documents [10000], and on a tenth of them.
+                           By default, all parts: chart applications deployments namespaces crds policies errors
 bench in-process           Compares control planes in one process with server processes
 
   --server PATH        This project's kube-apiserver
@@ -39,7 +41,7 @@ run:
   --before COMMAND     A shell command to run before each measurement. It has $PID and $OPERATION
   --attach COMMAND     One that runs during it, and then gets SIGINT, such as 'perf record -g -p $PID'
   --after COMMAND      One to run after it
-cluster (and --rounds for `simulation`):
+cluster (and --rounds for `simulation` and `validate`):
   --rounds N           [3]
   --curve-seconds S    A curve ends before the size that would take one server past this time [45]
 scale (and --node-watches for the `nodes` curve):

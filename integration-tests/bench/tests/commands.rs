@@ -49,3 +49,12 @@ fn simulation_prints_tables() {
         assert!(markdown.contains(row), "{row}: {markdown}");
     }
 }
+
+#[test]
+fn validate_prints_tables() {
+    let charts = tempfile::tempdir().unwrap();
+    let markdown = bench("validate applications namespaces policies errors --count=10 --rounds=1", charts.path());
+    for row in ["| applications | ", "| namespaces | ", "| policies | ", "| errors | "] {
+        assert!(markdown.contains(row), "{row}: {markdown}");
+    }
+}
