@@ -2,7 +2,7 @@
 //!
 //! A path's text is ambiguous, because keys may hold dots and brackets, so the document's own keys guide the reading.
 
-use apimachinery::{Value, go_text, json};
+use apimachinery::{Value, json};
 
 use super::outline::{NodeId, Outline};
 use crate::outcome::{Finding, Rule};
@@ -39,16 +39,15 @@ type Reached = (Place, usize);
 impl Outline {
     /// Returns the node of the item of a `List` with this path, or the root for an empty path.
     pub(super) fn item(&self, path: &str) -> Option<NodeId> {
-        let mut search = Search { outline: self, steps: MAX_STEPS, json_type: None };
+        let mut search = Search { outline: self, steps: MAX_STEPS };
         (!self.nodes.is_empty()).then(|| search.descend(Place { key: None, value: 0 }, path).0.value)
     }
 
     /// Returns the node to point at for a finding about the object at `root`. A field that is not written gives its
-    /// nearest ancestor. `repeat` counts the equal findings before this one, as for two labels with one bad value.
-    pub(super) fn find(&self, root: NodeId, finding: &Finding, repeat: usize) -> NodeId {
+    /// nearest ancestor.
+    pub(super) fn find(&self, root: NodeId, finding: &Finding) -> NodeId {
         let (field, message) = (&finding.field[..finding.field.floor_char_boundary(MAX_PATH)], &*finding.message);
-        let json_type = message.split_once("cannot unmarshal ").and_then(|(_, rest)| rest.split(' ').next());
-        let mut search = Search { outline: self, steps: MAX_STEPS, json_type };
+        let mut search = Search { outline: self, steps: MAX_STEPS };
         let root = Place { key: None, value: root };
         let mut best = search.descend(root, field);
         for (internal, written) in INTERNAL_PATHS {
@@ -63,7 +62,7 @@ impl Outline {
             return key;
         }
         let quoted = quoted_value(message);
-        if let Some(part) = search.part(place.value, message, quoted.as_deref(), repeat) {
+        if let Some(part) = search.part(place.value, message, quoted.as_deref()) {
             return part;
         }
         let is_about_key = quoted.is_some() && self.text(key) == quoted.as_deref();
@@ -75,15 +74,12 @@ impl Outline {
 struct Search<'a> {
     outline: &'a Outline,
     steps: usize,
-    /// The type of the value that a decoding error refuses. The paths of those errors have no indices or map keys.
-    json_type: Option<&'a str>,
 }
 
 impl Search<'_> {
     fn descend(&mut self, at: Place, path: &str) -> Reached {
         if path.is_empty() {
-            let fits = self.json_type.is_none() || self.has_type(at.value) || self.child_of_type(at.value).is_some();
-            return (at, usize::from(!fits));
+            return (at, 0);
         }
         let mut best = (at, path.len());
         for (child, rest) in self.children(at.value, path) {
@@ -121,11 +117,6 @@ impl Search<'_> {
             for end in [names.len()].into_iter().chain(names.rmatch_indices(['.', '[']).map(|(at, _)| at)) {
                 children.extend(member(&names[..end]).map(|place| (place, &names[end..])));
             }
-            if self.json_type.is_some() {
-                let mappings =
-                    outline.items(node).iter().take(self.steps).filter(|id| !outline.members(**id).is_empty());
-                children.extend(mappings.map(|value| (item(value), path)));
-            }
         }
         children
     }
@@ -148,34 +139,18 @@ impl Search<'_> {
     }
 
     /// Returns the part of a collection that a message is about: a bad label, say, whose error is for all labels.
-    fn part(&mut self, node: NodeId, message: &str, quoted: Option<&str>, repeat: usize) -> Option<NodeId> {
+    fn part(&mut self, node: NodeId, message: &str, quoted: Option<&str>) -> Option<NodeId> {
         let outline = self.outline;
         if let Some((_, key)) = message.split_once("duplicate entries for key [") {
-            return self.keyed_item(node, key.rsplit_once(']')?.0, 1 + repeat);
-        }
-        if self.json_type.is_some() {
-            return if self.has_type(node) { None } else { self.child_of_type(node) };
+            return self.keyed_item(node, key.rsplit_once(']')?.0, 1);
         }
         let quoted = quoted?;
         if let Some(member) = outline.member(node, quoted) {
             return Some(member.key);
         }
-        let mut equal: Vec<_> = self.values(node).filter(|value| outline.text(*value) == Some(quoted)).collect();
-        equal.sort_unstable();
-        equal.get(repeat % equal.len().max(1)).map(|value| outline.target(*value))
-    }
-
-    fn values(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
-        let members = self.outline.members(node).iter().map(|member| member.value);
-        members.chain(self.outline.items(node).iter().copied()).take(self.steps)
-    }
-
-    fn has_type(&self, node: NodeId) -> bool {
-        self.json_type == Some(go_text::json_type_name(&self.outline.value(node)))
-    }
-
-    fn child_of_type(&self, node: NodeId) -> Option<NodeId> {
-        self.values(node).filter(|value| self.has_type(*value)).min()
+        let values = outline.members(node).iter().map(|member| member.value).chain(outline.items(node).iter().copied());
+        let first = values.take(self.steps).filter(|value| outline.text(*value) == Some(quoted)).min();
+        first.map(|value| outline.target(value))
     }
 }
 

@@ -80,12 +80,11 @@ impl<'a> Locator<'a> {
         let parsed = Parsed::cached(&mut self.current, self.reader, entry);
         let root = parsed.outline.item(&entry.item);
         let has_secret = root.is_some_and(|root| parsed.veil.has_secret(&parsed.outline, root));
-        let (mut located, mut repeats) = (Vec::new(), HashMap::<_, usize>::new());
+        let mut located = Vec::new();
         for finding in &outcome.findings {
-            let repeat = repeats.entry((&finding.field, &finding.message)).and_modify(|n| *n += 1).or_default();
             let span = match (finding.offset, root) {
                 (Some(offset), _) => Some(parsed.token(offset)),
-                (None, Some(root)) => Some(parsed.span(parsed.outline.find(root, finding, *repeat))),
+                (None, Some(root)) => Some(parsed.span(parsed.outline.find(root, finding))),
                 (None, None) => entry.is_parsed.then(|| parsed.token(entry.range.start)),
             };
             let (mut field, mut message) = (finding.field.clone(), finding.message.clone());

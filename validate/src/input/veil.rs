@@ -26,11 +26,16 @@ pub(super) struct Veil {
 impl Veil {
     /// Judges a document that could not be parsed, or not to its end: all of it is shown, or nothing.
     pub(super) fn of_text(file: &str, document: &Range<usize>) -> Veil {
-        let words = || file[document.clone()].split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+        let text = &file[document.clone()];
+        let words = || text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
         let kinds = || words().zip(words().skip(1)).filter(|(key, _)| *key == "kind").map(|(_, kind)| kind);
-        let is_harmless = kinds().any(|kind| kind.starts_with(char::is_uppercase))
+        let is_key = |(at, _): (usize, &str)| {
+            !text[..at].ends_with("meta") && text[at + 4..].trim_start_matches('"').starts_with(':')
+        };
+        let is_harmless = (!text.match_indices("data").any(is_key) || kinds().all(|kind| kind == "ConfigMap"))
+            && kinds().any(|kind| kind.starts_with(char::is_uppercase))
             && !kinds().any(|kind| kind.eq_ignore_ascii_case("secret"))
-            && !words().any(|word| matches!(word, "Secret" | "SecretList" | "stringData"));
+            && !words().any(|word| matches!(word, "Secret" | "SecretList") || word.ends_with("stringData"));
         Veil { shown: Vec::from_iter(is_harmless.then(|| document.clone())), ..Veil::default() }
     }
 
@@ -39,7 +44,7 @@ impl Veil {
         if secrets.is_empty() {
             return Veil::of_all(file, document, outline);
         }
-        let mut marks = Marks { outline, hidden: vec![false; outline.nodes.len()] };
+        let mut marks = Marks { file, outline, hidden: vec![false; outline.nodes.len()] };
         for secret in &secrets {
             marks.secret(*secret);
         }
@@ -140,12 +145,16 @@ fn may_be_secret(outline: &Outline, id: NodeId) -> bool {
             || kinds().any(|kind| kind.eq_ignore_ascii_case("secret")) && (id == 0 || is_item || has_data)
             || has_data && kinds().any(|kind| nearest(kind, ["Secret"]).is_some())
     } else {
-        id == 0 || is_item && matches!(list_kind(), Some("SecretList" | "List"))
+        id == 0
+            || is_item
+                && (matches!(list_kind(), Some("SecretList" | "List"))
+                    || has_data && list_kind() != Some("ConfigMapList"))
     }
 }
 
 /// The nodes to hide.
 struct Marks<'a> {
+    file: &'a str,
     outline: &'a Outline,
     hidden: Vec<bool>,
 }
@@ -190,7 +199,8 @@ impl Marks<'_> {
         for member in outline.members(id) {
             self.hide(member.value);
             // `{password:x}` is one key without a value.
-            if outline[member.value].span.is_empty() && member.name.contains([':', '=', ' ']) {
+            let has_colon = self.file[outline[member.key].span.end..].trim_start().starts_with(':');
+            if !has_colon || member.name.contains(':') && outline.text(member.value).is_none() {
                 self.hide(member.key);
             }
         }

@@ -201,7 +201,8 @@ fn object_name(Identity { kind, namespace, name, .. }: &Identity) -> String {
 
 /// Returns a finding's field and message.
 fn headline(Located { field, message, .. }: &Located<'_>) -> String {
-    if field.is_empty() { message.clone() } else { format!("{field}: {message}") }
+    let is_named = message.strip_prefix("unknown field \"").is_some_and(|rest| rest.starts_with(field.as_str()));
+    if field.is_empty() || is_named { message.clone() } else { format!("{field}: {message}") }
 }
 
 fn severity_name(severity: Severity) -> &'static str {

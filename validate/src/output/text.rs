@@ -65,6 +65,7 @@ pub(super) fn render(report: &Report<'_>, renderer: &Renderer, outcome: &Outcome
     let mark = AnnotationKind::Primary.span(before.len()..before.len() + marked.len());
     let snippet = Snippet::source(format!("{before}{marked}{after}")).line_start(position.line).annotation(mark);
     // Apart, because the renderer would count the column in the excerpt, which is cut, masked and escaped.
-    let head = renderer.render(&[title.element(origin)]);
+    let gutter = " ".repeat(position.line.to_string().len());
+    let head = renderer.render(&[title.element(origin)]).replacen('\n', &format!("\n{gutter}"), 1);
     format!("{head}\n{}", renderer.render(&[Group::with_level(level).element(snippet).elements(notes)]))
 }

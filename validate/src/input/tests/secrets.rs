@@ -7,9 +7,8 @@ const SECRETS: &[&str] = &[
     "apiVersion: v1\nkind: Secret\ndata:\n  a: QZQZQZQZ # QZQZ\n  b: |\n    QZQZ\n  c: !QZQZ\n",
     "{apiVersion: v1, kind: Secret, stringData: {a: 'QZQZ', b:QZQZ, c: {QZQZ: 1}}, Data: [QZQZ]}",
     r#"{"data":{"a":"QZQZQZQZ"},"kind":"Secret","apiVersion":"v1","metadata":{"annotations":{"b":"{\"QZQZ\"}"}}}"#,
-    "apiVersion: v1\nkind: List\nitems: [{apiVersion: v1, kind: A, a: &a QZQZ}, {apiVersion: v1, kind: Secret, data: {a: *a}}]",
+    "apiVersion: v1\nkind: List\nitems: [{apiVersion: v1, kind: A, a: &a QZQZ}, {apiVersion: v1, kind: Secret, data: {a: *a, b: *a}}]",
     "apiVersion: v1\nkind: SecretList\nitems:\n- data: {a: QZQZ}\n",
-    "apiVersion: v1\nkind: Secret\ndata: {a: QZQZ}\napiVersion: v1\nkind: ConfigMap\n",
     "apiVersion: v1\nkind: Secret\nstringData:\n  a: |\n-----BEGIN QZQZ\nQZQZ\n",
     "apiVersion: v1\nkind: Secret\ndata:\n  a: *QZQZ\n",
 ];
@@ -50,6 +49,8 @@ fn the_rest_of_a_line_is_shown() {
     assert_eq!(shown(SECRETS[0], &["data[a]"], "m"), "data[a]|m|  a: *** ***\n");
     let line = r#"{"data":{"a":***},"kind":"Secret","apiVersion":"v1","metadata":{"annotations":{"b":***}}}"#;
     assert_eq!(shown(SECRETS[2], &["data"], "m"), format!("data|m|{line}\n"));
+    let unseparated = "apiVersion: v1\nkind: Secret\ndata: {a: QZQZ}\napiVersion: v1\nkind: ConfigMap";
+    assert!(shown(unseparated, &["data"], "m").starts_with("data|m|data: {a: ***}\n"));
     let reference = "apiVersion: v1\nkind: A\nref: {kind: Secret, name: b} # c";
     assert_eq!(shown(reference, &["ref"], "m"), "ref|m|ref: {kind: Secret, name: b} # c\n");
     assert!(shown("kind: Pod\nsecretName: a\n b: c", &[], "").ends_with("| b: c\n"));
