@@ -1,0 +1,9 @@
+# Whole directories are checked, not only the changed files: a manifest may need another file's CRD or namespace.
+- id: kube-apiserver-validate
+  name: Validate Kubernetes manifests
+  description: Finds what a cluster would say to the manifests. Needs kube-apiserver on PATH.
+  language: system
+  entry: kube-apiserver validate
+  args: [.]
+  files: (?i)\.(ya?ml|json)$
+  pass_filenames: false
