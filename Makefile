@@ -8,7 +8,7 @@ COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
 CHAOS = PYTHONPATH=integration-tests python3 -B
 PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
-	PYTHONPATH="$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
+	PYTHONPATH="python:$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
 # With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
 BUILD_DEBUG = cargo build --workspace --bins --test suite
 PACKAGES = $(TARGET)/dist
@@ -30,16 +30,17 @@ else ifeq ($(USES_RBAC)$(OWN_MODE),)
 endif
 	$(or $(SERVER),cargo run --profile quick --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
 
-# Builds the tarball, the Debian package, the container image and the envtest archive (docs/install.md). Needs Debian.
+# Builds the packages of docs/install.md, for this machine, arm64 Linux and macOS. TARGETS names the Rust targets to build
+# beside this machine's, PROFILE the cargo profile, and DIST_URL where the files will be served. Needs Debian.
 dist:
-	tools/debian-packages build-essential ca-certificates debhelper jq umoci valgrind
-	tools/build-dist
-	tools/packaging/build "$(TARGET)/release"
+	tools/debian-packages build-essential ca-certificates debhelper jq python3 umoci valgrind
+	built=$$(tools/build-dist) && echo "$$built" | xargs -d '\n' tools/packaging/build
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
 	$(BUILD_DEBUG)
 	PATH="$$PATH:$(TARGET)/debug" integration-tests/packages/run "$(PACKAGES)"
+	WHEELS="$(PACKAGES)" $(PYTHON_SUITE) --pattern=test_wheel.py
 
 # Builds a KUBEBUILDER_ASSETS directory: kube-apiserver, etcd and, if available, kubectl (docs/envtest.md).
 envtest-assets:
@@ -68,7 +69,7 @@ endif
 	@echo "LEFT OUT: the long comparisons with the Go server, which make differential and make interop run"
 	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
 
-# Runs an operator test suite with the official Python client against the debug build.
+# Tests the Python package and its wheel, with the official client and a kopf operator, against the debug build.
 python: deps
 	$(BUILD_DEBUG)
 	$(PYTHON_SUITE)
@@ -135,6 +136,7 @@ lifecycle-short: deps
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.
+cluster: export TARGETS ?=
 cluster: deps dist
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/swap-image
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar

@@ -4,7 +4,7 @@ import unittest
 
 from kubernetes import client, watch
 
-from control_plane import ControlPlane, eventually
+from kube_apiserver import ControlPlane, eventually
 
 WIDGETS = {"group": "example.com", "version": "v1", "namespace": "team", "plural": "widgets"}
 SPEC = {"type": "object", "default": {}, "properties": {"size": {"type": "integer", "default": 1}}}

@@ -1,0 +1,9 @@
+"""Kubernetes control planes for tests. Installing this package also adds the fixtures of `plugin` to pytest."""
+
+from .api import ApiError
+from .control_plane import ControlPlane, Refusal
+from .environment import use_kubeconfig
+from .manifests import ManifestError
+from .waiting import eventually
+
+__all__ = ["ApiError", "ControlPlane", "ManifestError", "Refusal", "eventually", "use_kubeconfig"]

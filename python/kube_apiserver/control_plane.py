@@ -1,0 +1,194 @@
+"""A control plane for a test: one process and one temporary directory."""
+
+import functools
+import json
+import os
+import subprocess
+from collections.abc import Iterable
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+from urllib.parse import quote
+
+import yaml
+
+from .api import Api
+from .manifests import CRD, Source, apply, read
+from .process import Server, binary
+
+if TYPE_CHECKING:
+    from kubernetes.client import ApiClient
+
+# The control plane keeps its own state, and signs its own users' certificates.
+UNSUPPORTED_FLAGS = ("--data-dir", "--etcd-servers", "--client-ca-file")
+TOKEN_SECONDS = 24 * 3600
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """A request that the authorizer refused `count` times. `path` is set instead of `resource` for other URLs."""
+
+    user: str
+    verb: str
+    group: str
+    resource: str
+    subresource: str
+    namespace: str
+    name: str
+    path: str
+    reason: str
+    count: int
+    message: str
+
+    def __repr__(self) -> str:
+        return f"<{self.message}>"
+
+
+class ControlPlane:
+    """A ready server with RBAC and the built-in controllers, on a free port of 127.0.0.1.
+
+    `flags` are further arguments of the binary. `crds` and `manifests` are files, directories or objects; other kinds
+    in `crds` are skipped. `nodes` is the number of simulated nodes. Relative paths start at `cwd`. The server and its
+    files are gone after `close()` or a `with` block, and also if the interpreter is killed.
+    """
+
+    def __init__(
+        self,
+        *flags: str,
+        crds: Source | Iterable[Source] = (),
+        manifests: Source | Iterable[Source] = (),
+        nodes: int = 0,
+        cwd: str | os.PathLike[str] = ".",
+    ) -> None:
+        self._cwd = Path(cwd).absolute()
+        objects = [found for source in several(crds) for found in read(source, self._cwd, CRD)]
+        objects += [found for source in several(manifests) for found in read(source, self._cwd)]
+        self._start([*([f"--simulate-nodes={nodes}"] if nodes else []), *flags])
+        try:
+            apply(self._api, objects, "default")
+        except BaseException:
+            self.close()
+            raise
+
+    def _start(self, flags: list[str], *own: str, keys: Path | None = None) -> None:
+        names = {flag.partition("=")[0] for flag in flags}
+        if unsupported := names.intersection(UNSUPPORTED_FLAGS):
+            raise ValueError(f"a ControlPlane cannot run with {min(unsupported)}")
+        defaults = ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals"]
+        if names.isdisjoint(("--authorization-mode", "--authorization-config")):
+            defaults.append("--authorization-mode=Node,RBAC")
+        self._flags = flags
+        self._server = Server([*defaults, *flags, *own], self._cwd, keys)
+        try:
+            self._api = Api(self._server.data / "admin.kubeconfig", self._server.directory)
+        except BaseException:
+            self._server.stop()
+            raise
+
+    @property
+    def url(self) -> str:
+        return self._api.url
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The administrator's kubeconfig."""
+        return self._api.kubeconfig
+
+    @functools.cached_property
+    def client(self) -> "ApiClient":
+        """The administrator's client. It needs the package `kubernetes`."""
+        from kubernetes import client, config
+
+        configuration = client.Configuration()
+        config.load_kube_config(str(self.kubeconfig), client_configuration=configuration)  # type: ignore[no-untyped-call]
+        configuration.proxy = None
+        return client.ApiClient(configuration)
+
+    def fork(self, *flags: str) -> Self:
+        """Starts another control plane with this one's current state, keys and flags, and with further flags."""
+        saved = self.request("POST", "/debug/storage/fork")
+        fork = object.__new__(type(self))
+        fork._cwd = self._cwd
+        try:
+            own = ("--secure-port=0", f"--from-snapshot={saved['path']}")
+            fork._start([*self._flags, *flags], *own, keys=self._server.data / "pki")
+        finally:
+            self.request("DELETE", f"/debug/storage/fork/{saved['name']}")
+        return fork
+
+    def apply(self, *sources: Source, namespace: str = "default") -> list[Any]:
+        """Applies files, directories or objects on the server's side, and returns the stored objects.
+
+        CRDs, namespaces and service accounts go first. `namespace` is for objects that name none.
+        """
+        return apply(self._api, [found for source in sources for found in read(source, self._cwd)], namespace)
+
+    def get(self, path: str) -> Any:
+        """Reads a path, such as `/api/v1/nodes`."""
+        return self.request("GET", path)
+
+    def request(self, method: str, path: str, body: object = None) -> Any:
+        """Returns the answer to the administrator's request, or raises `ApiError`. A PATCH is a merge patch."""
+        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        return self._api.send(method, path, None if body is None else json.dumps(body).encode(), content_type)
+
+    def user_kubeconfig(self, name: str, *groups: str) -> Path:
+        """Returns the kubeconfig of a user, who may do only what is bound to that name or those groups."""
+        command = [str(binary()), "kubeconfig", f"--data-dir={self._server.data}", f"--user={name}"]
+        command += [f"--group={group}" for group in groups]
+        issued = subprocess.run(command, cwd=self._cwd, capture_output=True, text=True, check=False)
+        if issued.returncode != 0:
+            raise RuntimeError(issued.stderr.strip())
+        return self._api.write_kubeconfig(yaml.safe_load(issued.stdout)["users"][0]["user"])
+
+    def service_account_kubeconfig(self, namespace: str, name: str) -> Path:
+        """Returns the kubeconfig of an existing service account, with its namespace as the default."""
+        path = f"/api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts/{quote(name, safe='')}/token"
+        issued = self.request("POST", path, {"spec": {"expirationSeconds": TOKEN_SECONDS}})
+        return self._api.write_kubeconfig({"token": issued["status"]["token"]}, namespace)
+
+    def refusals(self) -> list[Refusal]:
+        """Returns the requests that were refused, oldest first. A fork starts with none."""
+        return self._refusals("GET")
+
+    def take_refusals(self) -> list[Refusal]:
+        """Returns them, and empties the record."""
+        return self._refusals("DELETE")
+
+    def _refusals(self, method: str) -> list[Refusal]:
+        items = self.request(method, "/debug/refusals")["items"]
+        return [Refusal(**{field.name: item[field.name] for field in fields(Refusal)}) for item in items]
+
+    def log(self) -> str:
+        """Returns what the server has logged so far."""
+        return self._server.log()
+
+    def diagnosis(self) -> str:
+        """Returns what may explain a failed test: the refused requests, or the log if the server does not answer."""
+        try:
+            refused = self.get("/debug/refusals?format=text")
+        except Exception as error:  # noqa: BLE001 - The test's own failure must not be hidden.
+            return "\n".join(
+                [f"kube-apiserver did not list the refused requests: {error}", *self.log().splitlines()[-20:]]
+            )
+        return f"kube-apiserver refused these requests:\n{refused.rstrip()}" if refused else ""
+
+    def close(self) -> None:
+        self._server.stop()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            if error and (note := self.diagnosis()):
+                error.add_note(note)
+        finally:
+            self.close()
+
+    def __repr__(self) -> str:
+        return f"<ControlPlane {self.url}>"
+
+
+def several(sources: Any) -> Iterable[Source]:
+    return [sources] if isinstance(sources, str | os.PathLike | dict) else sources
