@@ -83,7 +83,7 @@ END
 from_tarball() {
     inside dpkg --purge kube-apiserver
     inside userdel _kube-apiserver
-    tar -xf "$packages"/kube-apiserver-*.tar.gz -C root/usr/local --strip-components=1
+    tar -xf "$packages"/kube-apiserver-*-"$platform".tar.gz -C root/usr/local --strip-components=1
     inside cp -n /usr/local/share/doc/kube-apiserver/deploy/systemd/kube-apiserver.default /etc/default/kube-apiserver
     inside sh -c 'systemd-sysusers && systemctl daemon-reload && systemctl enable --now kube-apiserver'
     kubectl get configmap older
