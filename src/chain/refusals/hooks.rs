@@ -57,12 +57,11 @@ impl Authorizer for Recording<dyn Authorizer> {
 
 /// Returns whether a refusal is to be expected.
 fn is_probe(info: &RequestInfo) -> bool {
-    if !info.is_resource {
-        // Test frameworks poll these before the role that opens them to everyone exists.
-        return ["/healthz", "/livez", "/readyz"].contains(&info.path.as_str());
-    }
-    // After these, the server asks for another permission that also suffices.
-    info.resource == "*" || ["impersonate:", "impersonate-on:"].iter().any(|start| info.verb_name().starts_with(start))
+    // Test frameworks poll these before the role that opens them to everyone exists.
+    let is_health_check = ["/healthz", "/livez", "/readyz"].contains(&info.path.as_str());
+    // After these two, the server asks for another permission that also suffices.
+    let is_constrained = ["impersonate:", "impersonate-on:"].iter().any(|start| info.verb_name().starts_with(start));
+    is_health_check || is_constrained || info.resource == "*"
 }
 
 #[async_trait]
