@@ -3,11 +3,15 @@
 use std::{fs, time::Duration};
 
 use futures_util::future::join_all;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccount};
+use k8s_openapi::api::{
+    apps::v1::Deployment,
+    core::v1::{ConfigMap, Pod, ServiceAccount},
+};
 use kube::{
     Api, Client, Config,
     api::{PostParams, WatchParams},
     config::{KubeConfigOptions, Kubeconfig},
+    runtime::wait::{await_condition, conditions::is_deployment_completed},
 };
 use kube_apiserver::{ControlPlane, control_plane::ControlPlaneError};
 use serde_json::{Value, json};
@@ -169,6 +173,24 @@ async fn a_snapshot_or_a_data_directory_is_a_starting_point() {
         get(&client, "/api/v1/namespaces/default/configmaps/kept", "application/json").await;
         get(&client, "/apis/operator.test/v1/caches", "application/json").await;
     }
+}
+
+#[tokio::test]
+async fn simulated_nodes_run_a_deployment() {
+    let _shared = PROCESS.read().await;
+    let labels = json!({"app": "web"});
+    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "web"}]}});
+    let deployment = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "demo"},
+        "spec": {"replicas": 2, "selector": {"matchLabels": labels}, "template": template},
+    });
+    let control_plane = ControlPlane::builder().simulate_nodes(2).object(deployment).start().await.expect("started");
+    let deployments = Api::<Deployment>::namespaced(client(&control_plane).await, "demo");
+    let completed = await_condition(deployments, "web", is_deployment_completed());
+    let deployment =
+        tokio::time::timeout(Duration::from_secs(120), completed).await.expect("in time").expect("watched");
+    assert_eq!(deployment.and_then(|deployment| deployment.status?.ready_replicas), Some(2));
+    assert_eq!(control_plane.refusals(), []);
 }
 
 #[tokio::test]
