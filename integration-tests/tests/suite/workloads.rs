@@ -168,7 +168,7 @@ fn deployments_roll_out_and_back() {
     let template = json!({"metadata": {"annotations": {"simulation.test/ready": null, "fixed": "yes"}}});
     cluster.patch(&web, json!({"spec": {"strategy": strategy, "template": template}}));
     cluster.reports(&web, json!({"replicas": null, "terminatingReplicas": 1}));
-    cluster.lists(REPLICA_SETS, "web", REVISION, json!(["2", "3", "4"]));
+    cluster.lists(REPLICA_SETS, "web", REVISION, json!(["3", "4"]));
     cluster.0.request("DELETE", &format!("{held}?gracePeriodSeconds=0"), None);
     cluster.reports(&web, json!({"updatedReplicas": 2, "availableReplicas": 2}));
     cluster.lists(REPLICA_SETS, "web", REVISION, json!(["4", "5"]));
