@@ -87,12 +87,12 @@ impl Cluster {
             values.sort_by_key(Value::to_string);
             values
         };
-        let wanted = sorted(expected.as_array().unwrap().clone());
+        let wanted = sorted(expected.as_array().expect("a list").clone());
         let list = self.until(&format!("{collection}?labelSelector=app%3D{app}"), &expected, |list| {
-            let items = list["items"].as_array().unwrap().iter();
+            let items = list["items"].as_array().expect("a list").iter();
             sorted(items.map(|item| item.pointer(field).cloned().unwrap_or_default()).collect()) == wanted
         });
-        list["items"].as_array().unwrap().clone()
+        list["items"].as_array().expect("a list").clone()
     }
 
     fn runs(&self, app: &str, images: Value) -> Vec<Value> {
@@ -130,7 +130,7 @@ fn because(kind: &str, reason: &str) -> Value {
 }
 
 fn name(object: &Value) -> &str {
-    object["metadata"]["name"].as_str().unwrap()
+    object["metadata"]["name"].as_str().expect("a name")
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn replica_sets_adopt_release_and_retry() {
 
     // A crash while pods are created leaves none too many.
     cluster.patch(&heir, json!({"spec": {"replicas": 40}}));
-    cluster.until(PODS, &json!("more pods"), |list| list["items"].as_array().unwrap().len() > 4);
+    cluster.until(PODS, &json!("more pods"), |list| list["items"].as_array().expect("a list").len() > 4);
     cluster.0.kill();
     cluster.0.run();
     cluster.reports(&heir, json!({"replicas": 40, "readyReplicas": 40}));
