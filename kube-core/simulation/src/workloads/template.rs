@@ -45,3 +45,19 @@ pub(super) fn after_collision(collisions: i64) -> Result<i64, Status> {
 pub(super) fn suffixed(name: &str, length: usize, suffix: &str) -> String {
     format!("{}-{suffix}", name.get(..length).unwrap_or(name))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revision_hash_is_upstreams() {
+        // kube-controller-manager 1.34 named the revision with this data `db-c746b47`.
+        let data = br#"{"spec": {"template": {"$patch": "replace", "metadata": {"labels": {"app": "db"}}, "spec": {
+            "containers": [{"image": "i", "imagePullPolicy": "Always", "name": "c", "resources": {},
+                "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"}],
+            "dnsPolicy": "ClusterFirst", "restartPolicy": "Always", "schedulerName": "default-scheduler",
+            "securityContext": {}, "terminationGracePeriodSeconds": 30}}}}"#;
+        assert_eq!(hash(&json::decode(data).unwrap(), 0), "c746b47");
+    }
+}
