@@ -7,7 +7,7 @@ mod metrics;
 mod options;
 mod proxy;
 mod rewrite;
-mod simulated;
+pub(crate) mod simulated;
 mod stream;
 mod target;
 mod websocket;

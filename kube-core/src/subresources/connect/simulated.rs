@@ -1,4 +1,4 @@
-//! The answers for pods on simulated nodes, whose addresses are made up and must never be dialed.
+//! Recognizes simulated nodes, and answers for their pods. Their addresses are made up, and must never be dialed.
 
 use apimachinery::{
     Value,
@@ -6,7 +6,26 @@ use apimachinery::{
 };
 use registry::{Lister, printer::items};
 
-use crate::simulated::{is_simulated, node_number};
+/// The beginning of a simulated node's name. Its number follows.
+pub const NODE_PREFIX: &str = "simulated-node-";
+
+/// Returns the `spec.providerID` that marks a node as simulated. Unlike a label it cannot be changed, and it does not
+/// mark a copy of the node.
+pub fn provider_id(name: &str) -> String {
+    format!("simulated://{name}")
+}
+
+/// Returns the number in the name of a simulated node.
+pub fn node_number(name: &str) -> Option<u32> {
+    let digits = name.strip_prefix(NODE_PREFIX).filter(|digits| !digits.starts_with(['0', '+']))?;
+    digits.parse().ok()
+}
+
+/// Returns whether the simulation made this node.
+pub fn is_simulated(node: &Value) -> bool {
+    let name = Meta::of(node).name();
+    node_number(name).is_some() && node.str_at(&["spec", "providerID"]).is_some_and(|id| id == provider_id(name))
+}
 
 /// Returns whether a node is simulated, or was before it was deleted.
 pub(super) async fn has_node(nodes: &Lister, name: &str) -> Result<bool, Status> {
