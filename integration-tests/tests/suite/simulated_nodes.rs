@@ -224,7 +224,8 @@ fn pods_wait_for_what_they_refer_to() {
         pod(server, "web", &[], json!({"containers": [{"name": "c", "image": "i", "env": env}], "volumes": volumes}));
     says(server, &web, ("PodScheduled", "message"), r#"0/1 nodes are available: persistentvolumeclaim "d" not found."#);
     let claim = |name: &str, class: Value| {
-        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "storageClassName": class});
+        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
+            "storageClassName": class});
         server.made(&format!("{CORE}/persistentvolumeclaims"), json!({"metadata": {"name": name}, "spec": spec}));
         format!("{CORE}/persistentvolumeclaims/{name}")
     };
@@ -243,10 +244,12 @@ fn pods_wait_for_what_they_refer_to() {
     [&web, &data].into_iter().for_each(|path| delete(server, path));
     is_gone(server, &volume);
 
-    let class = json!({"metadata": {"name": "late"}, "provisioner": "example.com/none", "volumeBindingMode": "WaitForFirstConsumer"});
+    let class = json!({"metadata": {"name": "late"}, "provisioner": "example.com/none",
+        "volumeBindingMode": "WaitForFirstConsumer"});
     server.made("/apis/storage.k8s.io/v1/storageclasses", class);
     for (name, size) in [("small", "1Mi"), ("large", "9Gi"), ("right", "2Gi")] {
-        let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": size}, "storageClassName": "late", "hostPath": {"path": "/x"}});
+        let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": size},
+            "storageClassName": "late", "hostPath": {"path": "/x"}});
         server.made("/api/v1/persistentvolumes", json!({"metadata": {"name": name}, "spec": spec}));
     }
     let late = claim("late", json!("late"));
@@ -271,7 +274,8 @@ fn nodes_fail_and_follow_the_flag() {
         is_ready(server, &path);
         path
     };
-    let hasty = json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 0}]);
+    let hasty = json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute",
+        "tolerationSeconds": 0}]);
     let (evicted, kept) = (on(&server, "evicted", 1, hasty), on(&server, "kept", 1, Value::Null));
     let (second, third) = (on(&server, "second", 2, Value::Null), on(&server, "third", 3, Value::Null));
     let one = format!("{NODES}/simulated-node-1");
@@ -288,8 +292,8 @@ fn nodes_fail_and_follow_the_flag() {
     server.kill();
     server.set_arguments(&["--simulate-nodes=2"]);
     server.run();
-    is_gone(&server, &third);
     assert_eq!(list(&server, NODES).len(), 2);
+    is_gone(&server, &third);
     ["a", "b", "c"].into_iter().for_each(|name| drop(on(&server, name, 2, Value::Null)));
     let addresses: BTreeSet<String> =
         list(&server, PODS).iter().map(|pod| pod["status"]["podIP"].to_string()).collect();

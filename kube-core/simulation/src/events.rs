@@ -31,10 +31,8 @@ impl Allowance {
     pub(crate) fn take(&self) -> bool {
         let (mut full, now) = (lock(&self.0), Instant::now());
         let next = (*full).max(now) + REFILL;
-        let is_allowed = next <= now + REFILL * BURST;
-        if is_allowed {
-            *full = next;
-        }
-        is_allowed
+        // A refusal counts too, so that a burst costs the same however long it takes.
+        *full = next.min(now + REFILL * (BURST + BURST / 10));
+        next <= now + REFILL * BURST
     }
 }

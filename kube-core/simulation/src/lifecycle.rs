@@ -143,7 +143,7 @@ impl Lifecycle {
         let stored = self.nodes.value_in_store("", node).await?;
         match (taints, stored) {
             (None, None) => self.remove(key, pod, "DeletionByPodGC", "PodGC: node no longer exists").await,
-            (Some(taints), Some(node)) if taints.iter().all(|(t, _)| items(&node, &["spec", "taints"]).contains(t)) => {
+            (Some(taints), Some(now)) if taints.iter().all(|(t, _)| items(&now, &["spec", "taints"]).contains(t)) => {
                 let message = format!("Marking for deletion Pod {}/{}", key.namespace, key.name);
                 self.events.make(&about("Pod", &pod), "Normal", "TaintManagerEviction", &message).await;
                 self.remove(key, pod, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint").await

@@ -74,14 +74,14 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, count: u32
             }
         });
     let (this, queue) = (&this, &queue);
-    let register = move |number| async move {
+    let attempt = move |step| async move {
         // A refusal, by a webhook for instance, must not keep the server from becoming ready.
-        if this.register(number).await.is_err() {
-            queue.add(Step::Register(number));
+        if this.clone().sync(step).await.is_err() {
+            queue.add(step);
         }
     };
     let registered = async move {
-        stream::iter(1..=count).for_each_concurrent(WORKERS, register).await;
+        stream::iter(this.first_steps()).for_each_concurrent(WORKERS, attempt).await;
         work(this, queue, ready, Nodes::sync).await;
     };
     sources.run(registered).await;
@@ -97,6 +97,16 @@ fn key_of(number: u32) -> Key {
 }
 
 impl Nodes {
+    /// Returns the steps after which exactly the wanted nodes exist.
+    fn first_steps(&self) -> Vec<Step> {
+        let mut steps: Vec<Step> = (1..=self.count).map(Step::Register).collect();
+        if let Ok(snapshot) = self.nodes.cache().synced() {
+            let numbers = self.nodes.objects(&snapshot, "").flatten().filter_map(|node| node_number(node.name()));
+            steps.extend(numbers.filter(|number| *number > self.count).map(Step::Report));
+        }
+        steps
+    }
+
     async fn sync(self: Arc<Self>, step: Step) -> Result<Outcome, Status> {
         let number = match step {
             Step::Register(number) => return self.register(number).await,

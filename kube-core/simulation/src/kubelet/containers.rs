@@ -176,7 +176,12 @@ impl Step<'_> {
             }
         }
         if is(status, "running") {
-            status.set(&["ready"], !(role == Role::Main && self.behavior.is_unready));
+            let is_unready = role == Role::Main && self.behavior.is_unready;
+            status.set(&["ready"], !is_unready);
+            if is_unready {
+                let message = "Readiness probe failed: the annotation simulation.test/ready is false";
+                self.report.warnings.push(("Unhealthy", message.to_owned()));
+            }
             // A resize is granted at once.
             status.set(&["resources"], container.get("resources").cloned().unwrap_or_else(Value::object));
             if let Some(requests) = container.at(&["resources", "requests"]) {

@@ -43,7 +43,7 @@ impl<'a> Reference<'a> {
     /// Reads the reference in this member of a volume or a variable, if there is one.
     fn read(holder: &'a Value, member: &str, resource: &'static str) -> Option<Self> {
         let source = holder.get(member).filter(|source| !flag(source, &["optional"]))?;
-        let name = source.str_at(&["secretName"]).or(source.str_at(&["name"]))?;
+        let name = ["secretName", "name"].into_iter().find_map(|member| source.str_at(&[member]))?;
         let keys = items(source, &["items"]).iter().chain([source]).filter_map(|item| item.str_at(&["key"]));
         Some(Reference { resource, name, keys: keys.collect() })
     }

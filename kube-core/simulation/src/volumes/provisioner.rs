@@ -102,8 +102,9 @@ impl Provisioner {
         let Some(class) = self.claims.class_of(&claim) else { return Ok(Outcome::Retry) };
         let name = format!("pvc-{}", Meta::of(&claim).uid());
         let asked = |path: &[&str]| claim.at(path).cloned();
+        let annotations = object! { PROVISIONED_BY => PROVISIONER };
         let volume = object! {
-            "metadata" => object! { "name" => name.as_str(), "annotations" => object! { PROVISIONED_BY => PROVISIONER } },
+            "metadata" => object! { "name" => name.as_str(), "annotations" => annotations },
             "spec" => object! {
                 "capacity" => object! { "storage" => asked(&["spec", "resources", "requests", "storage"]) },
                 "accessModes" => asked(&["spec", "accessModes"]), "volumeMode" => asked(&["spec", "volumeMode"]),
