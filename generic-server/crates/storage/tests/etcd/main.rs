@@ -168,6 +168,10 @@ async fn one_of_three_members_may_die() {
             expect.push(key);
         }
         server.restart().await;
+        // Until it has rejoined, the next death would be that of two members.
+        let alone = connect(&server.url()).await;
+        create_in_the_end(&alone, &format!("/rejoined/{round}")).await;
+        alone.close().await;
     }
     for (recorder, _watch) in &watches {
         assert_eq!(keys(recorder, expect.len()).await, expect);
