@@ -1,0 +1,1 @@
+"""Compares the verdicts of `kube-apiserver validate` with those of `kubectl apply` on the stock Go server."""

@@ -1,0 +1,98 @@
+"""Compares the verdicts of `kube-apiserver validate` with those of `kubectl apply` on the stock Go server."""
+
+import argparse
+import json
+import random
+import subprocess
+import sys
+from collections import Counter, defaultdict
+from pathlib import Path
+
+from chaos.seeds import ISOLATE, TESTS
+
+from . import cluster, corpus
+from .corpus import Document
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Parses the command line."""
+    parser = argparse.ArgumentParser(prog="agreement", description=__doc__)
+    add = parser.add_argument
+    add("server", type=Path, help="this project's kube-apiserver")
+    add("sources", type=Path, nargs="+", help="directories with manifests")
+    add("--out", type=Path, required=True, help="for the bundles and the Go server's verdicts, which later runs reuse")
+    add("--per-source", type=int, default=1000, help="read no further file of a source after this many documents")
+    add("--seed", type=int, default=1)
+    add("--peers", type=Path, help=argparse.SUPPRESS)
+    return parser.parse_args()
+
+
+def write_bundles(arguments: argparse.Namespace) -> None:
+    """Writes each bundle as a directory with a file for each document, and beside it the Go server's verdicts."""
+    rng = random.Random(arguments.seed)
+    documents = [each for source in arguments.sources for each in corpus.read(source, arguments.per_source, rng)]
+    for number, bundle in enumerate(corpus.bundles(documents)):
+        # What other documents need stays whole.
+        used = {each.type for each in bundle}
+        whole = [each for each in bundle if each.defines in used or each.type == ("", "Namespace")]
+        variants = whole + [corpus.broken(each, rng) for each in bundle if each not in whole]
+        variants = list({each.identity: each for each in variants}.values())
+        write_bundle(arguments.out / f"original-{number}", bundle, arguments.peers)
+        write_bundle(arguments.out / f"broken-{number}", variants, arguments.peers)
+
+
+def write_bundle(directory: Path, bundle: list[Document], peers: Path) -> None:
+    """Writes one bundle, unless an earlier run did."""
+    if directory.with_suffix(".json").exists():
+        return
+    directory.mkdir(parents=True, exist_ok=True)
+    files = {directory / f"{number:05}.yaml": document for number, document in enumerate(bundle)}
+    for file, document in files.items():
+        file.write_text(document.text)
+    refused = cluster.refusals(files, peers)
+    verdicts = {file.name: {"source": each.source, "error": refused.get(file.name)} for file, each in files.items()}
+    directory.with_suffix(".json").write_text(json.dumps(verdicts, indent=1))
+    print(f"{directory.name}: the Go server refuses {len(refused)} of {len(files)}", flush=True)
+
+
+def compare(server: Path, directory: Path) -> Counter[str]:
+    """Validates a bundle, prints each difference, and counts the verdicts."""
+    theirs = json.loads(directory.with_suffix(".json").read_text())
+    # Files in a directory could be skipped as other tools' configuration.
+    command = [str(server.resolve()), "validate", "--kubernetes-version=1.34", "--output=json", *theirs]
+    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
+    if done.returncode not in (0, 1):
+        sys.exit(f"{directory}: exit status {done.returncode}: {done.stderr}")
+    report = json.loads(done.stdout)
+    verdicts = {document["file"]: document["verdict"] for document in report["documents"]}
+    findings = defaultdict(list)
+    for finding in report["findings"]:
+        if finding["severity"] != "warning":
+            findings[finding["file"]].append(f"{finding['rule']}: {finding['field']}: {finding['message']}")
+    counts: Counter[str] = Counter()
+    for file, verdict in theirs.items():
+        ours, go = verdicts.get(file, "invalid"), "refused" if verdict["error"] else "applied"
+        counts[f"{go}, {ours}"] += 1
+        if (ours == "invalid") != (go == "refused"):
+            print(f"{directory / file} from {verdict['source']}: {go}, {ours}")
+            print(f"    Go: {verdict['error']}", *(f"    ours: {each[:400]}" for each in findings[file]), sep="\n")
+    return counts
+
+
+def main() -> int:
+    """Returns the exit status."""
+    arguments = parse_arguments()
+    arguments.out = arguments.out.resolve()
+    if not arguments.peers:
+        peers = subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
+        return subprocess.call([*ISOLATE, sys.executable, "-B", "-m", "agreement", *sys.argv[1:], f"--peers={peers}"])
+    write_bundles(arguments)
+    for kind in ("original", "broken"):
+        bundles = sorted(arguments.out.glob(f"{kind}-*.json"))
+        counts = sum((compare(arguments.server, file.with_suffix("")) for file in bundles), Counter[str]())
+        print(f"{counts.total()} {kind} documents:", "; ".join(f"{n} {name}" for name, n in sorted(counts.items())))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
