@@ -2,7 +2,7 @@
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
-.PHONY: public-api
+.PHONY: public-api agreement
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -158,6 +158,11 @@ differential-short: deps
 compare: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
 	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --families=scenarios $(ARGS)
+
+# Compares the verdicts of `validate` with those of the stock server, on the manifests in the directories SOURCES.
+agreement: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
 
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.

@@ -15,7 +15,25 @@ CRD = "CustomResourceDefinition"
 # These decide about other objects. Only the last bundle has them, so that they do not hide every other verdict.
 GOVERNING = {"LimitRange", "ResourceQuota", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"}
 BUNDLES = 4
-VALUES: list[Any] = ["", "Not valid!", "a" * 300, "1", "-1", "a.b", "*", "/a", -1, 0, 70000, 2**40, 1.5, True, None, [], {}]
+VALUES: list[Any] = [
+    "",
+    "Not valid!",
+    "a" * 300,
+    "1",
+    "-1",
+    "a.b",
+    "*",
+    "/a",
+    -1,
+    0,
+    70000,
+    2**40,
+    1.5,
+    True,
+    None,
+    [],
+    {},
+]
 
 
 @dataclass(frozen=True)
