@@ -1,6 +1,7 @@
 """The parts of the Python package that need no pytest."""
 
 import os
+import socket
 import subprocess
 import tempfile
 import unittest
@@ -104,6 +105,9 @@ class ControlPlaneTest(unittest.TestCase):
 
     def test_kubeconfigs_nest_and_are_undone(self) -> None:
         self.enterContext(mock.patch.dict(os.environ, KUBERNETES_SERVICE_HOST="127.0.0.1", HELM_KUBECONTEXT="own"))
+        unused = self.enterContext(socket.socket())
+        unused.bind(("127.0.0.1", 0))
+        os.environ.update(https_proxy=f"http://127.0.0.1:{unused.getsockname()[1]}", no_proxy="example.com")
         before = dict(os.environ)
         with use_kubeconfig(self.plane.kubeconfig):
             self.assertFalse({"KUBERNETES_SERVICE_HOST", "HELM_KUBECONTEXT"} & set(os.environ))

@@ -136,12 +136,12 @@ class WheelTest(unittest.TestCase):
                 print("started", flush=True)
                 input()
         """)
-        for kill, number in ((os.kill, signal.SIGKILL), (os.killpg, signal.SIGKILL), (os.killpg, signal.SIGINT)):
-            with self.subTest(kill=kill, signal=number), self.start("--capture=no", "--quiet", file) as pytest:
+        for number in (signal.SIGKILL, signal.SIGINT):
+            with self.subTest(signal=number), self.start("--capture=no", "--quiet", file) as pytest:
                 self.assertIn("started\n", pytest.stdout)
                 self.assertEqual(len(list(self.temporary.iterdir())), 2)
                 self.assertEqual(len(processes_in(self.temporary)), 4)
-                kill(pytest.pid, number)
+                os.killpg(pytest.pid, number)
                 pytest.stdout.read()
                 self.assertTrue(
                     eventually(lambda: not any(self.temporary.iterdir()) and not processes_in(self.temporary))

@@ -15,6 +15,7 @@ import yaml
 from .api import Api
 from .manifests import CRD, Source, apply, read
 from .process import Server, binary
+from .waiting import eventually
 
 if TYPE_CHECKING:
     from kubernetes.client import ApiClient
@@ -143,8 +144,13 @@ class ControlPlane:
 
     def service_account_kubeconfig(self, namespace: str, name: str) -> Path:
         """Returns the kubeconfig of an existing service account, with its namespace as the default."""
-        path = f"/api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts/{quote(name, safe='')}/token"
-        issued = self.request("POST", path, {"spec": {"expirationSeconds": TOKEN_SECONDS}})
+        accounts = f"/api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts"
+        if name == "default":
+            # A controller creates it shortly after its namespace.
+            eventually(lambda: self.get(f"{accounts}?fieldSelector=metadata.name=default")["items"], timeout=10)
+        issued = self.request(
+            "POST", f"{accounts}/{quote(name, safe='')}/token", {"spec": {"expirationSeconds": TOKEN_SECONDS}}
+        )
         return self._api.write_kubeconfig({"token": issued["status"]["token"]}, namespace)
 
     def refusals(self) -> list[Refusal]:

@@ -1,6 +1,7 @@
 """Points the clients of this process, and of its children, at a kubeconfig."""
 
 import contextlib
+import importlib
 import os
 import sys
 from collections.abc import Iterator
@@ -16,15 +17,22 @@ LIBRARIES = ("kubernetes", "kubernetes.aio", "kubernetes_asyncio")
 def use_kubeconfig(path: str | os.PathLike[str]) -> Iterator[None]:
     """Makes a kubeconfig the default of kubectl, Helm, kopf and the official client, for all threads."""
     path = Path(path).absolute()
+    with contextlib.suppress(ImportError):
+        importlib.import_module("kubernetes.config")
+    # Unlike Go's clients, Python's use a proxy even for the loopback address.
+    direct = ",".join(filter(None, [os.environ.get("no_proxy") or os.environ.get("NO_PROXY"), "127.0.0.1"]))
     variables = {"KUBECONFIG": str(path), "KUBECACHEDIR": str(path.parent / "cache")}
+    if not direct.startswith("*,"):
+        variables["no_proxy"] = direct
     names = [*variables, *(name for name in os.environ if name.startswith(OVERRIDES))]
     environment = {name: os.environ.pop(name) for name in names if name in os.environ}
     defaults = {holder: holder._default for holder in default_holders()}
     try:
         os.environ.update(variables)
         reset_libraries({})
-        if official := sys.modules.get("kubernetes.config"):
-            official.load_kube_config(str(path))
+        # Without the official client, that name may be a project's directory of manifests.
+        if load := getattr(sys.modules.get("kubernetes.config"), "load_kube_config", None):
+            load(str(path))
         yield
     finally:
         for name in variables:
