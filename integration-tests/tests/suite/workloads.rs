@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use integration_tests::Server;
+use integration_tests::{Server, send};
 use serde_json::{Value, json};
 
+const SNAPSHOT: &str = "/debug/storage/snapshot";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
@@ -103,6 +104,11 @@ impl Cluster {
         let events = format!("/api/v1/namespaces/default/events?fieldSelector=involvedObject.name%3D{name}");
         self.shows(&events, json!({"items": [event]}));
     }
+
+    fn never_told(&self, reason: &str) {
+        let events = self.get(&format!("/api/v1/namespaces/default/events?fieldSelector=reason%3D{reason}"));
+        assert_eq!(events["items"], json!([]));
+    }
 }
 
 /// Returns whether `found` has the members of `expected`, and a match for each item of its lists.
@@ -198,16 +204,21 @@ fn replica_sets_adopt_release_and_retry() {
     cluster.lists(PODS, "web", "/metadata/name", json!(names));
     cluster.patch(&format!("{PODS}/{}", names[0]), json!({"metadata": {"labels": {"app": "other"}}}));
     cluster.lists(PODS, "other", "/metadata/ownerReferences", json!([null]));
-    cluster.runs("web", json!(["one", "one", "one"]));
+    let saved = cluster.runs("web", json!(["one", "one", "one"]));
+    let snapshot = cluster.0.request("GET", SNAPSHOT, None).body;
 
-    // A crash while pods are created leaves none too many.
+    // Neither a crash while pods are created nor a restore leaves one too many.
     cluster.patch(&heir, json!({"spec": {"replicas": 40}}));
     cluster.until(PODS, &json!("more pods"), |list| list["items"].as_array().expect("a list").len() > 4);
     cluster.0.kill();
     cluster.0.run();
     cluster.reports(&heir, json!({"replicas": 40, "readyReplicas": 40}));
-    let deletions = cluster.get("/api/v1/namespaces/default/events?fieldSelector=reason%3DSuccessfulDelete");
-    assert_eq!(deletions["items"], json!([]));
+    cluster.never_told("SuccessfulDelete");
+    assert_eq!(send(cluster.0.port(), "PUT", SNAPSHOT, "", &snapshot).expect("an answer").status, 200);
+    cluster.lists(PODS, "web", "/metadata/name", saved.iter().map(name).collect());
+    cluster.patch(&heir, json!({"spec": {"replicas": 4}}));
+    cluster.reports(&heir, json!({"replicas": 4, "readyReplicas": 4}));
+    cluster.never_told("SuccessfulDelete");
 }
 
 #[test]
@@ -331,6 +342,7 @@ fn cron_jobs_catch_up_once() {
         cluster.patch(&format!("{yearly}/status"), json!({"status": {"lastScheduleTime": "2001-01-01T00:00:00Z"}}));
     };
     rewind();
+    cluster.patch(&yearly, json!({"metadata": {"labels": {"changed": "meanwhile"}}}));
     let status = cluster.shows(&yearly, json!({"status": {"active": [{"kind": "Job"}]}}))["status"].clone();
     assert!(status["lastScheduleTime"].as_str().unwrap().ends_with("-12-31T15:00:00Z"), "{status}");
     let first = status["active"][0]["name"].as_str().unwrap();
@@ -344,4 +356,5 @@ fn cron_jobs_catch_up_once() {
     cluster.tells("yearly", json!({"message": format!("Deleted job {first}")}));
     cluster.until(&yearly, &json!("a success"), |found| found["status"]["lastSuccessfulTime"].is_string());
     cluster.lists(JOBS, "yearly", "/metadata/name", json!([]));
+    cluster.never_told("UnexpectedJob");
 }

@@ -120,9 +120,14 @@ impl Owner {
         Ok(found.controlled)
     }
 
-    /// Reads the workload again. An orphan may be one because the workload has been deleted since the sync began.
+    /// Returns what has the workload's name now, or null.
+    pub(super) async fn read_again(&self) -> Result<Value, Status> {
+        Ok(objects::read(self.context(), self.kind.names().resource, &self.key).await?.unwrap_or_default())
+    }
+
+    /// Returns whether it may adopt. An orphan may be one because the workload has been deleted since the sync began.
     async fn is_still_alive(&self) -> Result<bool, Status> {
-        let current = objects::read(self.context(), self.kind.names().resource, &self.key).await?.unwrap_or_default();
+        let current = self.read_again().await?;
         Ok(Meta::of(&current).uid() == self.meta().uid() && !Meta::of(&current).is_terminating())
     }
 

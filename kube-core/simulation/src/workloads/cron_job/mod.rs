@@ -35,8 +35,23 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     let trimmed = run.trim(&jobs).await;
     let Run { mut status, active, .. } = run;
     status.set(&["active"], active);
-    let written = owner.write_status(status).await;
+    let written = record(owner, status).await;
     started.and(trimmed).and(written)
+}
+
+/// Writes the status, also if the rest of the CronJob has just been changed. It says which Jobs were started and
+/// deleted, and the next sync would otherwise warn of them.
+async fn record(owner: &mut Owner, status: Value) -> Result<(), Status> {
+    let written = owner.write_status(status.clone()).await;
+    if !written.as_ref().is_err_and(Status::is_conflict) {
+        return written;
+    }
+    let current = owner.read_again().await?;
+    if Meta::of(&current).uid() != owner.meta().uid() || current.get("status") != owner.object.get("status") {
+        return written;
+    }
+    owner.object = current;
+    owner.write_status(status).await
 }
 
 impl Run<'_> {
