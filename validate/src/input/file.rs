@@ -1,14 +1,11 @@
 //! A file's text, and the lines and columns of its offsets.
 
-use std::{ops::Range, sync::OnceLock};
+use std::{collections::HashMap, ops::Range, sync::OnceLock};
 
 use apimachinery::codec::text;
 
 /// The distance between the offsets whose positions are kept. Lines are no guide, because one can be the whole file.
 const STRIDE: usize = 256;
-
-/// The number of leading lines in which Helm's comment is looked for.
-const HEADER_LINES: usize = 16;
 
 pub(super) struct SourceFile {
     pub(super) name: String,
@@ -17,6 +14,8 @@ pub(super) struct SourceFile {
     pub(super) text: String,
     /// The warning for bytes that were not text, and are now U+FFFD.
     pub(super) malformed: Option<String>,
+    /// Where the name of a document's template is written, by the document's start.
+    pub(super) templates: HashMap<usize, Range<usize>>,
     marks: OnceLock<Vec<Position>>,
 }
 
@@ -45,7 +44,7 @@ impl SourceFile {
             text.push('\n');
         }
         let malformed = malformed.map(|warning| warning.cause);
-        SourceFile { name, is_stdin: false, text, malformed, marks: OnceLock::new() }
+        SourceFile { name, is_stdin: false, text, malformed, templates: HashMap::new(), marks: OnceLock::new() }
     }
 
     pub(super) fn position(&self, offset: usize) -> Position {
@@ -67,12 +66,8 @@ impl SourceFile {
         document.start + text.len() - text[before..].trim_start_matches([' ', '\t']).len()
     }
 
-    /// Returns the template that Helm names in a comment before a document's content.
+    /// Returns the template that a document of Helm's output comes from.
     pub(super) fn template(&self, document: &Range<usize>) -> Option<&str> {
-        let end = self.text.floor_char_boundary(document.end.min(document.start + HEADER_LINES * STRIDE));
-        let lines = self.text[document.start..end].lines().take(HEADER_LINES).map(str::trim);
-        lines
-            .take_while(|line| line.is_empty() || line.starts_with('#'))
-            .find_map(|line| line.strip_prefix("# Source: "))
+        self.templates.get(&document.start).map(|name| &self.text[name.clone()])
     }
 }

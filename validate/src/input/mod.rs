@@ -197,7 +197,7 @@ impl Reader {
         &self.files[self.entries[origin.0].file].name
     }
 
-    /// Returns the Helm template that a document names in a leading comment.
+    /// Returns the Helm template that a document comes from.
     pub(crate) fn template(&self, origin: Origin) -> Option<&str> {
         let entry = &self.entries[origin.0];
         self.files[entry.file].template(&entry.range)
@@ -229,6 +229,7 @@ impl Reader {
         }
         let room = MAX_DOCUMENTS.saturating_sub(self.entries.len());
         let pieces = split::pieces(&file.text, room).ok_or_else(|| InputError::TooMany(candidate.name()))?;
+        file.templates = pieces.iter().filter_map(|piece| Some((piece.range.start, piece.template.clone()?))).collect();
         let mut objects = Vec::new();
         for piece in &pieces {
             total += parse::objects(&file, piece, &mut objects, room);

@@ -175,7 +175,8 @@ fn syntax_error(file: &SourceFile, range: &Range<usize>, error: &YamlError) -> (
         let message = "found a NUL byte: the file is binary, or UTF-16 without a byte order mark; save it as UTF-8";
         return (range.start + at, message.to_owned());
     }
-    if text.trim_start().strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'))
+    let start = text.trim_start();
+    if (start.starts_with("//") || start.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"')))
         && let Err(error) = json::decode(text.as_bytes())
     {
         let offset = if let JsonError::Invalid { offset, .. } = error { range.start + offset } else { last };
@@ -194,7 +195,13 @@ fn syntax_error(file: &SourceFile, range: &Range<usize>, error: &YamlError) -> (
     let is_about_tabs = problem.contains("tab ") || problem.contains("cannot start any token");
     let found = if is_about_tabs { outline::syntax_error(text) } else { outline::syntax_error(&outline::mended(text)) };
     let offset = found.map_or_else(|| file.offset_of_line(range, line), |at| (range.start + at).min(last));
-    let hint = if text.contains("{{") { " (if this is a template, validate its output instead)" } else { "" };
+    let hint = if is_about_tabs && (file.text[..offset].ends_with('\t') || file.text[offset..].starts_with('\t')) {
+        " (indent with spaces, not tabs)"
+    } else if text.contains("{{") {
+        " (if this is a template, validate its output instead)"
+    } else {
+        ""
+    };
     (offset, format!("invalid YAML: {problem}{hint}"))
 }
 

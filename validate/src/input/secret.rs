@@ -83,7 +83,7 @@ impl Words {
 pub(super) fn without_character(message: &str) -> String {
     let parts = message.split_once("invalid character '").and_then(|(before, rest)| {
         let (character, after) = rest.split_once("' ")?;
-        (!character.starts_with(['{', '}', '[', ']', ',', ':', '"'])).then_some((before, after))
+        (!character.starts_with(['{', '}', '[', ']', ',', ':', '"', '/'])).then_some((before, after))
     });
     parts.map_or_else(|| message.to_owned(), |(before, after)| format!("{before}invalid character {after}"))
 }

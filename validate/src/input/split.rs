@@ -6,16 +6,22 @@ use std::ops::Range;
 
 use serde::de::IgnoredAny;
 
+/// How Helm begins the comment that names a document's template.
+const SOURCE: &str = "# Source: ";
+
 /// The text of one document.
 pub(super) struct Piece {
     pub(super) range: Range<usize>,
     /// The offset of a line that begins with three dashes and goes on, which kubectl refuses.
     pub(super) bad_separator: Option<usize>,
+    /// The name in Helm's comment before it.
+    pub(super) template: Option<Range<usize>>,
 }
 
 /// Returns the documents that have more than comments, or `None` if there are more than `max`.
 pub(super) fn pieces(text: &str, max: usize) -> Option<Vec<Piece>> {
-    let mut splitter = Splitter { text, max, pieces: Vec::new(), start: 0, content: None, bad_separator: None };
+    let mut splitter =
+        Splitter { text, max, pieces: Vec::new(), start: 0, content: None, bad_separator: None, template: None };
     let (mut end, mut follows_brace) = (0, false);
     for whole in text.split_inclusive('\n') {
         end += whole.len();
@@ -32,6 +38,9 @@ pub(super) fn pieces(text: &str, max: usize) -> Option<Vec<Piece>> {
                 splitter.close(end - whole.len(), start)?;
             }
             splitter.bad_separator.get_or_insert(start);
+        } else if splitter.content.is_none() && trimmed.len() < 1024 && line.starts_with(SOURCE) {
+            splitter.template = Some(start + SOURCE.len()..start + trimmed.len()).filter(|name| name.start < name.end);
+            continue;
         } else if is_blank(line) || splitter.content.is_none() && (trimmed == "..." || line.starts_with('%')) {
             continue;
         } else if follows_brace && line.starts_with('{') && splitter.json_start().is_some() {
@@ -58,6 +67,7 @@ struct Splitter<'a> {
     /// Its first line that is not a comment.
     content: Option<usize>,
     bad_separator: Option<usize>,
+    template: Option<Range<usize>>,
 }
 
 impl Splitter<'_> {
@@ -83,13 +93,16 @@ impl Splitter<'_> {
         if self.content.take().is_some() {
             self.push(end)?;
         }
+        // Helm copies a file of CRDs as it is, so one comment stands for all its documents.
+        self.template.take_if(|name| !self.text[name.clone()].contains("/crds/"));
         self.start = next;
         Some(())
     }
 
     fn push(&mut self, end: usize) -> Option<()> {
         let start = end - self.text[self.start..end].trim_start_matches('\u{feff}').len();
-        self.pieces.push(Piece { range: start..end, bad_separator: self.bad_separator.take() });
+        let (bad_separator, template) = (self.bad_separator.take(), self.template.clone());
+        self.pieces.push(Piece { range: start..end, bad_separator, template });
         (self.pieces.len() <= self.max).then_some(())
     }
 }

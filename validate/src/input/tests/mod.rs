@@ -66,7 +66,8 @@ fn mistakes_spare_other_documents() {
     for (text, expected) in [
         ("a: 1\n b: 2", "5:3 |invalid YAML: mapping values are not allowed in this context"),
         ("a:\n  b: 1\n c: 2", "6:2 |invalid YAML: did not find expected key"),
-        ("a:\n\tb: 1", "5:2 |invalid YAML: found character that cannot start any token"),
+        ("a:\n\tb: 1", "5:2 |invalid YAML: found character that cannot start any token (indent with spaces, not tabs)"),
+        ("// a\n{\"a\": 1,\n\"b\": 2}", "4:1 |invalid JSON: invalid character '/' looking for beginning of value"),
         ("a: 1\nb: \"x\nc: 2", "5:4 |invalid YAML: found unexpected end of stream"),
         ("a: 1\nb: *c", "5:1 |invalid YAML: unknown anchor"),
         ("a: 1\nb: .inf", "5:1 |invalid YAML: unsupported value: +Inf"),
@@ -145,6 +146,16 @@ spec:
         let found = read(text, &[finding(Rule::Validation, field, message)]);
         assert_eq!(found[0].split(' ').next(), Some(expected), "{field}");
     }
+}
+
+#[test]
+fn helms_comment_names_the_template() {
+    let text = "---\n# Source: a/crds/b.yaml\n---\nb: 1\n---\nb: 2\n---\n# Source: a/templates/c.yaml\n# c\nc: 1\n\
+                # Source: late\n---\nd: 1\n";
+    let mut reader = Reader::default();
+    let refused = reader.read_bytes("a", text.as_bytes()).unwrap().refused;
+    let templates: Vec<_> = refused.iter().map(|outcome| reader.template(outcome.origin)).collect();
+    assert_eq!(templates, [Some("a/crds/b.yaml"), Some("a/crds/b.yaml"), Some("a/templates/c.yaml"), None]);
 }
 
 #[test]

@@ -185,6 +185,34 @@ fn encoded(text: &str, line_end: &str, encoding: usize) -> Vec<u8> {
     }
 }
 
+fn written(choices: Vec<u8>) -> Writer {
+    let (choices, text) = (choices.into_iter(), String::new());
+    let mut writer = Writer { choices, text, keys: 0, faults: Vec::new(), duplicates: Vec::new() };
+    writer.file();
+    writer
+}
+
+/// Compares the places that are found in a file with those that the writer noted.
+fn compare(Writer { text, faults, duplicates, .. }: &Writer, file: &[u8]) -> Result<(), TestCaseError> {
+    let mut reader = Reader::default();
+    let findings: Vec<Finding> = faults.iter().map(|fault| fault.0.clone()).collect();
+    let outcomes = judged(reader.read_bytes("a", file).unwrap(), &findings);
+    let located = Locator::new(&reader, &outcomes).locate(outcomes.last().unwrap());
+
+    let (own, planted): (Vec<_>, Vec<_>) = located.iter().partition(|found| found.finding.offset.is_some());
+    let own: Vec<Position> = own.iter().map(|found| found.position.unwrap()).collect();
+    prop_assert_eq!(&own, duplicates, "\n{}", text);
+    prop_assert_eq!(planted.len(), faults.len(), "\n{}", text);
+    for found in planted {
+        let at = faults[found.message.parse::<usize>().unwrap()].1;
+        prop_assert_eq!(found.position, Some(at), "{}\n{}", found.field, text);
+        let written: String = text.lines().nth(at.line - 1).unwrap().chars().skip(at.column - 1).collect();
+        let marked = &found.excerpt.as_ref().unwrap().marked;
+        prop_assert!(!marked.is_empty() && written.starts_with(marked), "{:?}\n{}", marked, text);
+    }
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -194,26 +222,16 @@ proptest! {
         line_end in prop::sample::select(&["\n", "\r\n", "\r"][..]),
         encoding in 0..4_usize,
     ) {
-        let (choices, text) = (choices.into_iter(), String::new());
-        let mut writer = Writer { choices, text, keys: 0, faults: Vec::new(), duplicates: Vec::new() };
-        writer.file();
-        let Writer { text, faults, duplicates, .. } = writer;
+        let writer = written(choices);
+        compare(&writer, &encoded(&writer.text, line_end, encoding))?;
+    }
+}
 
-        let mut reader = Reader::default();
-        let input = reader.read_bytes("a", &encoded(&text, line_end, encoding)).unwrap();
-        let findings: Vec<Finding> = faults.iter().map(|fault| fault.0.clone()).collect();
-        let outcomes = judged(input, &findings);
-        let located = Locator::new(&reader, &outcomes).locate(outcomes.last().unwrap());
-
-        let (own, planted): (Vec<_>, Vec<_>) = located.iter().partition(|found| found.finding.offset.is_some());
-        prop_assert_eq!(own.iter().map(|found| found.position.unwrap()).collect::<Vec<_>>(), duplicates, "\n{}", text);
-        prop_assert_eq!(planted.len(), faults.len(), "\n{}", text);
-        for found in planted {
-            let at = faults[found.message.parse::<usize>().unwrap()].1;
-            prop_assert_eq!(found.position, Some(at), "{}\n{}", found.field, text);
-            let written: String = text.lines().nth(at.line - 1).unwrap().chars().skip(at.column - 1).collect();
-            let marked = &found.excerpt.as_ref().unwrap().marked;
-            prop_assert!(!marked.is_empty() && written.starts_with(marked), "{:?}\n{}", marked, text);
-        }
+#[test]
+fn the_comparison_notices_a_shift() {
+    let writer = written(Vec::new());
+    assert!(compare(&writer, writer.text.as_bytes()).is_ok());
+    for shifted in [format!("\n{}", writer.text), writer.text.replace(": 1", ":  1")] {
+        assert!(compare(&writer, shifted.as_bytes()).is_err(), "{shifted}");
     }
 }
