@@ -197,8 +197,8 @@ fn flags_change_verdicts() {
     assert_eq!(check(&(widgets("{}", "") + widget), &["--skip=CustomResourceDefinition"])["skipped"], 1);
     let service =
         "{apiVersion: v1, kind: Service, metadata: {name: a}, spec: {externalIPs: [192.0.2.1], ports: [{port: 1}]}}";
-    let flags = ["--enable-admission-plugins=DenyServiceExternalIPs", "--kubernetes-version=1.35"];
-    check(&format!("{service} # error: external IPs"), &flags);
+    let flags = ["--enable-admission-plugins=DenyServiceExternalIPs"];
+    check(&format!("{service} # error: external IPs # warning: deprecated"), &flags);
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn wrong_calls_end_with_status_2() {
         ("--feature-gates=Nonsense=true", "Nonsense"),
         ("--as-group=a", "needs --as"),
         ("--audit-log-path=log", "does not apply"),
-        ("--authorization-mode=Webhook", "webhook"),
+        ("--authorization-mode=Webhook", "Webhook"),
     ] {
         let output = run(&[("in.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: a}}")], &[argument]);
         assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &[][..]), "{argument}");

@@ -1,5 +1,7 @@
 //! Loads the objects that a cluster has before the input is applied. They are not judged.
 
+use std::sync::Arc;
+
 use apimachinery::{
     Str, Value,
     codec::json,
@@ -15,7 +17,7 @@ use super::{
     decoding,
     definitions::without_webhook,
     findings::{self, has_error},
-    order::{ADMISSION, Stage},
+    order::{Stage, configures_admission},
     unserved::{self, Unserved},
 };
 use crate::outcome::{Finding, Origin, Rule};
@@ -59,15 +61,16 @@ fn is_exported(object: &Value) -> bool {
 
 /// Returns whether other objects would be judged wrongly without this one.
 fn governs(object: &Value) -> bool {
-    matches!(Stage::of(object), Stage::Definitions | Stage::Namespaces | Stage::Limits)
-        || kind_of(object).group == ADMISSION
+    matches!(Stage::of(object), Stage::Definitions | Stage::Namespaces | Stage::Limits) || configures_admission(object)
 }
 
 impl Session<'_> {
     pub(super) async fn load(&mut self, mut context: Context) -> Result<(), Status> {
         let kind = kind_of(&context.value);
         // The store reads versions that are no longer served.
-        let other = || self.cluster.versions_of(&kind.group_kind()).pop().filter(|_| is_exported(&context.value));
+        let is_readable =
+            |entry: &Arc<TableEntry>| is_exported(&context.value) || entry.row.built_in && !governs(&context.value);
+        let other = || self.cluster.versions_of(&kind.group_kind()).into_iter().find(is_readable);
         let Some(entry) = self.cluster.entry(&kind).or_else(other) else {
             if governs(&context.value) {
                 let (Unserved::Other(finding) | Unserved::WithoutDefinition(finding)) =
@@ -122,7 +125,7 @@ impl Session<'_> {
             _ => entry.row.built_in && entry.row.kind == "Service",
         };
         let mut findings = Vec::new();
-        if needs_request || !is_exported(&object) {
+        if kind_of(&object).version == entry.row.version && (needs_request || !is_exported(&object)) {
             if governs(&object) {
                 findings = decoding::check(&entry.row, &mut object);
             }

@@ -10,7 +10,7 @@ use registry::{printer::items, resource::Resource};
 
 use super::{
     findings::unchecked,
-    order::{ADMISSION, Stage, defined_kind},
+    order::{ADMISSION, Stage, configures_admission, defined_kind},
 };
 use crate::outcome::{Finding, Origin, Rule};
 
@@ -38,7 +38,8 @@ impl Gaps {
             }
             Stage::Namespaces => self.namespaces.entry(meta.name().to_owned()).or_default().push(finding),
             Stage::Limits => self.namespaces.entry(meta.namespace().to_owned()).or_default().push(finding),
-            _ if kind.group == ADMISSION => {
+            // A binding without its policy does nothing.
+            _ if configures_admission(object) && (policy.is_some() || !kind.kind.ends_with("Binding")) => {
                 let of_policy = items(policy.unwrap_or(object), &["spec", "matchConstraints", "resourceRules"]);
                 let of_webhooks = items(object, &["webhooks"]).iter().flat_map(|webhook| items(webhook, &["rules"]));
                 self.rules.push((of_policy.iter().chain(of_webhooks).cloned().collect(), finding));

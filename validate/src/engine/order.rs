@@ -63,6 +63,14 @@ impl Stage {
     }
 }
 
+/// Returns whether an object is a policy, a binding or a webhook configuration.
+pub(super) fn configures_admission(object: &Value) -> bool {
+    let kind = kind_of(object);
+    let is_known = |end: &&str| kind.kind.ends_with(*end);
+    kind.group == ADMISSION
+        && ["AdmissionPolicy", "AdmissionPolicyBinding", "WebhookConfiguration"].iter().any(is_known)
+}
+
 /// Returns the kind that a CRD defines.
 pub(super) fn defined_kind(definition: &Value) -> GroupKind {
     let text = |path: &[&str]| definition.str_at(path).unwrap_or_default();

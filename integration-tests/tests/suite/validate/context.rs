@@ -82,6 +82,9 @@ fn updates_follow_kubectl_apply() {
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: a}, immutable: true, data: {a: a}}
 ---
+{apiVersion: apps/v1beta2, kind: DaemonSet, metadata: {name: a}, spec: {selector: {matchLabels: {a: a}},
+  template: {metadata: {labels: {a: a}}, spec: {containers: [{name: a, image: a}]}}}}
+---
 {apiVersion: v1, kind: Secret, metadata: {name: a}, data: {'a b': ''}}
 ";
     let new = "
@@ -97,6 +100,9 @@ fn updates_follow_kubectl_apply() {
 {apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: b}]}}
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: a}, immutable: true} # error: immutable
+---
+{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: a}, spec: {selector: {matchLabels: {b: b}}, # error: immutable
+  template: {metadata: {labels: {b: b}}, spec: {containers: [{name: a, image: a}]}}}}
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: a}} # unchecked: the earlier document
 ";

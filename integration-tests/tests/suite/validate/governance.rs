@@ -50,6 +50,8 @@ fn invalid_governors_leave_nothing_valid() {
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: a}}
 ---
+{apiVersion: admissionregistration.k8s.io/v1alpha1, kind: InitializerConfiguration} # error: no such kind
+---
 {apiVersion: example.com/v1, kind: Widget, metadata: {name: a}} # error: its CustomResourceDefinition is invalid
 ---";
     let broken = policy("a", "configmaps", "validations: [{expression: '1 +'}] # error: compilation failed", "");
