@@ -23,6 +23,9 @@ use crate::{config::Config, pki::Pki};
 /// Builds the servers as a dry run does, and has them create the objects that every cluster starts with.
 pub(crate) async fn start(config: &Config) -> Result<Cluster> {
     let collector = Collector::default();
+    if !config.admission.configs.is_empty() {
+        collector.keep_managed_fields();
+    }
     let environment =
         Environment { dry_run: Some(Mutex::default()), collector: Some(collector.clone()), ..Environment::default() };
     let (pki, lifecycle) = (Pki::given(config), Lifecycle::new(config.serving.shutdown.clone()));

@@ -64,7 +64,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("allow-privileged", "true"),
     ("authorization-mode", "Node,RBAC"),
     // Reserved ranges, in which no manifest asks for an address that another Service may have got at random.
-    ("service-cluster-ip-range", "198.18.0.0/16,2001:db8::/112"),
+    ("service-cluster-ip-range", "198.18.0.0/15,2001:db8::/112"),
     // Otherwise the server opens a socket to learn its address.
     ("advertise-address", "192.0.2.1"),
     ("endpoint-reconciler-type", "none"),

@@ -22,6 +22,7 @@ use super::{
     findings::{self, error, unchecked, warning},
     merge,
     order::{RBAC, Stage, defined_kind},
+    quotas,
 };
 use crate::outcome::{Finding, Origin, Rule};
 
@@ -31,6 +32,9 @@ const SERVER_SET: [&str; 6] =
 
 /// The size that an object's annotations may have together, in bytes.
 const ANNOTATIONS_SIZE: usize = 256 << 10;
+
+/// The size in bytes up to which an object is taken to fit into the store.
+const SMALL: usize = 16 << 10;
 
 /// What has become of a document.
 #[derive(Default)]
@@ -69,7 +73,7 @@ impl Session<'_> {
         &mut self,
         entry: &TableEntry,
         object: &mut Value,
-        origin: Origin,
+        (origin, stage): (Origin, Stage),
     ) -> Result<Applied, Status> {
         let row = &entry.row;
         let mut findings = decoding::check(row, object);
@@ -88,7 +92,8 @@ impl Session<'_> {
         let is_definition = Stage::of(&sent) == Stage::Definitions;
         let existing = if is_definition && old.is_some() { self.existing(&sent).await? } else { Vec::new() };
 
-        let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), is_homeless).await?;
+        let is_dry_run = is_homeless || stage >= Stage::Others && !self.is_worth_storing(row, &sent).await?;
+        let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), is_dry_run).await?;
         found.extend(self.review_invalid(&self.user, row, &answer.notes, old.as_ref()).await);
         found.retain(|finding| !decoding::is_consequence(finding, &findings));
         findings.extend(found);
@@ -107,6 +112,16 @@ impl Session<'_> {
             }
         }
         Ok(Applied { findings, breaks, admitted, old, stored })
+    }
+
+    /// Returns whether it makes a difference to store an object that governs no other.
+    async fn is_worth_storing(&self, row: &Resource, object: &Value) -> Result<bool, Status> {
+        // Admission and the allocators read these.
+        let is_read = ["Service", "PersistentVolumeClaim", "IPAddress", "PodGroup"].contains(&row.kind.as_str());
+        // Only the store refuses an object for its size, which defaults and mutations may multiply.
+        let is_large = json::is_longer_than(object, SMALL);
+        let is_counted = row.namespaced && quotas::exist(&self.cluster, Meta::of(object).namespace()).await?;
+        Ok(is_read || is_large || is_counted || self.options.keeps_objects)
     }
 
     /// Notes the object that a document describes, and returns an error if an earlier one has.
@@ -182,9 +197,6 @@ impl Session<'_> {
             found = findings::of_answer(row, &answer);
         }
         findings.extend(found);
-        if is_dry_run && answer.result.as_ref().is_err_and(Status::is_already_exists) {
-            findings.retain(|finding| finding.rule != Rule::Validation);
-        }
         if let Some(offline) = offline.filter(|_| answer.result.is_ok()) {
             let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run };
             findings.extend(findings::of_result(&self.write(sender, entry, &offline, old).await?));

@@ -23,7 +23,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use registry::{Lister, Listers, printer::items, resource::Resource};
 use storage::{Expect, KeyValue, Store};
 
-use super::collector::{Collector, Notes};
+use super::collector::{ADMITTED, Collector, Notes};
 
 /// The characters that are escaped in a segment of a path.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':');
@@ -50,6 +50,7 @@ pub(super) struct Sender<'a> {
 
 /// The server's answer to a request.
 pub(super) struct Answer {
+    /// The body is empty for a dry run, which ends after admission.
     pub(super) result: Result<Bytes, Status>,
     /// The warnings that are not from admission.
     pub(super) warnings: Vec<String>,
@@ -138,6 +139,7 @@ impl Cluster {
         let request = http::Request::builder().method(method).uri(uri).header(CONTENT_TYPE, media);
         self.collector.begin(sender.user, sender.is_judged);
         let (result, warnings) = self.send(sender.user, request, json::encode(body).into()).await;
+        let result = result.or_else(|status| if status.is(ADMITTED) { Ok(Bytes::new()) } else { Err(status) });
         Answer { result, warnings, notes: self.collector.end() }
     }
 

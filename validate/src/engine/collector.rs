@@ -17,6 +17,9 @@ use registry::{
 /// The reason of the status that ends a write which plugins have refused. Their own are in the [`Notes`].
 pub(super) const REFUSED: &str = "RefusedByPlugins";
 
+/// The reason of the status that ends a dry run which has passed. To encode a response would only cost time.
+pub(super) const ADMITTED: &str = "AdmittedByPlugins";
+
 /// The plugins that only look at an object, and so can be asked outside a write.
 const REVIEWERS: [&str; 5] = [
     "LimitRanger",
@@ -39,6 +42,7 @@ struct State {
     is_judged: bool,
     notes: Notes,
     reviewers: Plugins,
+    keeps_managed_fields: bool,
 }
 
 /// What the plugins have said, each with its name.
@@ -62,6 +66,12 @@ impl Collector {
         self.state().reviewers = plugins.iter().filter(|(name, _)| REVIEWERS.contains(name)).cloned().collect();
         plugins.push(("Conclusion", Arc::new(Conclusion(self.clone()))));
         plugins
+    }
+
+    /// Leaves objects their managedFields, for policies that may read them. They are otherwise dropped, because nothing
+    /// else needs them and they are as large as the rest.
+    pub fn keep_managed_fields(&self) {
+        self.state().keeps_managed_fields = true;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -180,6 +190,9 @@ impl Admission for Conclusion {
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _: &mut Vec<String>) -> Result<(), Status> {
+        if !self.0.state().keeps_managed_fields {
+            object.remove_at(&["metadata", "managedFields"]);
+        }
         if self.0.is_judged(a).is_some() {
             self.0.state().notes.object = Some(object.clone());
         }
@@ -190,6 +203,9 @@ impl Admission for Conclusion {
         let Some(is_judged) = self.0.is_judged(a) else { return Ok(()) };
         let notes = &mut self.0.state().notes;
         (notes.object, notes.is_complete) = (Some(object.clone()), true);
-        if is_judged && !notes.refusals.is_empty() { Err(Status::new(403, REFUSED, "")) } else { Ok(()) }
+        if is_judged && !notes.refusals.is_empty() {
+            return Err(Status::new(403, REFUSED, ""));
+        }
+        if a.dry_run { Err(Status::new(403, ADMITTED, "")) } else { Ok(()) }
     }
 }

@@ -19,6 +19,10 @@ const MAX_MISMATCHES: usize = 100;
 
 /// Reports unknown fields and values of a wrong type. The latter are replaced, so that validation can go on.
 pub(super) fn check(row: &Resource, object: &mut Value) -> Vec<Finding> {
+    // Most documents have neither, which the decoder tells without text and defaults.
+    if row.built_in && schema::decode(&row.schema, object.clone()).is_ok_and(|(_, unknown)| unknown.is_empty()) {
+        return Vec::new();
+    }
     if let Some(unknown) = unknown_fields(row, object) {
         return unknown;
     }
@@ -45,7 +49,7 @@ fn unknown_fields(row: &Resource, object: &Value) -> Option<Vec<Finding>> {
 }
 
 /// Reads the decoder's message about an unknown field.
-pub(super) fn unknown_field(problem: &str) -> Finding {
+fn unknown_field(problem: &str) -> Finding {
     let quoted = problem.strip_prefix("unknown field ").unwrap_or_default();
     let unquoted = json::decode(quoted.as_bytes()).unwrap_or_default();
     error(Rule::UnknownField, unquoted.as_str().unwrap_or(quoted.trim_matches('"')), problem)

@@ -84,9 +84,7 @@ impl Session<'_> {
         let answer = self.cluster.create(sender, row, object).await;
         // The server's own warnings repeat those about the template.
         let mut found = findings::of_notes(row, &answer.notes);
-        if !answer.result.as_ref().is_err_and(Status::is_already_exists) {
-            found.extend(findings::of_result(&answer));
-        }
+        found.extend(findings::of_result(&answer));
         found.extend(self.review_invalid(user, row, &answer.notes, None).await);
         found.extend(self.gaps.of(row, Meta::of(object).namespace()));
         let is_refused =

@@ -20,7 +20,7 @@ use super::{
     controllers::Controllers,
     findings::{self, error, has_error},
     gaps::Gaps,
-    order::{ADMISSION, Parameters, Stage},
+    order::{ADMISSION, Parameters, Stage, configures_admission},
     services::Services,
     unserved::{self, Unserved},
     user,
@@ -57,6 +57,9 @@ pub async fn run(
     let is_default_range =
         |object: &Value| kind_of(object).kind == "ServiceCIDR" && Meta::of(object).name() == "kubernetes";
     session.services.knows_range = options.knows_service_range || all().any(is_default_range);
+    if all().any(configures_admission) {
+        session.cluster.collector.keep_managed_fields();
+    }
     session.services.hold(&session.cluster, all()).await;
     let mut documents: Vec<_> = stages.into_iter().zip(documents).collect();
     documents.sort_by_key(|(stage, _)| *stage);
@@ -169,7 +172,7 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let Some(entry) = self.cluster.entry(&kind) else { return self.judge_unserved(document, &kind).await };
-        let mut applied = self.apply(&entry, &mut document.value, origin).await?;
+        let mut applied = self.apply(&entry, &mut document.value, (origin, stage)).await?;
         applied.findings.splice(0..0, std::mem::take(&mut document.findings));
         self.relax(&mut applied.findings);
         // Neither of these keeps the object from governing others.
@@ -225,10 +228,11 @@ impl<'a> Session<'a> {
             let gaps = self.gaps.of(&entry.row, Meta::of(&document.value).namespace());
             findings.extend(gaps.into_iter().filter(|gap| gap.related != Some(document.origin)));
         }
-        if let Some(admitted) = admitted {
-            self.check_pods(&admitted, old.as_ref(), &mut findings).await?;
+        if let Some(admitted) = &admitted {
+            self.check_pods(admitted, old.as_ref(), &mut findings).await?;
         }
-        let stored = stored.and_then(|stored| json::decode(&stored).ok()).map(without_server_metadata);
+        // A CRD with a conversion webhook was judged by a dry run, which has no response.
+        let stored = stored.and_then(|stored| json::decode(&stored).ok().or(admitted)).map(without_server_metadata);
         self.conclude(document, findings, stored);
         Ok(())
     }
