@@ -38,7 +38,7 @@ fn collect(path: &str, constants: &mut BTreeSet<Constant>) {
 #[test]
 fn every_limit_is_classified() {
     let mut constants = BTreeSet::new();
-    for directory in ["aggregator", "apiextensions", "generic-server", "kube-core", "src"] {
+    for directory in ["aggregator", "apiextensions", "generic-server", "kube-core", "src", "validate"] {
         collect(directory, &mut constants);
     }
     let listed: BTreeSet<Constant> =
