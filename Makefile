@@ -2,7 +2,7 @@
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
-.PHONY: public-api agreement
+.PHONY: public-api agreement simulation simulation-short bench-simulation
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -164,6 +164,18 @@ agreement: deps
 	$(if $(SERVER),,cargo build --release)
 	$(LIFECYCLE) -m agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
 
+# Runs the same workloads on simulated nodes and under the stock controller manager and scheduler, and compares the
+# results (integration-tests/simulation/README.md). SERVER names a binary to use instead of a release build.
+simulation: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m simulation "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+
+# Tests the comparison of `make simulation`, and runs a few of its scenarios against the debug build.
+simulation-short: deps
+	$(LIFECYCLE) -m unittest discover integration-tests/simulation/tests
+	$(BUILD_DEBUG)
+	$(LIFECYCLE) -m simulation "$(TARGET)/debug/kube-apiserver" --seeds=1-2 --steps=5 $(ARGS)
+
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.
 interop: deps
@@ -192,10 +204,10 @@ docs:
 bench:
 	cargo bench --workspace
 
-# Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server
-# (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of release
-# builds.
-bench-cluster bench-scale bench-standalone: bench-%: deps
+# Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
+# nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
+# release builds.
+bench-cluster bench-scale bench-standalone bench-simulation: bench-%: deps
 	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,cargo build --release -p bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \

@@ -29,6 +29,9 @@ def parse_arguments() -> argparse.Namespace:
     add("--steps", type=int, default=12, help="the steps of a scenario (default: 12)")
     add("--at-once", type=int, default=30, help="the scenarios that share a pair of clusters (default: 30)")
     add("--repeats", type=int, default=3, help="the further runs in which a difference must show (default: 3)")
+    # The stock Job controller replaces a failed pod after ten seconds.
+    add("--patience", type=float, default=12, help="the idle seconds after which a difference counts (default: 12)")
+    add("--hand-over", action="store_true", help="at the end, swap the simulated and the stock controllers")
     add("--manager-flag", action="append", default=[], help="such as --manager-flag=--controllers=*,-job")
     add("--stock-against-stock", action="store_true", help="use the stock programs twice, to find this tool's noise")
     add("--out", type=Path, help="keep the logs and stores in this directory")
@@ -102,7 +105,8 @@ def main() -> int:
         out.mkdir(parents=True, exist_ok=True)
         own = [f"--peers={Path(peers).resolve()}", f"--out={out}", "--isolated"]
         command = [*ISOLATE, sys.executable, "-B", "-u", "-m", "simulation", *sys.argv[1:], *own]
-        return subprocess.run(command, check=False).returncode
+        # Go programs spend less CPU time with fewer collections and no idle threads.
+        return subprocess.run(command, env=os.environ | {"GOGC": "600", "GOMAXPROCS": "1"}, check=False).returncode
 
 
 if __name__ == "__main__":

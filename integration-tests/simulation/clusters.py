@@ -26,6 +26,7 @@ COLLECTIONS = {
     "Event": "/api/v1/events",
 }
 NODES = [f"simulated-node-{number}" for number in range(1, 5)]
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 PROGRAM_FLAGS = [
     "--secure-port=0",
     "--kube-api-qps=1000",
@@ -98,8 +99,25 @@ class Cluster:
     def wait_for_leaders(self) -> None:
         """Waits until the stock programs, if any, hold their leases."""
         for program in self.programs:
-            name = Path(program.arguments[0]).name
-            self.wait_for(f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}")
+            self.wait_for(f"{LEASES}/{Path(program.arguments[0]).name}")
+
+    def hand_over(self, peers: Path) -> None:
+        """Ends the stock programs, or starts them if there are none. Returns once their successors have run a pod."""
+        if self.programs:
+            while self.programs:
+                program = self.programs.pop()
+                program.end()
+                self.call("DELETE", f"{LEASES}/{Path(program.arguments[0]).name}")
+        else:
+            self.add_stock_programs(peers, [])
+            for program in self.programs:
+                program.start()
+            self.wait_for_leaders()
+        labels, spec = {"app": "probe"}, {"containers": [{"name": "app", "image": "probe"}]}
+        spec_of_probe = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}
+        self.call("POST", path_of("Deployment", "default"), {"metadata": {"name": "probe"}, "spec": spec_of_probe})
+        if not until(lambda: any("nodeName" in it["spec"] for it in self.objects("default", "Pod")), START_TIMEOUT):
+            raise SystemExit(f"{self.server.name} runs no pods after the hand-over")
 
     def wait_for(self, path: str) -> None:
         """Waits until an object exists."""

@@ -4,6 +4,7 @@ import argparse
 import tempfile
 import time
 from dataclasses import dataclass, field
+from itertools import product
 from pathlib import Path
 
 from chaos.processes import write_server_files
@@ -17,8 +18,6 @@ from .views import View, differences
 
 # The seconds without a change after which the clusters are at rest. The stock Job controller waits one second.
 REST = 1.3
-# The same while they differ.
-REST_APART = 3.0
 ROUND_TIMEOUT = 60
 # The nodes change after this many steps of each scenario.
 NODE_PERIOD = 3
@@ -44,7 +43,7 @@ class Run:
     def __init__(self, arguments: argparse.Namespace, accepted: Accepted) -> None:
         directory = Path(tempfile.mkdtemp(dir=arguments.out))
         write_server_files(directory)
-        self._accepted = accepted
+        self._accepted, self._arguments = accepted, arguments
         self._clusters = [Cluster(name, directory, arguments.server.resolve()) for name in ("ours", "stock")]
         self._clusters[1].add_stock_programs(arguments.peers, arguments.manager_flag)
         if arguments.stock_against_stock:
@@ -65,6 +64,8 @@ class Run:
                     self._round(trials, [(trials[0], step)])
             if faults := [fault for cluster in self._clusters for fault in cluster.faults()]:
                 raise SystemExit("\n".join(faults))
+            if self._arguments.hand_over:
+                self._hand_over([trial for trial in trials if not trial.has_diverged])
         finally:
             for cluster in self._clusters:
                 cluster.stop()
@@ -97,6 +98,22 @@ class Run:
             self.objects += sum(map(len, views[1].objects.values()))
             self.events += sum(map(len, views[1].events.values()))
 
+    def _hand_over(self, trials: list[Trial]) -> None:
+        """Lets each cluster's controllers give way to the other kind, which must replace no pod and no revision."""
+
+        def identities(cluster: Cluster, trial: Trial, kind: str) -> list[str]:
+            return sorted(item["metadata"]["uid"] for item in cluster.objects(trial.namespace, kind))
+
+        cases = list(product(self._clusters, trials, ["Pod", "ReplicaSet", "ControllerRevision", "Job"]))
+        before = [identities(*case) for case in cases]
+        for cluster in self._clusters:
+            cluster.hand_over(self._arguments.peers)
+        self._rest(trials)
+        for (cluster, trial, kind), earlier in zip(cases, before, strict=True):
+            if (now := identities(cluster, trial, kind)) != earlier:
+                difference = Difference(f"{kind}s after {cluster.server.name} handed over", str(now), str(earlier))
+                trial.found[difference] = "", len(trial.history)
+
     def _rest(self, trials: list[Trial]) -> list[list[View]]:
         """Waits until neither cluster changes, and returns both views of each trial."""
         begun = changed = time.monotonic()
@@ -107,7 +124,7 @@ class Run:
             views = [[cluster.view(trial.namespace) for cluster in self._clusters] for trial in trials]
             if views != last:
                 last, changed = views, now
-                rest = REST_APART if any(map(self._new_differences, trials, views)) else REST
+                rest = self._arguments.patience if any(map(self._new_differences, trials, views)) else REST
         return last
 
     def _new_differences(self, trial: Trial, views: list[View]) -> dict[Difference, str]:

@@ -305,13 +305,16 @@ class CronJob(Job):
         status = {"status": {"lastScheduleTime": time.strftime("%Y-%m-%dT%H:00:00Z", _PAST)}}
         return super().create().then(request("PATCH", self.kind, f"{self.name}/status", status)).then(self.another())
 
+    def _make_overdue(self) -> Step:
+        """Suspends the CronJob, and moves its schedule to a later minute of the past."""
+        return self.patch(suspend=True, schedule=f"{next(self._counter) % 60} {_PAST.tm_hour} * * *")
+
     def another(self) -> Step:
-        """Moves the schedule to a later minute of the past, so that a run is overdue."""
-        return self.patch(schedule=f"{next(self._counter) % 60} {_PAST.tm_hour} * * *").then(self.touch(self.kind))
+        return self._make_overdue().then(self.patch(suspend=False))
 
     def suspend(self) -> Step:
         self._queue.append(self.patch(suspend=False))
-        return self.patch(suspend=True).then(self.another())
+        return self._make_overdue()
 
     def adjust(self) -> Step:
         return for_some("DELETE", "Job", slice(-1, None), {"propagationPolicy": "Background"})

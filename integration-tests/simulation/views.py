@@ -20,6 +20,11 @@ _TIME = re.compile(r"20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z")
 _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _SUFFIX = re.compile(r"-[b-df-hj-np-tv-xz24-9]{5}\b")
 _NODE = re.compile(r"simulated-node-\d+")
+_ZONE = re.compile(r"simulated-[abc]\b")
+# A quota counts a pod a moment after it has come or gone.
+_USAGE = re.compile(r"used: pods=\d+")
+# The scheduler may see a pod before its new claim is bound.
+_WAITS_FOR_CLAIM = re.compile(r'unbound immediate|"data-[^"]*" not found')
 # The steps of a rollout depend on the order in which its pods become ready.
 _SCALING = re.compile(r"from [1-9]\d* to \d+$")
 _POD_STATUS = ("phase", "conditions", "reason", "message", "nominatedNodeName")
@@ -68,6 +73,8 @@ class Contents:
             return
         message = event.get("message", "").removeprefix("(combined from similar events): ")
         if event["reason"] == "FailedScheduling":
+            if _WAITS_FOR_CLAIM.search(message):
+                return
             message = self._first_refusals.setdefault(("event", about["uid"]), message)
         message = _NODE.sub("$node", _SCALING.sub("from $some to $some", message))
         subject = about["kind"], about["name"]
@@ -90,16 +97,19 @@ class Contents:
             status["conditions"] = {condition.pop("type"): condition for condition in status["conditions"]}
         if item["kind"] == "ReplicaSet" and metadata["generation"] == status.get("observedGeneration"):
             metadata["generation"] = status["observedGeneration"] = "$current"
+        elif item["kind"] == "CronJob":
+            for reference in status.get("active", []):
+                reference["resourceVersion"] = bool(reference.get("resourceVersion"))
         elif item["kind"] == "Node":
             item["status"] = {"Ready": status.get("conditions", {}).get("Ready", {}).get("status")}
         elif item["kind"] == "Pod":
             # The rest is written by the kubelets, which both clusters share.
             item["status"] = {name: status[name] for name in _POD_STATUS if name in status}
             scheduled = status.get("conditions", {}).get("PodScheduled", {})
-            if scheduled.get("reason") == "Unschedulable":
+            if scheduled.get("reason") == "Unschedulable" and not _WAITS_FOR_CLAIM.search(scheduled["message"]):
                 # A scheduler need not try again after a change that cannot help.
                 key = "condition", metadata["uid"]
-                scheduled["message"] = self._first_refusals.setdefault(key, scheduled.get("message", ""))
+                scheduled["message"] = self._first_refusals.setdefault(key, scheduled["message"])
         return item
 
     def _normalized(self, text: str) -> str:
@@ -107,11 +117,11 @@ class Contents:
         for value, image in self._hashes.items():
             text = text.replace(value, f"$hash({image})")
         text = _TIME.sub(lambda found: "$time" if found[0] >= _STARTED else found[0], text)
-        return _SUFFIX.sub("-$random", text)
+        return _SUFFIX.sub("-$random", _USAGE.sub("used: $some", text))
 
     def _text(self, item: Json) -> str:
         text = self._normalized(json.dumps(item, sort_keys=True))
-        return _NODE.sub("$node", text) if item["kind"] == "Pod" and _has_any_node(item) else text
+        return _ZONE.sub("$zone", _NODE.sub("$node", text)) if item["kind"] == "Pod" and _has_any_node(item) else text
 
     def objects(self, kind: str) -> list[Json]:
         """Returns the objects of a kind, in the order of their normalized forms."""
