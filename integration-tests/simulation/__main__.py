@@ -29,8 +29,6 @@ def parse_arguments() -> argparse.Namespace:
     add("--steps", type=int, default=12, help="the steps of a scenario (default: 12)")
     add("--at-once", type=int, default=30, help="the scenarios that share a pair of clusters (default: 30)")
     add("--repeats", type=int, default=3, help="the further runs in which a difference must show (default: 3)")
-    # The stock Job controller replaces a failed pod after ten seconds.
-    add("--patience", type=float, default=12, help="the idle seconds after which a difference counts (default: 12)")
     add("--hand-over", action="store_true", help="at the end, swap the simulated and the stock controllers")
     add("--manager-flag", action="append", default=[], help="such as --manager-flag=--controllers=*,-job")
     add("--stock-against-stock", action="store_true", help="use the stock programs twice, to find this tool's noise")

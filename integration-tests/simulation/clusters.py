@@ -2,13 +2,14 @@
 
 import json
 import threading
+import time
 from collections import defaultdict
 from pathlib import Path
 
 from chaos.client import Client, Json, Response, until
 from chaos.processes import START_TIMEOUT, ApiServer, Process, write_kubeconfig
 
-from .views import Contents, View
+from .views import WAKE_UP, Contents, View
 
 COLLECTIONS = {
     "Deployment": "/apis/apps/v1/deployments",
@@ -114,7 +115,10 @@ class Cluster:
                 program.start()
             self.wait_for_leaders()
         labels, spec = {"app": "probe"}, {"containers": [{"name": "app", "image": "probe"}]}
-        spec_of_probe = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}
+        spec_of_probe = {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": spec},
+        }
         self.call("POST", path_of("Deployment", "default"), {"metadata": {"name": "probe"}, "spec": spec_of_probe})
         if not until(lambda: any("nodeName" in it["spec"] for it in self.objects("default", "Pod")), START_TIMEOUT):
             raise SystemExit(f"{self.server.name} runs no pods after the hand-over")
@@ -152,6 +156,13 @@ class Cluster:
         """Returns objects in an order that is the same in both clusters."""
         with self._lock:
             return self._contents[namespace].objects(kind)
+
+    def wake_up(self, namespace: str) -> None:
+        """Makes the controllers look at a namespace's objects, without waiting for a backoff or a resync."""
+        patch = {"metadata": {"annotations": {WAKE_UP: str(time.time())}}}
+        for kind in ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "PodDisruptionBudget"):
+            for item in self.objects(namespace, kind):
+                self.call("PATCH", path_of(kind, namespace, item["metadata"]["name"]), patch)
 
     def faults(self) -> list[str]:
         """Returns what makes a comparison with this cluster worthless."""

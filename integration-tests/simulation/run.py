@@ -18,7 +18,9 @@ from .views import View, differences
 
 # The seconds without a change after which the clusters are at rest. The stock Job controller waits one second.
 REST = 1.3
-ROUND_TIMEOUT = 60
+# The same while they differ, and while the stock Job controller may be waiting to replace up to three failed pods.
+REST_APART, REST_IN_BACKOFF = 3.0, 45.0
+ROUND_TIMEOUT = 120
 # The nodes change after this many steps of each scenario.
 NODE_PERIOD = 3
 
@@ -118,14 +120,30 @@ class Run:
         """Waits until neither cluster changes, and returns both views of each trial."""
         begun = changed = time.monotonic()
         last: list[list[View]] = []
-        rest = REST
+        rest, apart, woken = REST, list[Trial](), set[str]()
         while (now := time.monotonic()) < min(changed + rest, begun + ROUND_TIMEOUT):
             time.sleep(0.2)
             views = [[cluster.view(trial.namespace) for cluster in self._clusters] for trial in trials]
             if views != last:
                 last, changed = views, now
-                rest = self._arguments.patience if any(map(self._new_differences, trials, views)) else REST
+                apart = [trial for trial, both in zip(trials, views, strict=True) if self._new_differences(trial, both)]
+                rest = max(map(self._patience, apart), default=REST)
+            elif now > changed + REST:
+                # The stock controllers overlook some changes until their next resync. Ours get no such help.
+                for namespace in {trial.namespace for trial in apart} - woken:
+                    woken.add(namespace)
+                    self._clusters[1].wake_up(namespace)
         return last
+
+    def _patience(self, trial: Trial) -> float:
+        """Returns for how long the stock cluster may still catch up."""
+        jobs, pods = (self._clusters[1].objects(trial.namespace, kind) for kind in ("Job", "Pod"))
+        for job in jobs:
+            own = [pod for pod in pods if pod["metadata"].get("labels", {}).get("job-name") == job["metadata"]["name"]]
+            has_failures = job["status"].get("failed") or any(pod["status"]["phase"] == "Failed" for pod in own)
+            if has_failures and not job["status"].get("conditions", {}).keys() & {"Complete", "Failed"}:
+                return REST_IN_BACKOFF
+        return REST_APART
 
     def _new_differences(self, trial: Trial, views: list[View]) -> dict[Difference, str]:
         return {

@@ -83,10 +83,6 @@ class Scenario:
         """Changes members of the spec."""
         return request("PATCH", self.kind, self.name, {"spec": spec})
 
-    def touch(self, kind: str) -> Step:
-        """Changes an annotation, which makes a controller look at its objects without waiting for its backoff."""
-        return for_some("PATCH", kind, ALL, {"metadata": {"annotations": {"touched": str(next(self._counter))}}})
-
     def create(self) -> Step:
         return request("POST", self.kind, "", {"metadata": {"name": self.name}, "spec": self.spec()})
 
@@ -121,9 +117,7 @@ class Scenario:
     def lift(self) -> Step:
         if not self._undoings:
             return self.need_pods()
-        return self._undoings.pop().then(
-            self.touch({"Deployment": "ReplicaSet", "CronJob": "Job"}.get(self.kind, self.kind))
-        )
+        return self._undoings.pop().then(steps.WAKE_UP)
 
     def protect(self) -> Step:
         spec = {"minAvailable": 9, "selector": {"matchLabels": {"app": "app"}}}

@@ -26,6 +26,14 @@ class Step:
         return Step(f"{self.title}; {other.title}", lambda *where: self.run(*where) + other.run(*where))
 
 
+def _wake_up(cluster: Cluster, namespace: str) -> list[int]:
+    cluster.wake_up(namespace)
+    return []
+
+
+WAKE_UP = Step("wake the controllers", _wake_up)
+
+
 def _refused(cluster: Cluster, method: str, path: str, body: Json | list[Json] | None) -> list[int]:
     response = cluster.call(method, path, body)
     if response.status in (0, 400, 415, 422):
@@ -81,24 +89,10 @@ def prepare_nodes(cluster: Cluster) -> None:
         _patch_node(cluster, node, {"metadata": {"labels": {POOL: pool}}, "spec": {"unschedulable": node == NODES[1]}})
 
 
-def _wait_for_taints(cluster: Cluster, nodes: list[str]) -> None:
-    """Waits until only these nodes have taints. If that does not happen, the comparison of the nodes shows it."""
-    until(lambda: [it["metadata"]["name"] for it in cluster.objects("", "Node") if "taints" in it["spec"]] == nodes, 5)
-
-
 def node_readiness(node: str, *, is_ready: bool) -> Step:
-    """Returns a step that makes the open node of the fixed pool fail or recover."""
-
-    def run(cluster: Cluster, _: str) -> list[int]:
-        _patch_node(cluster, node, annotations({"ready": None if is_ready else "false"}))
-        _wait_for_taints(cluster, [it for it in NODES[:2] if it != node or not is_ready])
-        # The stock controller updates a DaemonSet's counts only if a pod must come or go, or the set changes.
-        for item in cluster.call("GET", path_of("DaemonSet", "")).body["items"]:
-            path = path_of("DaemonSet", item["metadata"]["namespace"], item["metadata"]["name"])
-            _refused(cluster, "PATCH", path, {"metadata": {"annotations": {"ready": str(is_ready)}}})
-        return []
-
-    return Step(f"{node} is {'' if is_ready else 'not '}ready", run)
+    """Returns a step that makes a node fail or recover."""
+    body = annotations({"ready": None if is_ready else "false"})
+    return Step(f"{node} is {'' if is_ready else 'not '}ready", lambda cluster, _: _patch_node(cluster, node, body))
 
 
 def drain(node: str, spare: str) -> Step:
@@ -107,7 +101,11 @@ def drain(node: str, spare: str) -> Step:
     def run(cluster: Cluster, _: str) -> list[int]:
         _patch_node(cluster, node, {"spec": {"unschedulable": True}})
         _patch_node(cluster, spare, {"spec": {"unschedulable": False}})
-        _wait_for_taints(cluster, [node])
+        # A scheduler's message names the cordon or its taint.
+        until(
+            lambda: [it["metadata"]["name"] for it in cluster.objects("", "Node") if "taints" in it["spec"]] == [node],
+            5,
+        )
         for pod in cluster.call("GET", f"/api/v1/pods?fieldSelector=spec.nodeName={node}").body["items"]:
             metadata = pod["metadata"]
             if all(owner["kind"] != "DaemonSet" for owner in metadata.get("ownerReferences", [])):

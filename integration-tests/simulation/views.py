@@ -15,6 +15,8 @@ from differential.comparison import ABSENT, Difference, walk
 EVENT_BURST = 25
 # A pod that selects this pool can go to either of two nodes.
 POOL, FREE_POOL = "pool", "free"
+# An annotation that makes a controller look at an object again.
+WAKE_UP = "wake-up"
 _STARTED = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
 _TIME = re.compile(r"20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z")
 _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -93,6 +95,8 @@ class Contents:
         metadata, status = item["metadata"], item.setdefault("status", {})
         for name in ("managedFields", "resourceVersion"):
             metadata.pop(name, None)
+        if metadata.get("annotations", {}).pop(WAKE_UP, None) and not metadata["annotations"]:
+            del metadata["annotations"]
         if "conditions" in status:
             status["conditions"] = {condition.pop("type"): condition for condition in status["conditions"]}
         if item["kind"] == "ReplicaSet" and metadata["generation"] == status.get("observedGeneration"):
