@@ -2,9 +2,13 @@
 //!
 //! With `SOAK` set (`make soak`), a hundred environments are started in sequence and twenty concurrently.
 
-use std::{path::Path, process::Command};
+use std::{
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Command, Stdio},
+};
 
-use integration_tests::{Assets, Environment, client_path};
+use integration_tests::{Assets, Environment, client_path, etcd_binary, free_port};
 
 fn soaked(short: usize, long: usize) -> usize {
     if std::env::var_os("SOAK").is_some() { long } else { short }
@@ -86,4 +90,21 @@ fn one_variable_gives_a_whole_cluster() {
     run(&["delete", "namespace", "demo", "--timeout=2m"]);
     assert_eq!(run(&["get", "--raw=/debug/refusals?format=text"]), "");
     environment.stop();
+}
+
+#[test]
+fn etcd_takes_the_flags_of_kube_api_test() {
+    let temp = tempfile::tempdir().expect("a folder");
+    let (url, peer) = (format!("http://127.0.0.1:{}", free_port()), format!("http://localhost:{}", free_port()));
+    let flags = format!(
+        "-data-dir data -wal-dir wal --listen-client-urls {url} --advertise-client-urls {url} \
+         --initial-cluster default={peer} --initial-advertise-peer-urls {peer} --listen-peer-urls {peer}"
+    );
+    let mut etcd = Command::new(etcd_binary());
+    let mut etcd = etcd.args(flags.split(' ')).current_dir(&temp).stderr(Stdio::piped()).spawn().expect("etcd starts");
+    let log = BufReader::new(etcd.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    let is_ready = log.inspect(|line| println!("{line}")).any(|line| line.contains("ready to serve"));
+    etcd.kill().expect("killed");
+    etcd.wait().expect("waited for");
+    assert!(is_ready);
 }
