@@ -231,7 +231,7 @@ proptest! {
 fn the_comparison_notices_a_shift() {
     let writer = written(Vec::new());
     assert!(compare(&writer, writer.text.as_bytes()).is_ok());
-    for shifted in [format!("\n{}", writer.text), writer.text.replace(": 1", ":  1")] {
+    for shifted in [format!("\n{}", writer.text), writer.text.replace(" 1", "  1")] {
         assert!(compare(&writer, shifted.as_bytes()).is_err(), "{shifted}");
     }
 }
