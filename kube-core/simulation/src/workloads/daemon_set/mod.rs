@@ -71,9 +71,12 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     let created = owner.create_pods(&new).await;
     let deleted = owner.delete_pods(&step.delete).await;
     let used = claimed.iter().map(|pod| pod.pod().revision.as_str()).collect();
-    let trimmed = history.trim(owner, used).await;
+    let outcome = match created.and(deleted) {
+        Ok(()) => history.trim(owner, used).await,
+        failed => failed,
+    };
     let written = owner.write_status(status(&owner.object, &update, &nodes)).await;
-    created.and(deleted).and(trimmed).and(written)
+    outcome.and(written)
 }
 
 /// Returns the set's template, with the labels and tolerations that its pods get.
