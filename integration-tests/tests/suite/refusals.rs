@@ -113,3 +113,12 @@ fn nothing_is_recorded_by_default() {
     assert_eq!(server.request("GET", PAGE, None).status, 404);
     assert!(!server.log().contains("request refused"));
 }
+
+#[test]
+fn simulated_nodes_imply_the_record() {
+    let mut server = Server::prepare();
+    server.set_arguments(&["--simulate-nodes=1"]);
+    server.run();
+    assert_eq!(server.ask("bobtoken", "GET", MAPS, None).status, 403);
+    assert_eq!(take_lines(&server), ["bob cannot list configmaps in the namespace default"]);
+}
