@@ -36,6 +36,7 @@ use thread::{Endpoint, ServerThread};
 use webhooks::WebhookOptions;
 pub use webhooks::WebhookServing;
 
+#[doc(inline)]
 pub use crate::chain::Refusal;
 
 /// A ready kube-apiserver in this process, on threads of its own, so it works under any runtime.
