@@ -140,6 +140,24 @@ fn real_manifests_are_valid() {
 }
 
 #[test]
+fn nulls_are_not_sent() {
+    let manifests = "
+apiVersion: apps/v1
+kind: ReplicaSet
+metadata: {name: a}
+spec:
+  strategy: # warning: unknown field
+  selector: {matchLabels: {app: a, tier: null}}
+  template:
+    metadata: {labels: {app: a}}
+    spec: {containers: [{name: a, image: a, resources: {requests: {cpu: 1}, limits: {cpu: null}}}]}
+";
+    check(manifests, &[]);
+    let old = manifests.replace(" # warning: unknown field", "");
+    check_files(&[("in.yaml", manifests), ("old.yaml", &old)], &["--against=old.yaml"]);
+}
+
+#[test]
 fn requested_node_ports_are_never_taken_by_chance() {
     let service = |name: usize, port: &str| {
         format!(

@@ -214,7 +214,7 @@ impl Session<'_> {
     ) -> Result<Answer, Status> {
         let (row, object) = (&entry.row, without_server_metadata(object.clone()));
         let Some((live, registry)) = live.zip(entry.registry.as_ref()) else {
-            return Ok(self.cluster.create(sender, row, &object).await);
+            return Ok(self.cluster.create(sender, row, &merge::without_nulls(&object)).await);
         };
         let live = registry.value_as(row, live.clone()).await?;
         let earlier = self.earlier.get(&key(registry, &object)).filter(|earlier| earlier.refusal.is_none());

@@ -11,8 +11,8 @@ use registry::{
     resource::Resource,
 };
 
-use super::findings::error;
-use crate::outcome::{Finding, Rule};
+use super::{findings::error, merge::without_nulls};
+use crate::outcome::{Finding, Rule, Severity};
 
 /// The number of values of a wrong type that are reported for one document.
 const MAX_MISMATCHES: usize = 100;
@@ -41,11 +41,18 @@ pub(super) fn check(row: &Resource, object: &mut Value) -> Vec<Finding> {
     repair.findings
 }
 
-/// Returns `None` if the document cannot be decoded.
+/// Returns `None` if the document cannot be decoded. An unknown field that is null is never sent, so it is a warning.
 fn unknown_fields(row: &Resource, object: &Value) -> Option<Vec<Finding>> {
-    let (body, expected) = (json::encode(object).into(), Expected { gvk: row.gvk(), row });
-    let decoded = decode_with_warnings(&body, Media::Json, &expected, FieldValidation::Strict, &mut Vec::new());
-    Some(decoded.ok()?.1.iter().map(|problem| unknown_field(problem)).collect())
+    let problems = |object: &Value| {
+        let (body, expected) = (json::encode(object).into(), Expected { gvk: row.gvk(), row });
+        let decoded = decode_with_warnings(&body, Media::Json, &expected, FieldValidation::Strict, &mut Vec::new());
+        decoded.ok().map(|(_, problems)| problems)
+    };
+    let (written, pruned) = (problems(object)?, without_nulls(object));
+    let sent = if written.is_empty() || pruned == *object { written.clone() } else { problems(&pruned)? };
+    let nulls = written.iter().filter(|problem| !sent.contains(problem));
+    let nulls = nulls.map(|problem| Finding { severity: Severity::Warning, ..unknown_field(problem) });
+    Some(sent.iter().map(|problem| unknown_field(problem)).chain(nulls).collect())
 }
 
 /// Reads the decoder's message about an unknown field.

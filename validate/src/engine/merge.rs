@@ -1,4 +1,4 @@
-//! The three-way merge of `kubectl apply`, which is a client's work.
+//! What `kubectl apply` does before it sends a document: it drops nulls, and merges with the object that exists.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,6 +14,30 @@ pub(super) fn patch(schema: Option<&Schema>, last: &Value, new: &Value, live: &V
     difference(live, &merged(schema, false, Versions { last, new, live }))
 }
 
+/// Returns a value without its null members, as it is sent where there is nothing for them to remove.
+pub(super) fn without_nulls(value: &Value) -> Value {
+    if has_nulls(value) { pruned(value) } else { value.clone() }
+}
+
+fn has_nulls(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => members.values().any(|member| member.is_null() || has_nulls(member)),
+        Value::Array(items) => items.iter().any(has_nulls),
+        _ => false,
+    }
+}
+
+fn pruned(value: &Value) -> Value {
+    match value {
+        Value::Object(members) => {
+            let members = members.iter().filter(|(_, member)| !member.is_null());
+            Map::from_sorted(members.map(|(name, member)| (name.clone(), pruned(member))).collect()).into()
+        }
+        Value::Array(items) => items.iter().map(pruned).collect(),
+        _ => value.clone(),
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Versions<'a> {
     last: &'a Value,
@@ -26,7 +50,7 @@ fn merged(schema: Option<&Schema>, retains_keys: bool, versions: Versions<'_>) -
     let retains_keys = retains_keys || strategy.is_some_and(|strategy| strategy.retain_keys);
     let shape = schema.map(|schema| &schema.resolve().shape);
     match (versions.new, versions.live, shape, strategy) {
-        (.., Some(strategy)) if strategy.replace => versions.new.clone(),
+        (.., Some(strategy)) if strategy.replace => without_nulls(versions.new),
         (Value::Object(new), Value::Object(live), ..) => {
             let is_kept = |name: &str| !retains_keys && versions.last.get(name).is_none() && !new.contains_key(name);
             let kept = live.iter().filter(|(name, _)| is_kept(name)).cloned();
@@ -40,7 +64,7 @@ fn merged(schema: Option<&Schema>, retains_keys: bool, versions: Versions<'_>) -
         (Value::Array(_), Value::Array(_), Some(Shape::List(items)), Some(strategy)) if strategy.merge => {
             merged_list(items, strategy.merge_key.as_deref(), retains_keys, versions)
         }
-        _ => versions.new.clone(),
+        _ => without_nulls(versions.new),
     }
 }
 
