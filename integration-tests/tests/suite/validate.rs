@@ -102,6 +102,8 @@ spec:
           limits:
             cpu: much # error: quantities must match
 ---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: b}, spec: 3} # error: cannot unmarshal number
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:

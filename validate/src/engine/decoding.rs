@@ -146,7 +146,7 @@ fn stand_in(schema: &Schema, value: &Value) -> Value {
     if schema::decode(schema, meant.clone()).is_ok() { meant } else { Value::Null }
 }
 
-/// Returns whether a finding only follows from the replacement of a value that `check` has reported.
+/// Returns whether a finding is within a value that has been reported as invalid, such as one that `check` replaced.
 pub(super) fn is_consequence(finding: &Finding, reported: &[Finding]) -> bool {
     let is_within = |field: &str| {
         finding.field.strip_prefix(field).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))

@@ -11,6 +11,7 @@ use auth::User;
 use super::{
     Session,
     cluster::{Sender, find},
+    decoding::is_consequence,
     findings, quotas,
     workloads::Workload,
 };
@@ -107,12 +108,10 @@ impl Session<'_> {
 
 /// Adds the findings about a workload's pods to its own, so that each cause appears once.
 fn merge(own: &mut Vec<Finding>, mut of_pods: Vec<Finding>, is_invalid: bool) {
-    let is_error = |finding: &&Finding| finding.severity == Severity::Error;
-    let fields: HashSet<&str> = own.iter().filter(is_error).map(|finding| finding.field.as_str()).collect();
     let messages: HashSet<&str> = own.iter().map(|finding| finding.message.as_str()).collect();
     of_pods.retain(|finding| {
-        let is_repeated = fields.contains(&*finding.field) || !finding.field.contains("template.spec.");
-        !messages.contains(&*finding.message) && !(is_invalid && finding.rule == Rule::Validation && is_repeated)
+        let is_repeated = || !finding.field.contains("template.spec.") || is_consequence(finding, own);
+        !messages.contains(&*finding.message) && !(is_invalid && finding.rule == Rule::Validation && is_repeated())
     });
     // Pod Security warns of a template, and refuses its pods.
     let violation = |finding: &Finding| finding.message.split_once(" PodSecurity \"").map(|(_, rest)| rest.to_owned());

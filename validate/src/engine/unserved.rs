@@ -95,7 +95,9 @@ fn disabled(row: &Resource, emulated: u32) -> String {
     let flag = format!("--runtime-config={}=true", row.api_version());
     match row.availability {
         Availability { introduced, .. } if introduced > emulated => format!("it is new in v{}", Minor(introduced)),
-        Availability { gate: Some(gate), .. } => format!("it needs {flag} and --feature-gates={gate}=true"),
-        _ => format!("it needs {flag}"),
+        Availability { gate: Some(gate), .. } => {
+            format!("it is served only with {flag} and --feature-gates={gate}=true")
+        }
+        _ => format!("it is served only with {flag}"),
     }
 }
