@@ -41,7 +41,7 @@ def install(environment: Path) -> None:
         subprocess.run([HERE / "../../tools/packaging/wheel", server, wheels, "--version=1", "--store"], check=True)
         [packages] = environment.glob("lib/*/site-packages")
         (packages / "dependencies.pth").write_text(f"{CACHE}/python\n{CACHE}/clients/kopf\n")
-    subprocess.run([*pip, "--no-index", f"--find-links={wheels}", "kube-apiserver"], check=True)
+    subprocess.run([*pip, "--no-index", "--only-binary=:all:", f"--find-links={wheels}", "kube-apiserver"], check=True)
 
 
 def processes_in(directory: Path) -> list[str]:
