@@ -88,9 +88,10 @@ async fn next_frame(body: &mut Body) -> Result<Bytes> {
 pub(crate) struct Changes(Body);
 
 impl Changes {
-    /// Opens a watch that starts with the existing objects. `selection` is a path with a selector.
-    pub(crate) async fn open(client: &Client, selection: &str) -> Result<Self> {
-        Ok(Changes(open(client, selection, &Start::At("0".to_owned())).await?))
+    /// Opens a watch of the changes from now on. It is no watch-list, which the Go server refuses on an old etcd.
+    pub(crate) async fn open(client: &Client, collection: &str, fields: &str) -> Result<Self> {
+        let start = Start::At(list(client, collection).await?.1);
+        Ok(Changes(open(client, &format!("{collection}?fieldSelector={fields}"), &start).await?))
     }
 
     /// Returns the next object that was added or modified.

@@ -25,7 +25,7 @@ const FLAGS: [&str; 4] = ["--leader-elect=false", "--secure-port=0", "--kube-api
 /// The fake kubelets renew no leases.
 const MANAGER_FLAGS: [&str; 3] =
     ["--node-monitor-grace-period=1h", "--root-ca-file=ca.crt", "--service-account-private-key-file=sa.key"];
-const PODS_TO_START: &str = "/api/v1/pods?fieldSelector=spec.nodeName!%3D,status.phase%3DPending";
+const PODS_TO_START: &str = "spec.nodeName!%3D,status.phase%3DPending";
 
 pub(super) struct Stock {
     pub(super) admin: Arc<Client>,
@@ -56,7 +56,7 @@ impl Stock {
         let (manager, scheduler) = (spawn("kube-controller-manager", &MANAGER_FLAGS)?, spawn("kube-scheduler", &[])?);
 
         let kubelet = server.client("kubelet", "kubelets", &["system:masters"])?;
-        let pods = Changes::open(&kubelet, PODS_TO_START).await?;
+        let pods = Changes::open(&kubelet, "/api/v1/pods", PODS_TO_START).await?;
         let mut kubelets = JoinSet::new();
         kubelets.spawn(async move {
             let Err(error) = start_pods(kubelet, pods).await;

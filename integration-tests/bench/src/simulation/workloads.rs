@@ -84,8 +84,7 @@ impl Workload {
             Workload::DaemonSet(pods) => ("daemonsets", "numberReady", pods),
         };
         let path = format!("/apis/apps/v1/namespaces/default/{resource}");
-        let selected = format!("{path}?fieldSelector=metadata.name%3D{name}");
-        let mut changes = Changes::open(cluster.admin(), &selected).await?;
+        let mut changes = Changes::open(cluster.admin(), &path, &format!("metadata.name%3D{name}")).await?;
         cluster.admin().call(&Request::create_json(path, &object)).await?;
         let ready = async {
             while changes.next().await?["status"][field] != pods {}
