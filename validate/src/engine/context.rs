@@ -101,6 +101,9 @@ impl Session<'_> {
         self.earlier.insert(key(registry, object), earlier);
         if is_stored {
             self.controllers.notice(object);
+            if Stage::of(object) == Stage::Limits && object.at(&["status", "used"]).is_some() {
+                self.with_usage.insert(meta.namespace().into());
+            }
             if Stage::of(object) == Stage::Definitions {
                 self.define(object).await?;
             }

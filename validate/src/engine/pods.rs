@@ -36,7 +36,9 @@ impl Session<'_> {
         let is_charged = !is_invalid && quotas::exist(&self.cluster, namespace).await?;
         let replicas = if is_charged { workload.replicas() } else { 0 };
         let old = old.and_then(Workload::of).filter(|_| is_charged);
-        let running = old.as_ref().map_or(0, Workload::running);
+        // The pods of an earlier manifest are in the usage that a real cluster has reported, but in no other.
+        let is_counted = self.with_usage.contains(namespace);
+        let running = old.as_ref().and_then(|old| old.running().or(is_counted.then(|| old.replicas()))).unwrap_or(0);
         if let Some(old) = old.filter(|_| running > 0).and_then(|old| old.pod()) {
             self.release(&user, &old, running).await?;
         }

@@ -107,6 +107,8 @@ pub(super) struct Session<'a> {
     pub(super) changed: HashMap<GroupKind, Origin>,
     /// The kinds that have a conversion webhook.
     pub(super) converted: HashSet<GroupKind>,
+    /// The namespaces whose quotas have come with their usage.
+    pub(super) with_usage: HashSet<Str>,
     /// The number of generated names.
     pub(super) generated: usize,
     /// Whether a ClusterRole has been applied.
@@ -143,6 +145,7 @@ impl<'a> Session<'a> {
             seen: HashMap::new(),
             changed: HashMap::new(),
             converted: HashSet::new(),
+            with_usage: HashSet::new(),
             generated: 0,
             has_roles: false,
             has_failed: false,

@@ -65,10 +65,11 @@ impl<'a> Workload<'a> {
         if self.kind == "DaemonSet" { 1 } else { int(self.object, &["spec", "replicas"]).max(0) }
     }
 
-    /// Returns how many of those pods its status reports.
-    pub(super) fn running(&self) -> i64 {
+    /// Returns how many of those pods its status reports, or `None` if no controller has written that.
+    pub(super) fn running(&self) -> Option<i64> {
         let scheduled = int(self.object, &["status", "currentNumberScheduled"]).min(1);
-        int(self.object, &["status", "replicas"]).max(scheduled).max(0)
+        let running = int(self.object, &["status", "replicas"]).max(scheduled).max(0);
+        (running > 0 || int(self.object, &["status", "observedGeneration"]) > 0).then_some(running)
     }
 
     /// Returns its first pod.

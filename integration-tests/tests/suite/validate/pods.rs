@@ -67,11 +67,12 @@ fn replaced_pods_free_their_quota() {
     let exported = |text: String, status: &str| {
         text.replacen("{name: a}", &format!("{{name: a, namespace: default, uid: u}}, status: {status}"), 1)
     };
-    let cluster = exported(quota("{pods: 4}"), "{hard: {pods: 4}, used: {pods: 4}}")
-        + &exported(workload("Deployment", "a", "replicas: 3,", "", ""), "{replicas: 3}");
-    for (replicas, comment) in [("replicas: 3,", ""), ("replicas: 4,", "# error: only 3 of 4")] {
-        let manifests = workload("Deployment", "a", replicas, "", comment);
-        check_files(&[("in.yaml", &manifests), ("cluster.yaml", &cluster)], &["--with=cluster.yaml"]);
+    let quota = exported(quota("{pods: 4}"), "{hard: {pods: 4}, used: {pods: 4}}");
+    let written = workload("Deployment", "a", "replicas: 3,", "", "");
+    let manifests = workload("Deployment", "a", "replicas: 4,", "", "# error: only 3 of 4");
+    for old in [exported(written.clone(), "{replicas: 3}"), written] {
+        let files = [("in.yaml", manifests.as_str()), ("quota.yaml", &quota), ("old.yaml", &old)];
+        check_files(&files, &["--with=quota.yaml", "--against=old.yaml"]);
     }
 }
 
