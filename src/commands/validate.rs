@@ -27,7 +27,7 @@ pub(super) const COMMAND: Command = Command {
         writes no file and calls no webhook. The exit status is 0 if no document is invalid, 1 if one is, and 2 for \
         a wrong call.\n\n  \
         helm template shop ./chart | kube-apiserver validate -\n  \
-        kube-apiserver validate manifests/ --with cluster-policy/ --against last-release/\n\n\
+        kube-apiserver validate manifests/ --with policy/ --against last-release/\n\n\
         Of the server's flags, it takes those for feature gates, API versions and admission, --authorization-mode, \
         --allow-privileged (true here), --service-cluster-ip-range, --service-node-port-range and --etcd-prefix.",
     operands: &["PATH..."],
