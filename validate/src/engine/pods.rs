@@ -113,7 +113,7 @@ fn merge(own: &mut Vec<Finding>, mut of_pods: Vec<Finding>, is_invalid: bool) {
     let messages: HashSet<&str> = own.iter().map(|finding| finding.message.as_str()).collect();
     of_pods.retain(|finding| {
         let is_repeated = || !finding.field.contains("template.spec.") || is_consequence(finding, own);
-        !messages.contains(&*finding.message) && !(is_invalid && finding.rule == Rule::Validation && is_repeated())
+        !(messages.contains(&*finding.message) || is_invalid && finding.rule == Rule::Validation && is_repeated())
     });
     // Pod Security warns of a template, and refuses its pods.
     let violation = |finding: &Finding| finding.message.split_once(" PodSecurity \"").map(|(_, rest)| rest.to_owned());
