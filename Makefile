@@ -174,7 +174,7 @@ simulation: deps
 simulation-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/simulation/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m simulation "$(TARGET)/debug/kube-apiserver" --seeds=1-2 --steps=5 $(ARGS)
+	$(LIFECYCLE) -m simulation "$(TARGET)/debug/kube-apiserver" --seeds=1,3 --steps=5 $(ARGS)
 
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.
