@@ -1,19 +1,16 @@
 """Compares this server with the Go server on generated requests. README.md explains the options and the output."""
 
 import argparse
-import contextlib
 import io
-import os
 import re
-import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
 from pathlib import Path
 
-from chaos.seeds import ISOLATE, TESTS, seed_list
+from chaos.seeds import TESTS, seed_list
 
+from .isolation import interrupt, on_interruption, run_isolated
 from .plan import FAMILIES
 from .reach import Reach
 from .run import Run
@@ -80,35 +77,6 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
         print("CPU seconds: " + ", ".join(f"{name} {time:.1f}" for name, time in servers.cpu_seconds().items()) + ".")
 
 
-def run_isolated(go: Path) -> int:
-    """Runs this program again in namespaces of its own, and passes interruptions on to it."""
-    # A store in memory needs no time to sync.
-    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
-        command = [*ISOLATE, sys.executable, "-B", "-m", "differential", f"--go={go}", "--isolated", *sys.argv[1:]]
-        child = subprocess.Popen(command, env=os.environ | {"TMPDIR": directory})
-
-        def pass_on(*_: object) -> None:
-            # `unshare` ignores these signals.
-            with contextlib.suppress(OSError):
-                for pid in Path(f"/proc/{child.pid}/task/{child.pid}/children").read_text().split():
-                    os.kill(int(pid), signal.SIGINT)
-
-        on_interruption(pass_on)
-        return child.wait()
-
-
-def on_interruption(handler: Callable[..., None] | signal.Handlers) -> None:
-    """Sets the handler of the signals that end a run."""
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, handler)
-
-
-def interrupt(*_: object) -> None:
-    """Ends the run, and lets it write its report."""
-    on_interruption(signal.SIG_IGN)
-    raise SystemExit("interrupted")
-
-
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
@@ -122,7 +90,7 @@ def main() -> int:
         peers = subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
         arguments.go = Path(peers) / "kube-apiserver"
     if not arguments.isolated:
-        return run_isolated(arguments.go)
+        return run_isolated("differential", [f"--go={arguments.go}"])
     on_interruption(interrupt)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)

@@ -4,13 +4,13 @@ import argparse
 import os
 import subprocess
 import sys
-import tempfile
 from collections import defaultdict
 from pathlib import Path
 
-from chaos.seeds import ISOLATE, TESTS, seed_list
+from chaos.seeds import TESTS, seed_list
 from differential import accepted
 from differential.comparison import Difference
+from differential.isolation import interrupt, on_interruption, run_isolated
 
 from .run import Run, Trial
 from .scenarios import KINDS
@@ -48,8 +48,12 @@ def play(arguments: argparse.Namespace, table: accepted.Accepted, scenarios: lis
         for number, name in enumerate(scenarios[first : first + arguments.at_once]):
             trials.append(Trial(name, f"scenario{number}", KINDS[name.partition("-")[0]](name).steps(arguments.steps)))
         run = Run(arguments, table)
-        run.play(trials)
         played += trials
+        try:
+            run.play(trials)
+        except SystemExit:
+            report(played)
+            raise
         steps, apart = sum(len(it.history) for it in trials[1:]), sum(bool(it.found) for it in trials)
         print(f"{len(trials) - 1} scenarios, {steps} steps, {run.objects} objects, {run.events} events: {apart} differ")
     return played
@@ -94,17 +98,15 @@ def compare(arguments: argparse.Namespace) -> bool:
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
-    if arguments.isolated:
-        return 0 if compare(arguments) else 1
-    peers = arguments.peers or subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
-    # A store in memory needs no time to sync.
-    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
-        out = Path(arguments.out or directory).resolve()
-        out.mkdir(parents=True, exist_ok=True)
-        own = [f"--peers={Path(peers).resolve()}", f"--out={out}", "--isolated"]
-        command = [*ISOLATE, sys.executable, "-B", "-u", "-m", "simulation", *sys.argv[1:], *own]
+    if not arguments.isolated:
+        peers = arguments.peers or subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
         # Go programs spend less CPU time with fewer collections and no idle threads.
-        return subprocess.run(command, env=os.environ | {"GOGC": "600", "GOMAXPROCS": "1"}, check=False).returncode
+        os.environ.update(GOGC="600", GOMAXPROCS="1", PYTHONUNBUFFERED="1")
+        return run_isolated("simulation", [f"--peers={peers}"])
+    on_interruption(interrupt)
+    if arguments.out:
+        arguments.out.mkdir(parents=True, exist_ok=True)
+    return 0 if compare(arguments) else 1
 
 
 if __name__ == "__main__":

@@ -83,7 +83,7 @@ class Cluster:
         for program, flags in ("kube-controller-manager", MANAGER_FLAGS + manager_flags), ("kube-scheduler", []):
             process = Process(f"{self.server.name}-{program}", directory)
             kubeconfig = write_kubeconfig(directory, self.server.name, port)
-            process.arguments = [str(peers / program), f"--kubeconfig={kubeconfig}", *PROGRAM_FLAGS, *flags]
+            process.arguments = [str(peers.resolve() / program), f"--kubeconfig={kubeconfig}", *PROGRAM_FLAGS, *flags]
             self.programs.append(process)
 
     def start(self) -> None:

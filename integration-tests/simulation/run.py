@@ -43,7 +43,7 @@ class Run:
     """Two new clusters."""
 
     def __init__(self, arguments: argparse.Namespace, accepted: Accepted) -> None:
-        directory = Path(tempfile.mkdtemp(dir=arguments.out))
+        directory = Path(tempfile.mkdtemp(dir=arguments.out)).resolve()
         write_server_files(directory)
         self._accepted, self._arguments = accepted, arguments
         self._clusters = [Cluster(name, directory, arguments.server.resolve()) for name in ("ours", "stock")]

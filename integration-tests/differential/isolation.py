@@ -1,0 +1,41 @@
+"""Runs a comparison in network and process namespaces of its own."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from chaos.seeds import ISOLATE
+
+
+def run_isolated(module: str, options: list[str]) -> int:
+    """Runs this program again in namespaces of its own, with `--isolated`, and passes interruptions on to it."""
+    # A store in memory needs no time to sync.
+    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None) as directory:
+        command = [*ISOLATE, sys.executable, "-B", "-m", module, *options, "--isolated", *sys.argv[1:]]
+        child = subprocess.Popen(command, env=os.environ | {"TMPDIR": directory})
+
+        def pass_on(*_: object) -> None:
+            # `unshare` ignores these signals.
+            with contextlib.suppress(OSError):
+                for pid in Path(f"/proc/{child.pid}/task/{child.pid}/children").read_text().split():
+                    os.kill(int(pid), signal.SIGINT)
+
+        on_interruption(pass_on)
+        return child.wait()
+
+
+def on_interruption(handler: Callable[..., None] | signal.Handlers) -> None:
+    """Sets the handler of the signals that end a run."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, handler)
+
+
+def interrupt(*_: object) -> None:
+    """Ends the run, and lets it write its report."""
+    on_interruption(signal.SIG_IGN)
+    raise SystemExit("interrupted")
