@@ -130,7 +130,9 @@ class Contents:
     def objects(self, kind: str) -> list[Json]:
         """Returns the objects of a kind, in the order of their normalized forms."""
         found = [item for item in self._objects.values() if item["kind"] == kind]
-        return sorted(found, key=lambda item: (self._normalized(item["metadata"]["name"]), self._text(item)))
+        return sorted(
+            found, key=lambda it: (self._normalized(it["metadata"]["name"]), self._text(it), _daemon_node(it))
+        )
 
     def view(self) -> View:
         """Returns the normalized contents."""
