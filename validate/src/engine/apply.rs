@@ -87,19 +87,20 @@ impl Session<'_> {
             return Ok(Applied { findings, ..Applied::default() });
         }
         let mut sent = object.clone();
-        let is_homeless = !self.prepare(row, &mut sent, &mut findings).await?;
-        let old = find(registry, Meta::of(&sent).namespace(), Meta::of(&sent).name()).await?.filter(|_| !is_homeless);
+        // Such an object is judged as a new one, and not stored.
+        let is_apart = !self.prepare(row, &mut sent, &mut findings).await? || self.services.replaces_stand_in(&sent);
+        let old = find(registry, Meta::of(&sent).namespace(), Meta::of(&sent).name()).await?.filter(|_| !is_apart);
         let is_definition = Stage::of(&sent) == Stage::Definitions;
         let existing = if is_definition && old.is_some() { self.existing(&sent).await? } else { Vec::new() };
 
-        let is_dry_run = is_homeless || stage >= Stage::Others && !self.is_worth_storing(row, &sent).await?;
+        let is_dry_run = is_apart || stage >= Stage::Others && !self.is_worth_storing(row, &sent).await?;
         let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), is_dry_run).await?;
         found.extend(self.review_invalid(&self.user, row, &answer.notes, old.as_ref()).await);
         found.retain(|finding| !decoding::is_consequence(finding, &findings));
         findings.extend(found);
         findings.extend(self.limitations(row, registry, &sent));
         let (stored, admitted, mut breaks) = (answer.result.ok(), answer.notes.object, Vec::new());
-        if let Some(admitted) = admitted.as_ref().filter(|_| stored.is_some() && !is_homeless) {
+        if let Some(admitted) = admitted.as_ref().filter(|_| stored.is_some() && !is_apart) {
             self.controllers.notice(admitted);
             if is_definition {
                 findings.extend(self.define(admitted).await?);

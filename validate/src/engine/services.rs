@@ -9,7 +9,7 @@ use std::{
 use apimachinery::{
     Value, array,
     meta::{
-        GroupVersionKind, Status,
+        GroupVersionKind, Meta, Status,
         ip::{Cidr, parse_sloppy},
         kind_of,
     },
@@ -33,6 +33,13 @@ pub(super) struct Services {
 }
 
 impl Services {
+    /// Returns whether an object would replace one that has this control plane's own addresses, not the real cluster's.
+    pub(super) fn replaces_stand_in(&self, object: &Value) -> bool {
+        let meta = Meta::of(object);
+        let is_of_range = kind_of(object).kind == "ServiceCIDR" || is_service(object) && meta.namespace() == "default";
+        !self.knows_range && meta.name() == "kubernetes" && is_of_range
+    }
+
     /// Holds the node ports that these objects ask for.
     pub(super) async fn hold<'a>(&mut self, cluster: &Cluster, objects: impl Iterator<Item = &'a Value>) {
         let Some(registry) = registry(cluster) else { return };

@@ -56,7 +56,8 @@ pub async fn run(
     let stages = Parameters::of(all()).stages(&values, &options.namespace);
     let is_default_range =
         |object: &Value| kind_of(object).kind == "ServiceCIDR" && Meta::of(object).name() == "kubernetes";
-    session.services.knows_range = options.knows_service_range || all().any(is_default_range);
+    session.services.knows_range =
+        options.knows_service_range || context.iter().any(|context| is_default_range(&context.value));
     if all().any(configures_admission) {
         session.cluster.collector.keep_managed_fields();
     }
