@@ -84,23 +84,38 @@ async fn next_frame(body: &mut Body) -> Result<Bytes> {
     body.take(length as usize).await
 }
 
-/// A watch whose objects are read.
-pub(crate) struct Changes(Body);
+/// A watch whose objects are read. It resumes when it ends: the Go server ends one that falls behind.
+pub(crate) struct Changes {
+    client: Arc<Client>,
+    selected: String,
+    /// The resourceVersion of the last object.
+    version: String,
+    body: Body,
+}
 
 impl Changes {
     /// Opens a watch of the changes from now on. It is no watch-list, which the Go server refuses on an old etcd.
-    pub(crate) async fn open(client: &Client, collection: &str, fields: &str) -> Result<Self> {
-        let start = Start::At(list(client, collection).await?.1);
-        Ok(Changes(open(client, &format!("{collection}?fieldSelector={fields}"), &start).await?))
+    pub(crate) async fn open(client: &Arc<Client>, collection: &str, fields: &str) -> Result<Self> {
+        let (selected, (_, version)) =
+            (format!("{collection}?fieldSelector={fields}"), list(client, collection).await?);
+        let body = open(client, &selected, &Start::At(version.clone())).await?;
+        Ok(Changes { client: client.clone(), selected, version, body })
     }
 
     /// Returns the next object that was added or modified.
     pub(crate) async fn next(&mut self) -> Result<Value> {
         loop {
-            let frame = next_frame(&mut self.0).await?;
+            let Ok(frame) = next_frame(&mut self.body).await else {
+                self.body = open(&self.client, &self.selected, &Start::At(self.version.clone())).await?;
+                continue;
+            };
             match watch_event(&frame)? {
                 ("ERROR", status) => bail!("{}", excerpt(status)),
-                ("ADDED" | "MODIFIED", object) => return Ok(serde_json::to_value(protobuf::decode(object)?)?),
+                ("ADDED" | "MODIFIED", object) => {
+                    let object = serde_json::to_value(protobuf::decode(object)?)?;
+                    self.version = object["metadata"]["resourceVersion"].as_str().context("no version")?.to_owned();
+                    return Ok(object);
+                }
                 _ => {}
             }
         }
