@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml  # type: ignore[import-untyped]
+import yaml
 
 CRD = "CustomResourceDefinition"
 # These decide about other objects. Only the last bundle has them, so that they do not hide every other verdict.

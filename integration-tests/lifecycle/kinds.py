@@ -7,7 +7,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-import yaml  # type: ignore[import-untyped]
+import yaml
 
 from chaos.client import Json
 from chaos.seeds import TESTS
