@@ -132,7 +132,11 @@ class WheelTest(unittest.TestCase):
 
     def test_nothing_survives_a_kill(self) -> None:
         file = self.write("""
+            import signal
+
             def test_waits(kube_cluster):
+                # A shell's background job inherits an ignored SIGINT.
+                signal.signal(signal.SIGINT, signal.default_int_handler)
                 print("started", flush=True)
                 input()
         """)
@@ -142,7 +146,7 @@ class WheelTest(unittest.TestCase):
                 self.assertEqual(len(list(self.temporary.iterdir())), 2)
                 self.assertEqual(len(processes_in(self.temporary)), 4)
                 os.killpg(pytest.pid, number)
-                pytest.stdout.read()
+                pytest.wait(timeout=120)
                 self.assertTrue(
                     eventually(lambda: not any(self.temporary.iterdir()) and not processes_in(self.temporary))
                 )
