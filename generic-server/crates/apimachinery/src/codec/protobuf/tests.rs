@@ -82,6 +82,8 @@ fn recorded_objects_are_decoded_and_encoded_as_the_real_server_does() {
             }
         }
         let got = check_round_trip(path, &bytes, &mut inexact);
+        // A raw extension keeps the order of its members, which reading the recording has lost.
+        let got = json::decode(show(&got).as_bytes()).expect("JSON");
         assert_eq!(show(&got), show(&want), "{path}");
         compared += 1;
     }
