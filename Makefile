@@ -162,6 +162,7 @@ compare: deps
 # Compares the verdicts of `validate` with those of the stock server, on the manifests in the directories SOURCES.
 agreement: deps
 	$(if $(SERVER),,cargo build --release)
+	rm -rf "$(TARGET)/agreement"
 	$(LIFECYCLE) -m agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
 
 # Runs the same workloads on simulated nodes and under the stock controller manager and scheduler, and compares the
