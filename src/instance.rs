@@ -56,6 +56,14 @@ pub(crate) fn runtime_builder() -> tokio::runtime::Builder {
     runtime
 }
 
+/// Ends the runtime of a command. It joins the threads, unless one is stuck, for example in a name lookup.
+///
+/// Detaching them at once would sometimes crash: glibc's `pthread_detach` reads the stack of a thread that may just have
+/// ended (glibc bug 19951), and stacks as large as ours are unmapped instead of cached.
+pub(crate) fn end_runtime(runtime: tokio::runtime::Runtime) {
+    runtime.shutdown_timeout(Duration::from_secs(2));
+}
+
 /// What a start takes from the machine before it builds the servers. A dry run lacks what it would have to create.
 struct Files {
     lock: Option<DataDirLock>,

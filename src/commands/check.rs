@@ -76,7 +76,7 @@ fn run(given: &Parsed) -> Result<()> {
         report
     });
     let report = runtime.block_on(read)?;
-    runtime.shutdown_background();
+    crate::instance::end_runtime(runtime);
 
     let verdict = match (is_etcd, report.errors(), report.objects) {
         (false, ..) | (true, 0, 0) => "",

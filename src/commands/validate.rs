@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result, anyhow};
 
 pub(super) use self::settings::parse;
 use super::Command;
-use crate::{backup, chain, config::Config, flags::Parsed};
+use crate::{backup, chain, config::Config, flags::Parsed, instance};
 
 pub(super) const COMMAND: Command = Command {
     name: "validate",
@@ -96,6 +96,6 @@ fn judge(config: &Config, inputs: Inputs, options: &Options) -> Result<Vec<Outco
         let cluster = chain::offline::start(config).await?;
         Ok(engine::run(cluster, inputs, options, |done, total| progress.show(done, total)).await?)
     });
-    runtime.shutdown_background();
+    instance::end_runtime(runtime);
     outcomes
 }
