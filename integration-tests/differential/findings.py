@@ -102,12 +102,15 @@ class Findings(dict[str, Finding]):
         kept = earlier if group == "scenarios" else kept
         size = len(text) + sum(200 + len(it.step.body_text()) for it in kept)
         signature = last.unexplained[0].signature
-        finding = self.get(signature)
+        # The signature of these tells too little about the cause, so one finding would hide another.
+        is_vague = last.unexplained[0].place.endswith((".resourceVersion", ".generation", ".managedFields"))
+        key = f"{signature} {session.title.partition(',')[0]}" if is_vague else signature
+        finding = self.get(key)
         if finding is None and len(self) == MAX_FINDINGS:
             return
         if finding is None or size < finding.size:
             groups = finding.groups if finding else Counter()
-            finding = self[signature] = Finding(signature, session.title, session.purpose, [*kept, last], size, groups)
+            finding = self[key] = Finding(signature, session.title, session.purpose, [*kept, last], size, groups)
         finding.groups[group] += 1
 
 
