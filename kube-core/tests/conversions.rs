@@ -101,6 +101,21 @@ fn what_is_served_comes_back_from_storage() {
     assert!(kinds > 1, "{kinds}");
 }
 
+/// Otherwise a write through another version that changes nothing would differ from the stored object.
+#[test]
+fn conversions_store_the_normal_form() {
+    let rows = kube_core::resources();
+    for (row, conversion, stored_schema) in converted(&rows) {
+        for served in objects(served_schema(row), row.api_version().as_ref(), &row.kind) {
+            let mut stored = conversion.to_storage(served);
+            let (mut normal, _) = schema::decode(stored_schema, stored.clone()).expect("of its type");
+            schema::settle(stored_schema, &mut stored);
+            schema::settle(stored_schema, &mut normal);
+            assert!(stored == normal, "{}: {}\nis decoded as {}", row.api_version(), show(&stored), show(&normal));
+        }
+    }
+}
+
 #[test]
 fn what_is_stored_comes_back_from_every_version() {
     let rows = kube_core::resources();

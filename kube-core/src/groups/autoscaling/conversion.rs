@@ -153,6 +153,10 @@ fn status_to_v2(object: &mut Value) {
         Some(vec![object! { "type" => "Resource", "resource" => object! { "name" => "cpu", "current" => current } }])
     });
     let conditions = list_in(object, CONDITIONS, CONDITION_TYPE, Value::clone).filter(|c| !c.is_empty());
+    // Only v1 writes a zero.
+    if object.at(&["status", "currentReplicas"]) == Some(&Value::Int(0)) {
+        object.remove_at(&["status", "currentReplicas"]);
+    }
     // The list is written even if empty.
     object.set(&["status", "currentMetrics"], current.filter(|current| !current.is_empty()));
     if let Some(conditions) = conditions {
@@ -218,7 +222,7 @@ mod tests {
               {"type":"ContainerResource","containerResource":{"name":"cpu","target":{"type":"Utilization","averageUtilization":50},"container":"app"}},
               {"type":"Resource","resource":{"name":"cpu","target":{"type":"Utilization","averageUtilization":60}}}],
              "behavior":{"scaleDown":{"stabilizationWindowSeconds":60,"policies":[{"type":"Pods","value":2,"periodSeconds":30}]}}},
-            "status":{"desiredReplicas":0,"currentReplicas":0,"currentMetrics":null}}"#,
+            "status":{"desiredReplicas":0,"currentMetrics":null}}"#,
         );
         let served = V1.from_storage(stored.clone());
         assert_eq!(served.at(&["spec", "targetCPUUtilizationPercentage"]), Some(&Value::Int(60)));
