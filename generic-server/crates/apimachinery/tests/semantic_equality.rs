@@ -13,6 +13,7 @@ fn what_is_semantically_one() {
     check("{}", "null", true);
     check("[]", "null", true);
     check(r#"{"a":1}"#, r#"{"a":1.0}"#, true);
+    check("9007199254740993", "9007199254740992", false);
     // An empty struct differs from an absent one.
     check(r#"{"a":{}}"#, "{}", false);
     check(r#"[{"a":{"b":{}}}]"#, r#"[{"a":{}}]"#, false);

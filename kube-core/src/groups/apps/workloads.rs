@@ -2,7 +2,11 @@
 
 use std::num::IntErrorKind;
 
-use apimachinery::{Value, meta::names};
+use apimachinery::{
+    Value,
+    meta::{GvkRef, names},
+    schema::{align_quantities, builtin},
+};
 use registry::{features::Features, resource::WriteContext};
 
 use super::validation;
@@ -195,7 +199,9 @@ fn create_daemon_set(_cx: &WriteContext<'_>, set: &mut Value) {
 
 fn update_daemon_set(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let template = ["spec", "template"];
-    let changed = match (new.at(&template), old.at(&template)) {
+    let aligned = builtin::schema_of(GvkRef::new("apps", "v1", "DaemonSet"))
+        .and_then(|daemon_set| align_quantities(daemon_set, old, new));
+    let changed = match (new.at(&template), aligned.as_ref().unwrap_or(old).at(&template)) {
         (Some(new), Some(old)) => !new.semantic_eq(old),
         (new, old) => new.is_some() != old.is_some(),
     };

@@ -10,6 +10,7 @@ mod lazy;
 pub mod openapi;
 pub mod pattern;
 mod prune;
+mod quantities;
 pub mod raw;
 mod stored;
 mod strict;
@@ -28,6 +29,7 @@ pub use embedded::{coerce_embedded, validate_embedded};
 pub use lazy::LazySchema;
 pub use pattern::Pattern;
 pub use prune::{prune, prune_part};
+pub use quantities::align_quantities;
 pub use stored::decode_stored;
 #[allow(deprecated, reason = "released")]
 pub use strict::in_document_order;

@@ -187,7 +187,8 @@ impl Value {
 
     /// Compares decoded values like equality.Semantic.DeepEqual. A member that is null or an empty list equals an
     /// absent one. An empty object does not: decoding drops empty maps, so it is a struct that is present. At the top
-    /// level, an empty object also counts as absent. Two raw extensions are compared by their text.
+    /// level, an empty object also counts as absent. Two raw extensions are compared by their text. So are
+    /// quantities, which [`align_quantities`](crate::schema::align_quantities) makes comparable.
     pub fn semantic_eq(&self, other: &Value) -> bool {
         let blank = |v: &Value| is_blank(v) || v.as_object().is_some_and(crate::Map::is_empty);
         (blank(self) && blank(other)) || self.inner_eq(other)
@@ -204,6 +205,7 @@ impl Value {
             (Value::Array(a), Value::Array(b)) => {
                 Arc::ptr_eq(a, b) || (a.len() == b.len() && a.iter().zip(b.iter()).all(|(x, y)| x.inner_eq(y)))
             }
+            (Value::Int(a), Value::Int(b)) => a == b,
             (Value::Int(_) | Value::Float(_), Value::Int(_) | Value::Float(_)) => self.as_f64() == other.as_f64(),
             _ => (is_blank(self) && is_blank(other)) || self == other,
         }

@@ -180,9 +180,12 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
         self.prepare(write, &mut new, old);
-        let mut settled = self.note_change(write, &mut new, old);
+        // Another notation of a quantity is stored, but is no change to the generation or to an immutable field.
+        let aligned = if self.row.built_in { schema::align_quantities(&self.row.schema, old, &new) } else { None };
+        let comparable = aligned.as_ref().unwrap_or(old);
+        let mut settled = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
-        self.validate(write, verb, (&new, old)).await?;
+        self.validate(write, verb, (&new, comparable)).await?;
         if let Some(step) = &self.complete {
             settled = step.complete(write, &settled, Some(Previous { shown: old, stored: &current.value })).await?;
         }
@@ -279,15 +282,15 @@ impl Registry {
 
     /// Advances the generation if the desired state changed, and restores the managers' timestamps if nothing did.
     /// Returns the state to store. Only that state can tell: a client's nulls, empty lists, status and server-owned
-    /// fields differ from the stored object until then.
-    fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value) -> Value {
+    /// fields differ from the stored object until then. `comparable` is `old` with the new notation of quantities.
+    fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value, comparable: &Value) -> Value {
         const MANAGERS: &[&str] = &["metadata", "managedFields"];
         let mut settled = new.clone();
         if self.row.built_in {
             schema::settle(&self.row.schema, &mut settled);
         }
         // Status is not desired state.
-        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&settled, old) {
+        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&settled, comparable) {
             for object in [&mut *new, &mut settled] {
                 metadata::metadata_mut(object).insert("generation", metadata::generation(old) + 1);
             }
