@@ -30,7 +30,8 @@ VARYING = [
     ("suffix", "gen-", re.compile(r"gen-([b-z2-9]{5})\b")),
 ]
 _PORT = re.compile(
-    r'(odePort": ?|Invalid value: )(3(?:0[1-9]\d|008(?=[6-9])|009|1\d\d|2[0-6]\d|27[0-5]|276(?=[0-7]))\d)\b'
+    r'(odePort(?:\\*")?: ?|Invalid value: )'
+    r"(3(?:0[1-9]\d|008(?=[6-9])|009|1\d\d|2[0-6]\d|27[0-5]|276(?=[0-7]))\d)\b"
 )
 # A list's version is that of the whole store, which other writes advance.
 _LIST_VERSION = re.compile(
@@ -125,7 +126,8 @@ class Variables:
         return f"{found[1]}$list{step}"
 
     def _port(self, found: re.Match[str], step: int) -> str:
-        quote = '"' if found[1].startswith("odePort") else ""
+        # In a message, the port is already inside a string.
+        quote = '"' if found[1].startswith('odePort"') else ""
         # The servers write the two sorts of ports in different orders.
         kind = "portH" if found.string.endswith("healthCheckN", 0, found.start()) else "port"
         return f"{found[1]}{quote}${self._name(kind, found[2], step)}{quote}"

@@ -162,7 +162,7 @@ def _with_query(path: str, query: Json | None) -> str:
 
 
 def _unnamed(value: Json) -> Json:
-    """Both servers get the same patch from the webhook, so it cannot hold one's UID or version."""
+    """Leaves the UID and the version out of what the webhook varies."""
     return dict(put(put(value, ("metadata", "uid"), NOTHING), ("metadata", "resourceVersion"), NOTHING))
 
 

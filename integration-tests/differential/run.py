@@ -96,7 +96,7 @@ class Run:
         """Creates the fixtures and the webhook's configuration, and waits until the webhook is called."""
         webhook, probe = self._pair.webhook, {"metadata": {"name": "probe", "labels": {LABEL: "on"}}}
         webhook.reviews.clear()
-        webhook.patch = ""
+        webhook.patches.clear()
         for side, server in enumerate(self._pair.servers):
             for fixture in [*self._material.fixtures, {"path": WEBHOOKS, "body": webhook.configuration(side)}]:
                 if (reply := server.call("POST", fixture["path"], fixture["body"])).status not in (201, 409):

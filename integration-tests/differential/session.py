@@ -74,7 +74,8 @@ class Session:
     def send(self, step: Step) -> Exchange:
         """Runs a step."""
         (step, requests), webhook = self._encode(step), self._pair.webhook
-        webhook.patch = self._variables[1].fill(step.headers.get(WEBHOOK_PATCH, ""))
+        patch = step.headers.get(WEBHOOK_PATCH, "")
+        webhook.patches = {side: variables.fill(patch) for side, variables in enumerate(self._variables)}
         webhook.reviews.clear()
         sides = list(zip(self._pair.servers, requests, strict=True))
         for server, request in sides:
@@ -140,7 +141,7 @@ class Session:
     def _context(self, exchange: Exchange) -> str:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
-        mark = " (repeats a key)" * exchange.step.repeats_key()
+        mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
     def _judge(self, exchange: Exchange) -> None:

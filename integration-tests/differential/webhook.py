@@ -21,7 +21,7 @@ class Webhook(ThreadingHTTPServer):
 
     def __init__(self, directory: Path) -> None:
         super().__init__((HOST, 0), _Handler)
-        self.patch = ""
+        self.patches: dict[int, str] = {}
         self.reviews: dict[int, bytes] = {}
         self._certificate = (directory / "tls.crt").read_bytes()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -60,8 +60,8 @@ class _Handler(BaseHTTPRequestHandler):
         if request["operation"] != "DELETE" or side not in self.server.reviews:
             self.server.reviews[side] = review
         response = {"uid": request["uid"], "allowed": True}
-        if self.server.patch:
-            response |= {"patchType": "JSONPatch", "patch": base64.b64encode(self.server.patch.encode()).decode()}
+        if patch := self.server.patches.get(side):
+            response |= {"patchType": "JSONPatch", "patch": base64.b64encode(patch.encode()).decode()}
         body = json.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
         self.send_response_only(200)
         self.send_header("Content-Type", "application/json")

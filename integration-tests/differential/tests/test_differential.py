@@ -156,6 +156,17 @@ class Formats(unittest.TestCase):
         bodies = [{"a": {"b": 1, "b" + AGAIN: 2}}, {"a": {"a": 1}, "b": {"a": 1}}, None]
         self.assertEqual([Step(1, "POST", "/", body).repeats_key() for body in bodies], [True, False, False])
 
+    def test_merged_list_is_noticed(self):
+        first = {"b": [{"c": 1, "d": 1}], "e": 1}
+        seconds = [{"b": [{"c": 1}]}, {"b": [None]}, {"b": [{"c": 2, "d": 2}]}, {"b": []}, {}]
+        found = [Step(1, "POST", "/", {"a": first, "a" + AGAIN: second}).repeats_list() for second in seconds]
+        self.assertEqual(found, [True, True, False, False, False])
+
+    def test_node_port_in_a_message(self):
+        body = {"nodePort": 31000, "message": 'map[nodePort:31000] {"nodePort":31000}'}
+        answer = Variables("n0000001", "space0001").read(Reply(500, content=json.dumps(body).encode()), b"", 1)
+        self.assertEqual(answer.body, {"nodePort": "$port1", "message": 'map[nodePort:$port1] {"nodePort":$port1}'})
+
     def test_protobuf_round_trip(self):
         container = {"name": "é", "livenessProbe": {"tcpSocket": {"port": "http"}}, "resources": {"limits": {"a": "1"}}}
         metadata = {"creationTimestamp": "1969-12-31T23:59:59Z"}
