@@ -34,7 +34,11 @@ pub use times::{Compared, keep_times};
 use types::Type;
 use updater::{Conflict, Failure, Updater};
 
-use crate::{Str, Value, meta::GroupVersionKind, schema::Schema};
+use crate::{
+    Str, Value,
+    meta::{GroupVersion, GroupVersionKind},
+    schema::Schema,
+};
 
 /// The maximum length of a manager name, in bytes.
 pub const MAX_MANAGER: usize = 128;
@@ -184,6 +188,9 @@ pub fn apply(
 ) -> Result<Value, ApplyError> {
     let found = crate::meta::kind_of(config);
     if found != *write.kind {
+        // With an invalid apiVersion, upstream does not read the kind either.
+        let is_invalid = GroupVersion::parse(config.str_at(&["apiVersion"]).unwrap_or_default()).is_err();
+        let found = if is_invalid { GroupVersionKind::default() } else { found };
         return Err(ApplyError::BadRequest(format!("invalid object type: {found}")));
     }
     if matches!(config.at(&["metadata", "managedFields"]), Some(Value::Array(_))) {

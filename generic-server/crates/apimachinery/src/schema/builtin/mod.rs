@@ -5,7 +5,10 @@ mod gated;
 mod parse;
 mod scheme;
 
-use std::sync::{LazyLock, OnceLock};
+use std::{
+    collections::HashMap,
+    sync::{LazyLock, OnceLock},
+};
 
 pub use gated::{Gated, gated, gates};
 pub use scheme::Scheme;
@@ -158,10 +161,15 @@ pub fn package(id: TypeId) -> &'static str {
 
 /// Returns a member's named Go type, if any, as reflection prints it (`v1.PullPolicy`). Used only for error messages.
 pub(crate) fn named_go_type(id: TypeId, field: &str) -> Option<&'static str> {
-    let lines = include_str!("go-types.txt").lines();
-    let mut words = lines.map(|line| line.split(' '));
-    let mut row = words.find(|w| w.clone().take(2).eq([short_name(id), field]))?;
-    row.nth(2)
+    // One request can have many errors.
+    static NAMES: LazyLock<HashMap<&str, Vec<(&str, &str)>>> = LazyLock::new(|| {
+        let mut names = HashMap::<_, Vec<_>>::new();
+        for (owner, rest) in include_str!("go-types.txt").lines().filter_map(|line| line.split_once(' ')) {
+            names.entry(owner).or_default().extend(rest.split_once(' '));
+        }
+        names
+    });
+    NAMES.get(short_name(id))?.iter().find(|(member, _)| *member == field).map(|(_, name)| *name)
 }
 
 fn short_name(id: TypeId) -> &'static str {
