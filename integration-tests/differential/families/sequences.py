@@ -144,8 +144,12 @@ class Sequence:
         subresource = self._rng.choice(choices)
         body = self._rng.choice(subresource.samples)
         body = self._case.variations(body, subresource.shape).next() if self._rng.random() < 0.7 else body
-        if self._case.write(subresource, "POST", f"{self._path}/{subresource.plural}", body, self._query).ok:
+        answer = self._case.write(subresource, "POST", f"{self._path}/{subresource.plural}", body, self._query)
+        if answer.ok:
             self._refresh()
+        elif subresource.plural == "eviction" and answer.status in (409, 422):
+            # The Go server marks the pod before it refuses the options (docs/compatibility.md).
+            raise Ended
 
     def _headers(self, suffix: str) -> dict[str, str]:
         if self._rng.random() < 0.5:

@@ -163,7 +163,9 @@ impl Eviction {
     async fn remove(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<(), Status> {
         let mut options = options.clone();
         if !options.dry_run {
-            let checks = options.clone();
+            let mut checks = options.clone();
+            // An empty version matches any.
+            checks.resource_version.take_if(|version| version.is_empty());
             let mark = |pod: &mut Value| {
                 self.pods.check_preconditions(name, pod, &checks)?;
                 let now = Timestamp::now().text(TimeForm::Seconds);
