@@ -2,19 +2,17 @@
 
 use std::{
     cell::LazyCell,
-    collections::HashMap,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Instant,
 };
 
 use apimachinery::{
     Value,
-    codec::json,
     meta::{
         field_error::{BadValue, FieldError, FieldErrorKind, is_full},
         go_text::quote,
     },
-    schema::{ListType, is_unchanged},
+    schema::is_unchanged,
     value::{Path, Segment},
 };
 use cel::{Error, Program, Value as CelValue, from_json};
@@ -112,24 +110,9 @@ impl Run {
         same: bool,
         at: &Path<'_>,
     ) -> Result<(), Stop> {
-        let keys: &[_] = match &tree.schema.list_type {
-            ListType::Map(keys) => keys,
-            _ => &[],
-        };
-        let identity = |item: &Value| {
-            let mut text = Vec::new();
-            for key in keys {
-                json::encode_into(&mut text, item.get(key).unwrap_or(&Value::Null));
-                text.push(b',');
-            }
-            text
-        };
-        let before: HashMap<Vec<u8>, &Value> = match old.and_then(Value::as_array) {
-            Some(old) if !keys.is_empty() => old.iter().map(|item| (identity(item), item)).collect(),
-            _ => HashMap::new(),
-        };
+        let before = old.and_then(Value::as_array).map(|old| tree.schema.list_type.correlate(old, items));
         for (i, item) in items.iter().enumerate() {
-            let old = if before.is_empty() { None } else { before.get(&identity(item)).copied() };
+            let old = before.as_ref().and_then(|before| *before.get(i)?);
             self.node(below, item, old, same, &at.index(i))?;
         }
         Ok(())

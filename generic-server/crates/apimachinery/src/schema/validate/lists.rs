@@ -1,9 +1,9 @@
 //! Validates that items are unique in lists whose `x-kubernetes-list-type` is set or map.
 
-use std::collections::HashSet;
+use std::{collections::HashMap, hash::Hash};
 
 use crate::{
-    Map, Str, Value,
+    Map, Str, Value, json,
     meta::{
         FieldError,
         field_error::{collect, is_full},
@@ -52,17 +52,18 @@ fn walk(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldErr
 pub fn list_errors(list_type: &ListType, array: &[Value], at: &Path<'_>) -> Vec<FieldError> {
     match list_type {
         ListType::Atomic => Vec::new(),
-        ListType::Set => collect(duplicates(array).into_iter().map(|i| FieldError::duplicate(at.index(i), &array[i]))),
+        ListType::Set => collect(duplicates(array).map(|i| FieldError::duplicate(at.index(i), &array[i]))),
         ListType::Map(keys) => {
-            let foreign = array.iter().enumerate().filter(|(_, item)| !matches!(item, Value::Object(_) | Value::Null));
-            let errors = collect(foreign.map(|(i, item)| {
-                FieldError::invalid(at.index(i), item, "must be an object for an array of list-type map")
-            }));
-            if !errors.is_empty() {
-                return errors;
+            if let Some(i) = array.iter().position(|item| !matches!(item, Value::Object(_) | Value::Null)) {
+                let why = "must be an object for an array of list-type map";
+                return vec![FieldError::invalid(at.index(i), &array[i], why)];
             }
-            let found: Vec<Value> = array.iter().map(|item| key_map(item, keys)).collect();
-            collect(duplicates(&found).into_iter().map(|i| FieldError::duplicate(at.index(i), &found[i])))
+            let identity = |item| match &keys[..] {
+                [key] => Value::get(item, key).map(Identity::of),
+                _ => Some(Identity::Json(json::encode(&key_map(item, keys)))),
+            };
+            let repeated = second_occurrences(array.iter().map(identity));
+            collect(repeated.map(|i| FieldError::duplicate(at.index(i), &key_map(&array[i], keys))))
         }
     }
 }
@@ -72,12 +73,46 @@ fn key_map(item: &Value, keys: &[Str]) -> Value {
     Value::Object(members.collect::<Map>())
 }
 
-/// Returns the indexes of values that duplicate an earlier item.
-pub(super) fn duplicates(array: &[Value]) -> Vec<usize> {
-    if array.len() < 2 {
-        return Vec::new();
+/// Returns the index at which each repeated value occurs for the second time.
+pub(super) fn duplicates(array: &[Value]) -> impl Iterator<Item = usize> {
+    second_occurrences(array.iter().map(Identity::of))
+}
+
+fn second_occurrences<T: Eq + Hash>(items: impl ExactSizeIterator<Item = T>) -> impl Iterator<Item = usize> {
+    let compared = if items.len() < 2 { 0 } else { items.len() };
+    let mut counts = HashMap::<T, usize>::with_capacity(compared);
+    items.take(compared).enumerate().filter_map(move |(i, item)| {
+        let count = counts.entry(item).or_default();
+        *count += 1;
+        (*count == 2).then_some(i)
+    })
+}
+
+/// What upstream tells items apart by. As scalars, `1` and `1.0` differ.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) enum Identity<'a> {
+    Bool(bool),
+    Int(i64),
+    /// The bits of a float.
+    Float(u64),
+    String(&'a str),
+    /// The encoding of any other value.
+    Json(Vec<u8>),
+}
+
+impl<'a> Identity<'a> {
+    fn of(value: &'a Value) -> Self {
+        Identity::of_scalar(value).unwrap_or_else(|| Identity::Json(json::encode(value)))
     }
-    let mut seen = HashSet::with_capacity(array.len());
-    let texts = array.iter().map(crate::json::encode).enumerate();
-    texts.filter_map(|(i, text)| (!seen.insert(text)).then_some(i)).collect()
+
+    /// Returns `None` for null, lists and objects.
+    pub(super) fn of_scalar(value: &'a Value) -> Option<Self> {
+        match value {
+            Value::Bool(b) => Some(Identity::Bool(*b)),
+            Value::Int(i) => Some(Identity::Int(*i)),
+            Value::Float(f) => Some(Identity::Float((f + 0.0).to_bits())), // the sum is never -0
+            Value::String(text) => Some(Identity::String(text.as_str())),
+            Value::Null | Value::Array(_) | Value::Object(_) => None,
+        }
+    }
 }

@@ -306,7 +306,7 @@ impl Walk<'_> {
                 let error = FieldError::too_many(self.field(path), array.len(), max);
                 outcome.add(Fault { message: format!("{path} in body should have at most {max} items"), error });
             }
-            if validation.unique_items && !lists::duplicates(array).is_empty() {
+            if validation.unique_items && lists::duplicates(array).next().is_some() {
                 outcome.add(self.fault(FieldErrorKind::Invalid, path, "".into(), "shouldn't contain duplicates"));
             }
         }

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
+use super::lists::Identity;
 use crate::{
-    Value,
+    Str, Value,
     schema::{ListType, Schema, Shape},
 };
 
-/// An old value and the schema that correlates its parts with new ones. This is the schema outside `allOf` and the
-/// like, the only one with list types.
+/// An old value and the schema that correlates its parts with new ones.
 #[derive(Clone, Copy)]
 pub(super) struct Old<'a> {
     pub(super) value: &'a Value,
@@ -28,10 +28,19 @@ impl<'a> OldItems<'a> {
     }
 }
 
-/// Returns the string that identifies a map list item.
-fn key_of(item: &Value, keys: &[crate::Str]) -> String {
-    let parts = keys.iter().map(|k| item.get(k).map_or_else(String::new, crate::json::encode_text));
-    parts.collect::<Vec<_>>().join("\0")
+impl ListType {
+    /// Returns the old item that corresponds to each new one: in a map list, the first with the same keys. The result
+    /// is empty for other lists.
+    pub fn correlate<'a>(&self, old: &'a [Value], new: &[Value]) -> Vec<Option<&'a Value>> {
+        let ListType::Map(keys) = self else { return Vec::new() };
+        let by_key: HashMap<_, _> = old.iter().rev().filter_map(|item| Some((key_of(item, keys)?, item))).collect();
+        new.iter().map(|item| by_key.get(&key_of(item, keys)?).copied()).collect()
+    }
+}
+
+/// Returns what identifies a map list item. One whose keys are not all scalars corresponds to no other.
+fn key_of<'a>(item: &'a Value, keys: &[Str]) -> Option<Vec<Identity<'a>>> {
+    keys.iter().map(|key| Identity::of_scalar(item.get(key)?)).collect()
 }
 
 impl<'a> Old<'a> {
@@ -46,15 +55,7 @@ impl<'a> Old<'a> {
             Shape::List(items) => Some(&**items),
             _ => None,
         };
-        let old = self.value.as_array().unwrap_or_default();
-        let items = match &self.schema.list_type {
-            ListType::Map(keys) => {
-                // The first item wins among duplicate keys.
-                let by_key: HashMap<String, &Value> = old.iter().rev().map(|item| (key_of(item, keys), item)).collect();
-                new.iter().map(|item| by_key.get(&key_of(item, keys)).copied()).collect()
-            }
-            ListType::Set | ListType::Atomic => Vec::new(),
-        };
+        let items = self.schema.list_type.correlate(self.value.as_array().unwrap_or_default(), new);
         OldItems { items, schema }
     }
 
