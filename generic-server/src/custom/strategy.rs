@@ -226,10 +226,7 @@ impl CustomVersion {
         let mut errors = Vec::new();
         if let (Some(status), Some(schema)) = (new.get("status"), self.status_schema()) {
             let at = Path::ROOT.field("status");
-            errors.extend(match old.get("status") {
-                Some(old) => ratchet(schema, old, status, &at),
-                None => schema::validate(schema, status, &at),
-            });
+            errors.extend(ratchet(schema, old.get("status").unwrap_or(&Value::Null), status, &at));
         }
         errors.extend(self.scale.iter().flat_map(|scale| scale.status_errors(new)));
         if self.lists(old).is_empty() {

@@ -1,6 +1,6 @@
 //! `allOf`, `anyOf`, `oneOf` and `not`.
 
-use super::{Walk, ratchet::Old, result::Outcome};
+use super::{Walk, result::Outcome};
 use crate::{
     Value,
     schema::{Schema, Validation},
@@ -8,24 +8,19 @@ use crate::{
 };
 
 impl Walk<'_> {
-    pub(super) fn logic(
-        &self,
-        validation: &Validation,
-        value: &Value,
-        old: Option<Old<'_>>,
-        path: &Path<'_>,
-    ) -> Outcome {
+    /// Nothing inside a branch is ratcheted: a forgiven error would turn `not` and `oneOf` against a valid update.
+    pub(super) fn logic(&self, validation: &Validation, value: &Value, path: &Path<'_>) -> Outcome {
         let mut outcome = Outcome::default();
         let quoted = || crate::meta::go_text::quote(&path.to_string());
         if !validation.any_of.is_empty() {
-            let branches = self.branches(&validation.any_of, value, old, path, true);
+            let branches = self.branches(&validation.any_of, value, path, true);
             if branches.valid == 0 {
                 outcome.add(self.plain(format!("{} must validate at least one schema (anyOf)", quoted())));
             }
             outcome.merge(branches.reported);
         }
         if !validation.one_of.is_empty() {
-            let branches = self.branches(&validation.one_of, value, old, path, false);
+            let branches = self.branches(&validation.one_of, value, path, false);
             let found = match branches.valid {
                 0 => Some("Found none valid".to_owned()),
                 1 => None,
@@ -41,7 +36,7 @@ impl Walk<'_> {
         if !validation.all_of.is_empty() {
             let mut valid = 0;
             for schema in &validation.all_of {
-                let result = self.value(schema, value, old, path);
+                let result = self.value(schema, value, None, path);
                 valid += usize::from(result.is_valid());
                 outcome.merge(result);
             }
@@ -51,7 +46,7 @@ impl Walk<'_> {
             }
         }
         if let Some(not) = &validation.not
-            && self.value(not, value, old, path).is_valid()
+            && self.value(not, value, None, path).is_valid()
         {
             outcome.add(self.plain(format!("{} must not validate the schema (not)", quoted())));
         }
@@ -60,18 +55,11 @@ impl Walk<'_> {
     }
 
     /// Tries alternatives, stopping at the first valid one if one suffices.
-    fn branches(
-        &self,
-        schemas: &[Schema],
-        value: &Value,
-        old: Option<Old<'_>>,
-        path: &Path<'_>,
-        one_will_do: bool,
-    ) -> Branches {
+    fn branches(&self, schemas: &[Schema], value: &Value, path: &Path<'_>, one_will_do: bool) -> Branches {
         let mut valid = 0;
         let (mut first, mut best): (Option<Outcome>, Option<Outcome>) = (None, None);
         for schema in schemas {
-            let result = self.value(schema, value, old, path);
+            let result = self.value(schema, value, None, path);
             if result.is_valid() {
                 valid += 1;
                 first.get_or_insert(result);

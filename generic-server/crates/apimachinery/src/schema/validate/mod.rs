@@ -131,7 +131,7 @@ impl Walk<'_> {
             outcome.matched();
         }
         outcome.merge(match validation {
-            Some(validation) => self.logic(validation, value, old, path),
+            Some(validation) => self.logic(validation, value, path),
             None => Outcome::with_matches(1),
         });
         outcome.matched();
@@ -360,7 +360,8 @@ impl Walk<'_> {
         for (_, value, field) in object.join(members) {
             let Some(field) = field else { continue };
             // The old object is converted to the request's version, so these two always look unchanged.
-            let is_type = self.at.is_root() && path.is_root() && matches!(field.name.as_str(), "apiVersion" | "kind");
+            // Upstream excepts them at the top of a status too.
+            let is_type = path.is_root() && matches!(field.name.as_str(), "apiVersion" | "kind");
             let old = old.and_then(|old| old.member(&field.name)).filter(|_| !is_type);
             outcome.merge(self.ratcheted(&field.schema, value, old, &path.field(&field.name)));
         }

@@ -207,10 +207,10 @@ fn updates_may_keep_what_was_wrong() {
     // An object with unspecified members never counts as unchanged.
     check(r#"{"free":{"y":5}}"#, r#"{"free":{"y":5},"n":1}"#, &[]);
     check(r#"{"free":{"z":5}}"#, r#"{"free":{"z":5},"n":1}"#, &["free.x"]);
-    // Within allOf, items are correlated according to the outer schema.
+    // Within allOf, errors stay unless the whole value is unchanged.
     let old = r#"{"in":{"l":[{"k":"a","w":5},{"k":"b","w":1}]}}"#;
-    check(old, r#"{"in":{"l":[{"k":"b","w":0},{"k":"a","w":5}]}}"#, &[]);
-    check(old, r#"{"in":{"l":[{"k":"b","w":9},{"k":"a","w":5}]}}"#, &["in.l[0].w", "<nil>"]);
+    check(old, r#"{"in":{"l":[{"k":"b","w":0},{"k":"a","w":5}]}}"#, &["in.l[1].w", "<nil>"]);
+    check(old, r#"{"in":{"l":[{"k":"b","w":1},{"k":"a","w":5}]},"n":1}"#, &[]);
 }
 
 #[test]
