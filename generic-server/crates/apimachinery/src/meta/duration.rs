@@ -30,6 +30,18 @@ const UNITS: [(&str, u64); 8] = [
     ("h", 3_600_000_000_000),
 ];
 
+/// The units of the schema format `duration`. Names match exactly, except that each unit's last name is a prefix.
+const SPELLED_UNITS: [(&[&str], i64); 8] = [
+    (&["ns", "nano"], 1),
+    (&["us", "µs", "micro"], 1_000),
+    (&["ms", "milli"], 1_000_000),
+    (&["s", "sec"], 1_000_000_000),
+    (&["m", "min"], 60_000_000_000),
+    (&["h", "hr", "hour"], 3_600_000_000_000),
+    (&["d", "day"], 86_400_000_000_000),
+    (&["w", "wk", "week"], 604_800_000_000_000),
+];
+
 impl GoDuration {
     /// Creates a duration from seconds.
     pub fn from_secs(seconds: i64) -> Self {
@@ -44,6 +56,34 @@ impl GoDuration {
     /// Converts to a standard library duration; zero if negative.
     pub fn positive(self) -> std::time::Duration {
         self.to_std().unwrap_or_default()
+    }
+
+    /// Parses the schema format `duration`: Go's syntax, or else the sum of the parts such as `3 days` that occur in
+    /// the text. The error is upstream's message.
+    pub fn parse_loosely(text: &str) -> Result<Self, String> {
+        if let Ok(duration) = Self::parse(text) {
+            return Ok(duration);
+        }
+        let (mut rest, mut total) = (text, None::<i64>);
+        while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
+            rest = &rest[start..];
+            let digits = split_digits(&mut rest);
+            let word = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
+            rest = word.trim_start_matches(|c: char| c.is_ascii_alphabetic() || c == 'µ');
+            let unit = word[..word.len() - rest.len()].to_ascii_lowercase();
+            if unit.is_empty() {
+                continue;
+            }
+            let count: i64 =
+                digits.parse().map_err(|_| format!("strconv.Atoi: parsing {}: value out of range", quote(digits)))?;
+            let is_named = |names: &[&str]| {
+                names.contains(&unit.as_str()) || names.last().is_some_and(|name| unit.starts_with(name))
+            };
+            if let Some((_, size)) = SPELLED_UNITS.iter().find(|(names, _)| is_named(names)) {
+                total = Some(total.unwrap_or(0).wrapping_add(count.wrapping_mul(*size)));
+            }
+        }
+        total.map(|nanoseconds| Self { nanoseconds }).ok_or_else(|| format!("unable to parse {text} as duration"))
     }
 
     /// Parses a sign followed by numbers with units. Fractions are allowed, and `0` needs no unit.

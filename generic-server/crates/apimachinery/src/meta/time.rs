@@ -26,12 +26,18 @@ pub enum TimeForm {
     Micros,
 }
 
+/// Go's layouts.
+const DATE: &str = "2006-01-02";
+const LOCAL: &str = "2006-01-02T15:04:05";
+const SECONDS: &str = "2006-01-02T15:04:05Z07:00";
+const MICROS: &str = "2006-01-02T15:04:05.000000Z07:00";
+
 impl TimeForm {
     /// Returns Go's layout, as shown in errors.
     fn layout(self) -> &'static str {
         match self {
-            TimeForm::Seconds => "2006-01-02T15:04:05Z07:00",
-            TimeForm::Micros => "2006-01-02T15:04:05.000000Z07:00",
+            TimeForm::Seconds => SECONDS,
+            TimeForm::Micros => MICROS,
         }
     }
 }
@@ -78,7 +84,21 @@ impl Timestamp {
 
     /// Parses a string in the given form.
     pub fn parse(text: &str, form: TimeForm) -> Result<Self, TimeError> {
-        Self::parse_canonical(text.as_bytes(), form).map_or_else(|| Reader { text, rest: text, form }.read(), Ok)
+        Self::parse_canonical(text.as_bytes(), form).map_or_else(|| Reader::parse(text, form.layout()), Ok)
+    }
+
+    /// Parses the schema format `date`, as midnight in UTC.
+    pub fn parse_date(text: &str) -> Result<Self, TimeError> {
+        Reader::parse(text, DATE)
+    }
+
+    /// Reads a string of the schema format `date-time` as upstream does, which is not how it validates one. A time
+    /// without a zone is in UTC, and the empty string is the Unix epoch.
+    pub fn parse_date_time(text: &str) -> Result<Self, TimeError> {
+        if text.is_empty() {
+            return Ok(Self::new(0, 0));
+        }
+        Self::parse(text, TimeForm::Seconds).or_else(|_| Reader::parse(text, LOCAL))
     }
 
     /// Parses what [`Timestamp::text`] writes, which is nearly every timestamp.
@@ -218,24 +238,22 @@ fn quoted(text: &str) -> String {
 struct Reader<'a> {
     text: &'a str,
     rest: &'a str,
-    form: TimeForm,
+    layout: &'static str,
 }
 
 impl<'a> Reader<'a> {
+    fn parse(text: &'a str, layout: &'static str) -> Result<Timestamp, TimeError> {
+        Reader { text, rest: text, layout }.read()
+    }
+
     fn read(mut self) -> Result<Timestamp, TimeError> {
         let year = self.year()?;
         self.literal("-")?;
         let month = self.number("01", true, "month", 1..=12)?;
         self.literal("-")?;
         let day = self.number("02", true, "day", 0..=99)?;
-        self.literal("T")?;
-        let hour = self.number("15", false, "hour", 0..=23)?;
-        self.literal(":")?;
-        let minute = self.number("04", true, "minute", 0..=59)?;
-        self.literal(":")?;
-        let second = self.number("05", true, "second", 0..=59)?;
-        let nanos = self.fraction()?;
-        let offset = self.offset()?;
+        let (of_day, nanos) = if self.layout == DATE { (0, 0) } else { self.clock()? };
+        let offset = if matches!(self.layout, DATE | LOCAL) { 0 } else { self.offset()? };
         if !self.rest.is_empty() {
             let extra = quoted(self.rest);
             return Err(self.plain(&format!("extra text: {extra}")));
@@ -243,8 +261,19 @@ impl<'a> Reader<'a> {
         if day < 1 || day > days_in(year, month) {
             return Err(self.plain("day out of range"));
         }
-        let seconds = days(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second - offset;
+        let seconds = days(year, month, day) * 86_400 + of_day - offset;
         Ok(Timestamp { seconds, nanos })
+    }
+
+    /// Reads the time of day, as seconds and nanoseconds.
+    fn clock(&mut self) -> Result<(i64, u32), TimeError> {
+        self.literal("T")?;
+        let hour = self.number("15", false, "hour", 0..=23)?;
+        self.literal(":")?;
+        let minute = self.number("04", true, "minute", 0..=59)?;
+        self.literal(":")?;
+        let second = self.number("05", true, "second", 0..=59)?;
+        Ok((hour * 3600 + minute * 60 + second, self.fraction()?))
     }
 
     fn plain(&self, message: &str) -> TimeError {
@@ -252,7 +281,7 @@ impl<'a> Reader<'a> {
     }
 
     fn bad(&self, at: &str, element: &str) -> TimeError {
-        let (text, layout) = (quoted(self.text), quoted(self.form.layout()));
+        let (text, layout) = (quoted(self.text), quoted(self.layout));
         TimeError(format!("{text} as {layout}: cannot parse {} as {}", quoted(at), quoted(element)))
     }
 
@@ -295,11 +324,11 @@ impl<'a> Reader<'a> {
     fn fraction(&mut self) -> Result<u32, TimeError> {
         let point = self.rest.starts_with(['.', ',']);
         let len = if point { digits(&self.rest[1..]) } else { 0 };
-        let len = match self.form {
-            TimeForm::Seconds if len == 0 => return Ok(0),
-            TimeForm::Seconds => len,
-            TimeForm::Micros if len < 6 => return Err(self.bad(self.rest, ".000000")),
-            TimeForm::Micros => 6,
+        let len = match self.layout {
+            MICROS if len < 6 => return Err(self.bad(self.rest, ".000000")),
+            MICROS => 6,
+            _ if len == 0 => return Ok(0),
+            _ => len,
         };
         let taken = self.take(1 + len);
         let number = taken[1..].bytes().chain(std::iter::repeat(b'0')).take(9);
@@ -354,7 +383,7 @@ mod tests {
             for at in 0..time.len() {
                 for other in "0123456789-:.TZ/ ".chars() {
                     let text = &format!("{}{other}{}", &time[..at], &time[at + 1..]);
-                    assert_eq!(Timestamp::parse(text, form), Reader { text, rest: text, form }.read(), "{text}");
+                    assert_eq!(Timestamp::parse(text, form), Reader::parse(text, form.layout()), "{text}");
                 }
             }
         }

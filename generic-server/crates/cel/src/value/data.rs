@@ -9,6 +9,7 @@ use ::base64::{Engine, engine::general_purpose::STANDARD};
 use apimachinery::{
     Str, Value as Json,
     codec::{base64, json::encode_into},
+    meta::{GoDuration, Timestamp, go_text::go_type, time::TimeError},
     schema::ListType,
 };
 
@@ -28,7 +29,7 @@ pub struct Data {
 /// Converts a JSON value to a CEL value.
 pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
     let wrong = |expected: &str| Err(Error::Failed(format!("invalid data, expected {expected}")));
-    let other = |expected: &str| wrong(&format!("{expected}, got {}", json.type_name()));
+    let other = |expected: &str| wrong(&format!("{expected}, got {}", go_type(json)));
     if json.is_null() {
         return if decl.nullable || matches!(decl.kind, DeclKind::Dyn) {
             Ok(Value::Null)
@@ -54,12 +55,12 @@ pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
             Ok(bytes) => Ok(Value::Bytes(bytes.into())),
             Err(e) => Err(Error::Failed(format!("Invalid byte formatted string {s}: {e}"))),
         },
-        (DeclKind::Duration, Json::String(s)) => match time::parse_span(s) {
-            Some(nanoseconds) => Ok(Value::Duration(nanoseconds)),
-            None => Err(Error::Failed(format!("Invalid duration {s}"))),
+        (DeclKind::Duration, Json::String(s)) => match GoDuration::parse_loosely(s) {
+            Ok(duration) => Ok(Value::Duration(duration.nanoseconds)),
+            Err(e) => Err(Error::Failed(format!("Invalid duration {s}: {e}"))),
         },
-        (DeclKind::Date, Json::String(s)) => moment(&format!("{s}T00:00:00Z"), s, "date"),
-        (DeclKind::DateTime, Json::String(s)) => moment(s, s, "date-time"),
+        (DeclKind::Date, Json::String(s)) => moment(Timestamp::parse_date(s), s, "date"),
+        (DeclKind::DateTime, Json::String(s)) => moment(Timestamp::parse_date_time(s), s, "date-time"),
         (DeclKind::Bool, _) => other("bool"),
         (DeclKind::Int, _) => other("int"),
         (DeclKind::Double, _) => other("float"),
@@ -70,11 +71,8 @@ pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
     }
 }
 
-fn moment(text: &str, shown: &str, what: &str) -> Result {
-    match time::parse(text) {
-        Some(at) => Ok(Value::Timestamp(at)),
-        None => Err(Error::Failed(format!("Invalid {what} formatted string {shown}"))),
-    }
+fn moment(parsed: Result<Timestamp, TimeError>, text: &str, format: &str) -> Result {
+    parsed.map(Value::Timestamp).map_err(|e| Error::Failed(format!("Invalid {format} formatted string {text}: {e}")))
 }
 
 /// Counts the values at and below this one, and one more for every `bytes` bytes of text.

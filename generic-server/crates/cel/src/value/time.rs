@@ -1,6 +1,6 @@
 //! Converts timestamps and durations to and from strings and numbers.
 
-use apimachinery::meta::{GoDuration, TimeForm, Timestamp};
+use apimachinery::meta::{TimeForm, Timestamp};
 
 use super::{Error, Result, Value};
 
@@ -48,35 +48,6 @@ pub(crate) fn parse(text: &str) -> Option<Timestamp> {
     let digits = text[shape.len()..text.len() - zone.len()].trim_start_matches('.');
     let nanos = format!("{digits:0<9}").get(..9)?.parse().ok()?;
     (FIRST..=LAST).contains(&seconds).then(|| Timestamp::new(seconds, nanos))
-}
-
-/// Parses the schema format `duration`: Go syntax, or units such as `2d` and `3 weeks`.
-pub(crate) fn parse_span(text: &str) -> Option<i64> {
-    const UNITS: [(&[&str], i64); 8] = [
-        (&["ns", "nano", "nanosecond", "nanoseconds"], 1),
-        (&["us", "µs", "micro", "microsecond", "microseconds"], 1_000),
-        (&["ms", "milli", "millisecond", "milliseconds"], 1_000_000),
-        (&["s", "sec", "secs", "second", "seconds"], 1_000_000_000),
-        (&["m", "min", "mins", "minute", "minutes"], 60_000_000_000),
-        (&["h", "hr", "hour", "hours"], 3_600_000_000_000),
-        (&["d", "day", "days"], 86_400_000_000_000),
-        (&["w", "wk", "week", "weeks"], 604_800_000_000_000),
-    ];
-    if let Ok(span) = GoDuration::parse(text) {
-        return Some(span.nanoseconds);
-    }
-    let mut total: i64 = 0;
-    let mut rest = text.trim();
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit())?;
-        let number: i64 = rest[..digits].parse().ok()?;
-        rest = rest[digits..].trim_start();
-        let unit = rest.find(|c: char| !c.is_alphabetic()).unwrap_or(rest.len());
-        let (_, size) = UNITS.iter().find(|(names, _)| names.contains(&&rest[..unit]))?;
-        total = total.checked_add(number.checked_mul(*size)?)?;
-        rest = rest[unit..].trim_start();
-    }
-    (!text.trim().is_empty()).then_some(total)
 }
 
 /// Formats as RFC 3339 in UTC, without trailing zeros in the fraction.

@@ -13,7 +13,7 @@ use std::{
 };
 
 pub use self::{
-    formats::{has_format, is_known_format},
+    formats::{has_format, is_format_of, is_known_format},
     lists::{list_errors, validate_lists},
 };
 use self::{
@@ -101,6 +101,17 @@ impl Walk<'_> {
         }
     }
 
+    /// Returns a node's format, unless upstream drops it. For a default, it keeps those that belong to other types.
+    fn format_of<'s>(&self, schema: &'s Schema) -> Option<&'s str> {
+        let format = schema.validation.as_deref()?.format.as_deref()?;
+        let applies = match self.allowed(schema) {
+            _ if self.of_default => is_known_format(format),
+            [one] => is_format_of(format, one),
+            _ => is_format_of(format, ""),
+        };
+        applies.then_some(format)
+    }
+
     /// Validates a member or item with ratcheting: if it equals its old value, errors count as warnings.
     fn ratcheted(&self, schema: &Schema, value: &Value, old: Option<Old<'_>>, path: &Path<'_>) -> Outcome {
         let mut outcome = self.value(schema, value, old, path);
@@ -121,13 +132,13 @@ impl Walk<'_> {
         let mut outcome = Outcome::default();
         let validation = schema.validation.as_deref();
         if value.is_null() {
-            outcome.merge(self.types(schema, value, path));
+            outcome.merge(self.types(schema, None, value, path));
             self.enumeration(schema, value, path, &mut outcome);
             return outcome;
         }
-        let format = validation.and_then(|v| v.format.as_deref());
+        let format = self.format_of(schema);
         if !self.allowed(schema).is_empty() || format.is_some() {
-            outcome.merge(self.types(schema, value, path));
+            outcome.merge(self.types(schema, format, value, path));
             outcome.matched();
         }
         outcome.merge(match validation {
@@ -139,7 +150,9 @@ impl Walk<'_> {
             Value::String(text) => {
                 if let Some(validation) = validation {
                     self.text(validation, text, path, &mut outcome);
-                    self.format(validation, text, path, &mut outcome);
+                }
+                if let Some(format) = format {
+                    self.format(format, text, path, &mut outcome);
                 }
                 outcome.matched();
             }
@@ -193,9 +206,8 @@ impl Walk<'_> {
         }
     }
 
-    fn types(&self, schema: &Schema, value: &Value, path: &Path<'_>) -> Outcome {
+    fn types(&self, schema: &Schema, format: Option<&str>, value: &Value, path: &Path<'_>) -> Outcome {
         let allowed = self.allowed(schema);
-        let format = schema.validation.as_deref().and_then(|v| v.format.as_deref()).filter(|f| is_known_format(f));
         let mismatch = |wanted: &str, found: &str| {
             let what = format!("must be of type {wanted}: {}", crate::meta::go_text::quote(found));
             Outcome::fault(self.fault(FieldErrorKind::TypeInvalid, path, found.into(), &what))
@@ -275,8 +287,7 @@ impl Walk<'_> {
         }
     }
 
-    fn format(&self, validation: &Validation, text: &str, path: &Path<'_>, outcome: &mut Outcome) {
-        let Some(format) = validation.format.as_deref() else { return };
+    fn format(&self, format: &str, text: &str, path: &Path<'_>, outcome: &mut Outcome) {
         if formats::has_format(format, text) == Some(false) {
             let what = format!("must be of type {format}: {}", crate::meta::go_text::quote(text));
             outcome.add(self.fault(FieldErrorKind::TypeInvalid, path, text.into(), &what));

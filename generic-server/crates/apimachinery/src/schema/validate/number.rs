@@ -2,6 +2,7 @@
 
 use super::{
     Walk,
+    formats::is_number_format,
     result::{Fault, Outcome},
 };
 use crate::{
@@ -17,8 +18,8 @@ pub(super) fn is_whole(f: f64) -> bool {
     if !f.is_finite() || f.abs() > LARGEST {
         return false;
     }
-    let whole = f.trunc();
-    f == whole || (f - whole).abs() / (f.abs() + whole.abs()) < 1e-9
+    let whole = f.round();
+    f == whole || (f - whole).abs() < 1e-9 * whole.abs()
 }
 
 /// Returns whether a number fits a type and format. Upstream treats a double as an integer if its shortest
@@ -31,21 +32,20 @@ fn in_range(number: &Value, type_name: &str, format: &str) -> bool {
     };
     match (type_name, format) {
         ("integer", "int32") => text.parse::<i32>().is_ok(),
-        ("integer", "uint32") => text.parse::<u32>().is_ok(),
-        ("integer", "uint64") => text.parse::<u64>().is_ok(),
         ("integer", _) => text.parse::<i64>().is_ok(),
-        (_, "float" | "float32") => number.as_f64().is_some_and(|f| f.abs() <= f64::from(f32::MAX)),
+        (_, "float") => number.as_f64().is_some_and(|f| f.abs() <= f64::from(f32::MAX)),
         _ => true,
     }
 }
 
 pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path<'_>) -> Outcome {
     let validation = schema.validation.as_deref();
-    let format = validation.and_then(|v| v.format.as_deref()).unwrap_or_default();
     let type_name = match walk.allowed(schema) {
         [one] => *one,
         _ => "",
     };
+    let format = validation.and_then(|v| v.format.as_deref());
+    let format = format.filter(|format| is_number_format(format, type_name)).unwrap_or_default();
     let range = |number: &Value, prefix: &str| {
         let kind = if format.is_empty() { "(default format)".to_owned() } else { format!("with format {format}") };
         (!in_range(number, type_name, format))

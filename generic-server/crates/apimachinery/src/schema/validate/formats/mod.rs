@@ -5,7 +5,7 @@ mod code;
 mod time;
 mod uri;
 
-use crate::meta::names;
+use crate::meta::{GoDuration, names};
 
 /// Returns whether a string matches a format, or `None` if the format is not validated. Dashes in the format name are
 /// ignored.
@@ -34,7 +34,7 @@ pub fn has_format(format: &str, text: &str) -> Option<bool> {
         "byte" => code::is_base64(text),
         "date" => time::is_date(text),
         "datetime" => time::is_date_time(text),
-        "duration" => time::is_duration(text),
+        "duration" => GoDuration::parse_loosely(text).is_ok(),
         "password" => true,
         "k8sshortname" => names::dns1123_label(text).is_empty(),
         "k8slongname" => names::dns1123_subdomain(text).is_empty(),
@@ -45,6 +45,18 @@ pub fn has_format(format: &str, text: &str) -> Option<bool> {
 /// Returns whether a format is recognized. Upstream drops other formats before it validates or publishes a schema.
 pub fn is_known_format(format: &str) -> bool {
     matches!(format, "int32" | "int64" | "float" | "double") || has_format(format, "").is_some()
+}
+
+/// Returns whether a format applies to a schema of this type, which is empty if the schema has none or several.
+pub fn is_format_of(format: &str, type_name: &str) -> bool {
+    match type_name {
+        "" | "string" => has_format(format, "").is_some(),
+        _ => is_number_format(format, type_name),
+    }
+}
+
+pub(super) fn is_number_format(format: &str, type_name: &str) -> bool {
+    matches!((type_name, format), ("integer", "int32" | "int64") | ("number", "float" | "double"))
 }
 
 #[cfg(test)]
@@ -98,7 +110,7 @@ mod tests {
             &["2024-02-29T10:00:00Z", "2024-01-01t00:00:00.5+01:00"],
             &["2024-02-30T10:00:00Z", "2024-01-01", "2024-01-01T24:00:00Z", "2024-01-01T00:00:00"],
         );
-        check("duration", &["1h30m", "3 days", "1w", "-1.5s"], &["", "1", "x", "1 parsec"]);
+        check("duration", &["1h30m", "3 days", "1w", "2 weeks", "P1D", "-1.5s"], &["", "1", "x", "1 parsec"]);
         check("k8s-short-name", &["a-b"], &["a.b", "A"]);
         assert_eq!(has_format("temperature", "x"), None);
     }

@@ -1,9 +1,9 @@
-//! Dates, times and durations.
+//! Dates and times.
 
-use crate::meta::{GoDuration, TimeForm, Timestamp};
+use crate::meta::Timestamp;
 
 pub(super) fn is_date(text: &str) -> bool {
-    text.len() == 10 && Timestamp::parse(&format!("{text}T00:00:00Z"), TimeForm::Seconds).is_ok()
+    Timestamp::parse_date(text).is_ok()
 }
 
 /// Returns whether this matches `date t hh:mm:ss[.fraction](z|±hh:mm)`, ignoring case.
@@ -36,45 +36,4 @@ fn fraction(text: &str) -> Option<&str> {
 fn is_zone(text: &str) -> bool {
     text == "z"
         || matches!(text.as_bytes(), [b'+' | b'-', a, b, b':', c, d] if [a, b, c, d].iter().all(|x| x.is_ascii_digit()))
-}
-
-/// Units accepted in addition to Go's. Names match exactly, except that each unit's last name is a prefix.
-const UNITS: [&[&str]; 8] = [
-    &["ns", "nano"],
-    &["us", "µs", "micro"],
-    &["ms", "milli"],
-    &["s", "sec"],
-    &["m", "min"],
-    &["h", "hr", "hour"],
-    &["d", "day"],
-    &["w", "week", "wk"],
-];
-
-/// Returns whether this is a Go duration or a spelled-out one such as `3 days`.
-pub(super) fn is_duration(text: &str) -> bool {
-    if GoDuration::parse(text).is_ok() {
-        return true;
-    }
-    let mut rest = text;
-    let mut found = false;
-    while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
-        let number = &rest[start..];
-        let after = number.trim_start_matches(|c: char| c.is_ascii_digit());
-        let digits = &number[..number.len() - after.len()];
-        let unit_text = after.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
-        let tail = unit_text.trim_start_matches(|c: char| c.is_ascii_alphabetic() || c == 'µ');
-        let unit = unit_text[..unit_text.len() - tail.len()].to_lowercase();
-        rest = tail;
-        if unit.is_empty() {
-            rest = after;
-            continue;
-        }
-        if digits.parse::<i64>().is_err() {
-            return false;
-        }
-        found |= UNITS
-            .iter()
-            .any(|names| names.contains(&unit.as_str()) || names.last().is_some_and(|word| unit.starts_with(word)));
-    }
-    found
 }
