@@ -40,6 +40,8 @@ const OLD_SELF: usize = 1;
 #[derive(Debug, Default)]
 pub struct RuleTree {
     rules: Vec<Rule>,
+    /// Whether any of these rules uses `oldSelf`. If none does, their messages cannot read it either.
+    binds_old: bool,
     /// The type of the values. Without one, rules cannot be evaluated.
     decl: Option<Arc<Decl>>,
     /// The schema's declared type, shown in errors instead of values; empty if it has none.
@@ -231,7 +233,8 @@ impl RuleTree {
         let type_name = limits.map(|v| v.type_name.clone()).unwrap_or_default();
         let schema = Schema { list_type: schema.list_type.clone(), ..Schema::of(schema.shape.clone()) };
         let has_been_slow = AtomicBool::new(false);
-        Some(RuleTree { rules, decl, type_name, fields, values, items, schema, cost, has_been_slow })
+        let binds_old = rules.iter().any(|rule| rule.compiled.uses_old());
+        Some(RuleTree { rules, binds_old, decl, type_name, fields, values, items, schema, cost, has_been_slow })
     }
 }
 

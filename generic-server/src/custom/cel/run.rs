@@ -15,9 +15,9 @@ use apimachinery::{
     schema::is_unchanged,
     value::{Path, Segment},
 };
-use cel::{Error, Program, Value as CelValue, from_json};
+use cel::{Error, Program, Value as CelValue, Variables, from_json};
 
-use super::{CALL_LIMIT, LONG, OBJECT_LIMIT, Rule, RuleTree, metrics};
+use super::{CALL_LIMIT, LONG, OBJECT_LIMIT, OLD_SELF, Rule, RuleTree, metrics};
 use crate::offload;
 
 /// The maximum length of a message produced by an expression, in bytes.
@@ -48,6 +48,28 @@ pub fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> 
 impl RuleTree {
     fn keeps(&self, old: Option<&Value>, new: &Value) -> bool {
         old.is_some_and(|old| is_unchanged(&self.schema, old, new))
+    }
+}
+
+/// The values of `self` and `oldSelf`. One that does not fit the schema is an error only where it is used.
+struct Bindings {
+    new: cel::Result,
+    old: Option<cel::Result>,
+}
+
+impl Bindings {
+    fn with_optional_old(&self) -> Bindings {
+        let old = self.old.clone().transpose().map(|old| CelValue::Optional(old.map(Arc::new)));
+        Bindings { new: self.new.clone(), old: Some(old) }
+    }
+}
+
+impl Variables for Bindings {
+    fn value(&self, place: usize) -> cel::Result {
+        match place {
+            OLD_SELF => self.old.clone().unwrap_or_else(|| Err(Error::new("no such attribute(s): oldSelf"))),
+            _ => self.new.clone(),
+        }
     }
 }
 
@@ -153,29 +175,17 @@ impl Run {
                 return Ok(());
             }
         };
-        let variables = from_json(new, decl).and_then(|new| {
-            let old = match old {
-                Some(old) if uses_old || rule.compiled.message.is_some() => Some(from_json(old, decl)?),
-                _ => None,
-            };
-            Ok((new, old))
-        });
-        let holds = match &variables {
-            Ok((new, old)) => {
-                let old = match rule.optional_old {
-                    true => CelValue::Optional(old.clone().map(Arc::new)),
-                    false => old.clone().unwrap_or(CelValue::Null),
-                };
-                self.evaluate(program, &[new.clone(), old], kind, rule, at)?
-            }
-            Err(error) => Err(error.clone()),
+        let before = old.filter(|_| tree.binds_old).map(|old| from_json(old, decl));
+        let plain = Bindings { new: from_json(new, decl), old: before };
+        let holds = match rule.optional_old {
+            true => self.evaluate(program, &plain.with_optional_old(), kind, rule, at)?,
+            false => self.evaluate(program, &plain, kind, rule, at)?,
         };
         match holds {
             Ok(CelValue::Bool(true)) => {}
             Ok(_) => {
                 // Upstream passes the plain old value to messages, even if the rule gets it as an optional.
-                let variables = variables.ok().map(|(new, old)| [new, old.unwrap_or(CelValue::Null)]);
-                match variables.map_or(Ok(None), |variables| self.message(rule, &variables)) {
+                match self.message(rule, &plain) {
                     Ok(message) => self.findings.push(found(failed(rule, new, message, at))),
                     Err(why) => {
                         self.findings.push(found(FieldError::invalid(below(at, &rule.field_path), kind, why)));
@@ -200,7 +210,7 @@ impl Run {
     fn evaluate(
         &mut self,
         program: &Program,
-        variables: &[CelValue],
+        variables: &Bindings,
         kind: &str,
         rule: &Rule,
         at: &Path<'_>,
@@ -225,7 +235,7 @@ impl Run {
 
     /// Evaluates a rule's message expression and returns the result if it is usable. `Err` says which cost limit it
     /// exceeded.
-    fn message(&mut self, rule: &Rule, variables: &[CelValue]) -> Result<Option<String>, String> {
+    fn message(&mut self, rule: &Rule, variables: &Bindings) -> Result<Option<String>, String> {
         let Some(Ok(program)) = &rule.compiled.message else { return Ok(None) };
         let (result, cost) = program.evaluate(variables, self.call_limit);
         self.left = self.left.checked_sub(cost).ok_or(

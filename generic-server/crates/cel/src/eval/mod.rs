@@ -271,8 +271,7 @@ impl Machine<'_> {
     fn steps(&mut self, folding: &Folding, range: &Value, accu: usize) -> Result<()> {
         if let Some(items) = range.items() {
             for (i, item) in items.enumerate() {
-                let item = item?;
-                let vars = if folding.two { [Some(Value::Int(i as i64)), Some(item)] } else { [Some(item), None] };
+                let vars = if folding.two { [Some(Ok(Value::Int(i as i64))), Some(item)] } else { [Some(item), None] };
                 if !self.step(folding, vars, accu)? {
                     break;
                 }
@@ -282,18 +281,18 @@ impl Machine<'_> {
         let keys = range.keys().ok_or_else(|| not_iterable(range, folding.two))?;
         self.work(keys.len() as u64)?;
         for key in keys {
-            let value = folding.two.then(|| range.entry(&key)).flatten().transpose()?;
-            if !self.step(folding, [Some(key.value()), value], accu)? {
+            let value = folding.two.then(|| range.entry(&key)).flatten();
+            if !self.step(folding, [Some(Ok(key.value())), value], accu)? {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Runs one iteration and returns whether to continue.
-    fn step(&mut self, folding: &Folding, vars: [Option<Value>; 2], accu: usize) -> Result<bool> {
+    /// Runs one iteration and returns whether to continue. A variable's error counts only where it is used.
+    fn step(&mut self, folding: &Folding, vars: [Option<Result>; 2], accu: usize) -> Result<bool> {
         let before = self.spent;
-        self.locals.extend(vars.into_iter().flatten().map(Ok));
+        self.locals.extend(vars.into_iter().flatten());
         let next = match self.run(&folding.condition) {
             Ok(Value::Bool(false)) => None,
             Ok(_) => Some(self.run(&folding.step)),

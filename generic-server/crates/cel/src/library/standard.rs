@@ -8,13 +8,19 @@ use super::{A, Library, args, planned};
 use crate::{
     syntax::ast::operator,
     types::Type,
-    value::{Error, Key, Result, Value, time},
+    value::{Error, Key, Result, Value, same_part, time},
 };
 
 const B: Type = Type::Param("B");
 
 pub(super) fn add(library: &mut Library) {
-    library.global(operator::EQUALS, "equals", &[A, A], Type::Bool, |a| args!(a, x, y => Ok(Value::Bool(x.equals(y)))));
+    library.global(
+        operator::EQUALS,
+        "equals",
+        &[A, A],
+        Type::Bool,
+        |a| args!(a, x, y => x.try_equals(y).map(Value::Bool)),
+    );
     library.global(
         operator::NOT_EQUALS,
         "not_equals",
@@ -257,12 +263,11 @@ fn contains(args: &[Value]) -> Result {
     let [wanted, within] = args else { return Err(Error::no_overload()) };
     if let Some(mut items) = within.items() {
         let mut failed = None;
-        let found = items.any(|item| match item {
-            Ok(item) => item.equals(wanted),
-            Err(e) => {
-                failed = Some(e);
+        let found = items.any(|item| {
+            same_part(item, Ok(wanted.clone())).unwrap_or_else(|error| {
+                failed.get_or_insert(error);
                 false
-            }
+            })
         });
         return match failed {
             Some(e) if !found => Err(e),
@@ -272,7 +277,8 @@ fn contains(args: &[Value]) -> Result {
     if !within.is_keyed() {
         return Err(Error::no_overload());
     }
-    Ok(Value::Bool(Key::of(wanted).is_ok_and(|key| within.entry(&key).is_some())))
+    let entry = Key::of(wanted).ok().and_then(|key| within.entry(&key));
+    Ok(Value::Bool(entry.transpose()?.is_some()))
 }
 
 fn size(args: &[Value]) -> Result {

@@ -13,7 +13,7 @@ use apimachinery::{
     schema::ListType,
 };
 
-use super::{Error, Result, Value, time};
+use super::{Error, Result, Value, all, same_part, time};
 use crate::types::{
     Type,
     decl::{Decl, DeclKind, unescape},
@@ -39,7 +39,7 @@ pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
     }
     match (&decl.kind, json) {
         (DeclKind::Dyn | DeclKind::IntOrString, Json::Int(i)) => Ok(Value::Int(*i)),
-        (DeclKind::Dyn | DeclKind::IntOrString, Json::Float(f)) => Ok(Value::Double(*f)),
+        (DeclKind::Dyn, Json::Float(f)) => Ok(Value::Double(*f)),
         (DeclKind::Dyn | DeclKind::Bool, Json::Bool(b)) => Ok(Value::Bool(*b)),
         (DeclKind::Dyn | DeclKind::IntOrString | DeclKind::String, Json::String(s)) => Ok(Value::String(s.clone())),
         (DeclKind::Dyn, Json::Array(_) | Json::Object(_))
@@ -48,7 +48,6 @@ pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
             Ok(Value::Data(Data { json: json.clone(), decl: decl.clone() }))
         }
         (DeclKind::Int, Json::Int(i)) => Ok(Value::Int(*i)),
-        (DeclKind::Int, Json::Float(f)) if f.fract() == 0.0 => Ok(Value::Int(*f as i64)),
         (DeclKind::Double, Json::Int(i)) => Ok(Value::Double(*i as f64)),
         (DeclKind::Double, Json::Float(f)) => Ok(Value::Double(*f)),
         (DeclKind::Bytes, Json::String(s)) => match base64::decode(s.as_str()) {
@@ -149,18 +148,17 @@ impl Data {
 
     /// Returns whether an object has the same members as another of its size. Those that expressions cannot select,
     /// such as preserved unknown fields, are compared as JSON. Returns `None` unless both are declared objects.
-    pub(crate) fn same_members(&self, other: &Data) -> Option<bool> {
+    pub(crate) fn same_members(&self, other: &Data) -> Option<Result<bool>> {
         let (DeclKind::Object(_), DeclKind::Object(_)) = (&self.decl.kind, &other.decl.kind) else { return None };
-        Some(self.json.as_object()?.iter().all(|(key, mine)| {
-            let Some(theirs) = other.json.get(key) else { return false };
+        Some(all(self.json.as_object()?.iter().map(|(key, mine)| {
+            let Some(theirs) = other.json.get(key) else { return Ok(false) };
             match self.decl.field_of(key) {
-                Some(field) if !mine.is_null() && !theirs.is_null() => matches!(
-                    (from_json(mine, &field.decl), other.entry(&field.name)),
-                    (Ok(a), Some(Ok(b))) if a.equals(&b)
-                ),
-                _ => mine == theirs,
+                Some(field) if !mine.is_null() && !theirs.is_null() => {
+                    other.entry(&field.name).map_or(Ok(false), |theirs| same_part(from_json(mine, &field.decl), theirs))
+                }
+                _ => Ok(mine == theirs),
             }
-        }))
+        })))
     }
 
     /// Returns the identity of a set or map list item: the item itself, or its keys.
@@ -208,7 +206,7 @@ impl Data {
 
     /// Returns whether a set or map list has the same items as another list, ignoring order. Returns `None` for other
     /// list types.
-    pub(crate) fn same_items(&self, other: &Value) -> Option<bool> {
+    pub(crate) fn same_items(&self, other: &Value) -> Option<Result<bool>> {
         if self.decl.list_type == ListType::Atomic {
             return None;
         }
@@ -216,16 +214,16 @@ impl Data {
         let places: HashMap<_, _> = mine.iter().enumerate().map(|(i, item)| (self.identity(item), i)).collect();
         let mut matched = HashSet::with_capacity(places.len());
         for item in other.items()? {
-            let item = item.ok()?;
+            let Ok(item) = item else { return Some(Ok(false)) };
             let place = self.item_json(&item).and_then(|json| places.get(&self.identity(&json)).copied());
-            let same = place.and_then(|i| self.item(i)).is_some_and(|mine| mine.is_ok_and(|mine| mine.equals(&item)));
-            if !same {
-                return Some(false);
+            let same = place.and_then(|i| self.item(i)).map_or(Ok(false), |mine| same_part(mine, Ok(item)));
+            if same != Ok(true) {
+                return Some(same);
             }
             matched.extend(place);
         }
         // Differs: v1.36 accepts a list that repeats one item in place of another.
-        Some(matched.len() == places.len())
+        Some(Ok(matched.len() == places.len()))
     }
 
     /// Returns the union of a set or map list with another list, whose items replace map list items with the same key.

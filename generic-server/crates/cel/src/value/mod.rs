@@ -332,7 +332,12 @@ impl Value {
 
     /// Returns whether the values are equal. Numbers compare numerically; incomparable values are unequal.
     pub fn equals(&self, other: &Value) -> bool {
-        match (self, other) {
+        self.try_equals(other) == Ok(true)
+    }
+
+    /// Like [`Value::equals`], but fails on a part of a document that does not fit its declaration.
+    pub(crate) fn try_equals(&self, other: &Value) -> Result<bool> {
+        Ok(match (self, other) {
             (Value::Null, Value::Null) => true,
             (Value::Bool(a), Value::Bool(b)) => a == b,
             (Value::String(a), Value::String(b)) => a == b,
@@ -341,30 +346,34 @@ impl Value {
             (Value::Timestamp(a), Value::Timestamp(b)) => a == b,
             (Value::Type(a), Value::Type(b)) => a.same_kind(b),
             (Value::Optional(a), Value::Optional(b)) => match (a, b) {
-                (Some(a), Some(b)) => a.equals(b),
+                (Some(a), Some(b)) => a.try_equals(b)?,
                 (a, b) => a.is_none() && b.is_none(),
             },
             (Value::Opaque(a), Value::Opaque(b)) => a.equals(b.as_ref()),
-            _ => self.equals_container(other).unwrap_or_else(|| self.compare_numbers(other) == Some(Ordering::Equal)),
-        }
+            _ => match self.equals_container(other) {
+                Some(same) => same?,
+                None => self.compare_numbers(other) == Some(Ordering::Equal),
+            },
+        })
     }
 
-    fn equals_container(&self, other: &Value) -> Option<bool> {
+    fn equals_container(&self, other: &Value) -> Option<Result<bool>> {
         if let (Some(a), Some(b)) = (self.items(), other.items()) {
-            if a.len == b.len
-                && let Value::Data(a) = self
+            if a.len != b.len {
+                return Some(Ok(false));
+            }
+            if let Value::Data(a) = self
                 && let Some(same) = a.same_items(other)
             {
                 return Some(same);
             }
-            let same = a.len == b.len && a.zip(b).all(|(a, b)| matches!((a, b), (Ok(a), Ok(b)) if a.equals(&b)));
-            return Some(same);
+            return Some(all(a.zip(b).map(|(a, b)| same_part(a, b))));
         }
         if !self.is_keyed() || !other.is_keyed() {
             return None;
         }
         if self.size().zip(other.size()).is_some_and(|(a, b)| a != b) {
-            return Some(false);
+            return Some(Ok(false));
         }
         if let (Value::Data(a), Value::Data(b)) = (self, other)
             && let Some(same) = a.same_members(b)
@@ -372,8 +381,8 @@ impl Value {
             return Some(same);
         }
         let (keys, others) = (self.keys()?, other.keys()?);
-        let same = |k: &Key| matches!((self.entry(k), other.entry(k)), (Some(Ok(a)), Some(Ok(b))) if a.equals(&b));
-        Some(keys.len() == others.len() && keys.iter().all(same))
+        let same = |key: &Key| self.entry(key).zip(other.entry(key)).map_or(Ok(false), |(a, b)| same_part(a, b));
+        Some(if keys.len() == others.len() { all(keys.iter().map(same)) } else { Ok(false) })
     }
 
     /// Compares numbers of any type, an integer with a double as doubles. Returns `None` for other values and NaN.
@@ -403,6 +412,20 @@ impl Value {
             _ => self.compare_numbers(other),
         }
     }
+}
+
+/// Compares an item or member with its counterpart. As upstream, a scalar is merely unequal to one that cannot be read.
+pub(crate) fn same_part(mine: Result, theirs: Result) -> Result<bool> {
+    match (mine?, theirs) {
+        (mine, Ok(theirs)) => mine.try_equals(&theirs),
+        (Value::Data(_), Err(error)) => Err(error),
+        (_, Err(_)) => Ok(false),
+    }
+}
+
+/// Returns the first outcome that is not `true`.
+fn all(mut outcomes: impl Iterator<Item = Result<bool>>) -> Result<bool> {
+    outcomes.find(|outcome| *outcome != Ok(true)).unwrap_or(Ok(true))
 }
 
 /// An iterator over the items of a list.
