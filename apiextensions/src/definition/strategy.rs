@@ -185,12 +185,7 @@ fn unknown_formats(definition: &Value) -> Vec<Str> {
 
 fn formats(props: &Value, found: &mut Vec<Str>) {
     let format = props.get("format").and_then(Value::as_shared_str);
-    let suits = |format: &str| match props.str_at(&["type"]).unwrap_or("") {
-        "" | "string" => schema::has_format(format, "").is_some(),
-        "integer" => matches!(format, "int32" | "int64"),
-        "number" => matches!(format, "float" | "double"),
-        _ => false,
-    };
+    let suits = |format: &str| schema::is_format_of(format, props.str_at(&["type"]).unwrap_or(""));
     if let Some(format) = format.filter(|f| !f.is_empty() && !suits(f)) {
         found.push(format.clone());
     }

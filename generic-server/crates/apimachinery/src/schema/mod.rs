@@ -35,5 +35,6 @@ pub use stored::decode_stored;
 pub use strict::in_document_order;
 pub use types::*;
 pub use validate::{
-    has_format, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists, validate_update,
+    has_format, is_format_of, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists,
+    validate_update,
 };
