@@ -49,6 +49,17 @@ fn types_are_checked() {
 }
 
 #[test]
+fn foreign_formats_are_ignored() {
+    check(r#"{"type":"integer","format":"uint32"}"#, "-1", &[]);
+    check(r#"{"type":"number","format":"float32"}"#, "1e39", &[]);
+    check(
+        r#"{"type":"boolean","format":"date"}"#,
+        r#""2020-01-01""#,
+        &[r#"v: Invalid value: "string": v in body must be of type boolean: "string""#],
+    );
+}
+
+#[test]
 fn limits_are_doubles() {
     let largest = r#"{"type":"integer","maximum":9223372036854775000,"minimum":-9223372036854775000}"#;
     check(largest, "9223372036854774784", &[]);
@@ -99,6 +110,7 @@ fn restrictions_are_checked() {
         &["v: Invalid value: 0.35: v in body should be a multiple of 0.1"],
     );
     check(r#"{"type":"number","multipleOf":0.1}"#, "0.3", &[]);
+    check(r#"{"type":"number","multipleOf":0.01}"#, "0.29", &[]); // the quotient is just below 29
     check(
         r#"{"type":"integer","minimum":1.5}"#,
         "1",
