@@ -12,7 +12,7 @@ use pprof::{ProfilerGuardBuilder, UnresolvedReport};
 use pprof_util::{StackProfile, WeightedStack};
 use prost::Message;
 
-use crate::ProfileError;
+use crate::{ProfileError, symbols};
 
 /// Stack samples per second of CPU time (same as Go's profiler).
 const HERTZ: i32 = 100;
@@ -21,19 +21,22 @@ const PERIOD: i64 = 1_000_000_000 / HERTZ as i64;
 const CPU: (&str, &str) = ("cpu", "nanoseconds");
 
 /// Samples this process's threads for `duration` and returns a gzipped pprof `Profile` in nanoseconds, labeled with
-/// thread names. Dropping the future stops profiling. The first call permanently allocates about 20 MB.
+/// thread names. Dropping the future stops profiling. From the first call on, the sampler keeps its table and a copy of
+/// the unwind tables, about 20 MB, in statics that cannot be freed.
 ///
 /// # Errors
 /// Another profile is in progress, or the system denies profiling.
 pub async fn cpu(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let (alive, end) = mpsc::channel::<()>();
     let made = tokio::task::spawn_blocking(move || {
-        let guard = ProfilerGuardBuilder::default().frequency(HERTZ).build().map_err(refused)?;
-        // A caller that stops waiting drops the sender.
-        let _ = end.recv_timeout(duration);
-        let report = guard.report().build_unresolved().map_err(refused)?;
-        drop(guard);
-        encode(&report, duration)
+        symbols::released_after(|| {
+            let guard = ProfilerGuardBuilder::default().frequency(HERTZ).build().map_err(refused)?;
+            // A caller that stops waiting drops the sender.
+            let _ = end.recv_timeout(duration);
+            let report = guard.report().build_unresolved().map_err(refused)?;
+            drop(guard);
+            encode(&report, duration)
+        })
     });
     let profile = made.await.map_err(io::Error::other)?;
     drop(alive);

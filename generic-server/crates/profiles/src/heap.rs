@@ -2,16 +2,16 @@
 
 use std::io;
 
-use crate::ProfileError;
 #[cfg(all(target_os = "linux", not(feature = "jemalloc")))]
 use crate::own_jemalloc::dump;
+use crate::{ProfileError, symbols};
 
 /// Returns the memory in use by allocation stack, as a gzipped pprof `Profile` in bytes.
 ///
 /// # Errors
 /// Allocator profiling is off, or a temporary file cannot be created.
 pub async fn heap() -> Result<Vec<u8>, ProfileError> {
-    tokio::task::spawn_blocking(dump).await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(|| symbols::released_after(dump)).await.map_err(io::Error::other)?
 }
 
 #[cfg(any(not(target_os = "linux"), feature = "jemalloc"))]

@@ -9,6 +9,7 @@ mod cpu;
 mod heap;
 #[cfg(all(target_os = "linux", any(test, not(feature = "jemalloc"))))]
 mod own_jemalloc;
+mod symbols;
 
 pub use cpu::cpu;
 pub use heap::heap;
