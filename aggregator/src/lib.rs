@@ -31,7 +31,7 @@ mod triggers;
 
 use std::{path::Path, sync::Arc};
 
-use apimachinery::Str;
+use apimachinery::{Str, meta::GroupVersion};
 use arc_swap::ArcSwap;
 use backends::{Backends, Proxied};
 use generic_server::{
@@ -184,5 +184,10 @@ impl VersionEndpoints for Versions {
 
     fn listed(&self) -> Vec<String> {
         self.backends.paths()
+    }
+
+    fn remote(&self) -> Option<Vec<GroupVersion>> {
+        let of_peers = self.peers.iter().flat_map(|peers| peers.versions());
+        Some(self.backends.by_version().keys().cloned().chain(of_peers).collect())
     }
 }

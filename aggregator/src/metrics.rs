@@ -3,6 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{Value, codec::json};
+use histograms::owned::OwnedSeries;
 use prometheus::{
     IntCounterVec, IntGaugeVec, Opts,
     core::{Collector, Desc},
@@ -29,14 +30,20 @@ pub(crate) fn lost(name: &str, reason: &str) {
 pub struct Availability {
     services: Arc<Cache>,
     described: Desc,
-    lost: IntCounterVec,
+    lost: OwnedSeries,
 }
 
 impl Availability {
     /// Creates a collector for the APIServices in this cache.
     pub fn new(services: Arc<Cache>) -> Self {
         let described = Desc::new(NAME.to_owned(), HELP.to_owned(), vec!["name".to_owned()], HashMap::new());
-        Availability { services, described: described.expect("constant names are valid"), lost: LOST.get().clone() }
+        let cache = services.clone();
+        let lost = OwnedSeries::new(vec![Box::new(LOST.get().clone())], move |sweep| {
+            if let Ok(services) = cache.synced() {
+                sweep.retain(["name"], |[name]| services.get(&[cache.prefix(), name].concat()).is_some());
+            }
+        });
+        Availability { services, described: described.expect("constant names are valid"), lost }
     }
 }
 
@@ -63,7 +70,7 @@ impl Collector for Availability {
             gauges.with_label_values(&[service.name()]).set(unavailable.into());
         }
         let mut all = gauges.collect();
-        all.extend(self.lost.collect().into_iter().filter(|family| !family.get_metric().is_empty()));
+        all.extend(self.lost.collect());
         all
     }
 }

@@ -252,7 +252,6 @@ impl Controller {
     fn withdraw(&self, name: &str, slot: &mut Slot) {
         let Slot { served: Some(old), terminating, .. } = std::mem::take(slot) else { return };
         self.tables.remove(&old);
-        self.dependencies.metrics.forget(name, &old.versions());
         old.creates().retire();
         if !terminating || old.registry().running_cache().is_none() {
             return old.stop();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::meta::status::Status;
+use apimachinery::meta::{GroupVersion, status::Status};
 use async_trait::async_trait;
 
 use crate::{request::Request, response::Response};
@@ -37,6 +37,12 @@ pub trait VersionEndpoints: Send + Sync {
     /// Returns the paths that the index lists in addition to those of the rows.
     fn listed(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns the group versions that other servers serve now, or `None` if they cannot be listed. Request metrics are
+    /// kept only for those and for rows.
+    fn remote(&self) -> Option<Vec<GroupVersion>> {
+        None
     }
 }
 

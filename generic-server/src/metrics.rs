@@ -3,6 +3,7 @@
 mod access;
 mod filter;
 mod protobuf;
+mod resources;
 mod series;
 mod steps;
 mod watches;
@@ -13,10 +14,11 @@ pub(crate) use access::AccessMetrics;
 use apimachinery::{Str, meta::status::Status, request::Verb};
 use async_trait::async_trait;
 pub use filter::MetricsFilter;
-use histograms::{HistogramVec, LATENCY_BUCKETS, register};
+use histograms::{HistogramVec, LATENCY_BUCKETS, owned::Removable, register};
 use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};
 use prometheus::{Encoder, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use registry::resource::Resource;
+pub(crate) use resources::ServedResources;
 use series::{AllSeries, SeriesKey};
 pub(crate) use steps::{PipelineStep, note as step_took};
 pub(crate) use watches::WatchMetrics;
@@ -42,6 +44,7 @@ pub struct Metrics {
     deprecated: IntGaugeVec,
     terminations: IntCounterVec,
     series: AllSeries,
+    served: resources::Source,
     pub(crate) access: AccessMetrics,
     pub(crate) watches: WatchMetrics,
 }
@@ -49,7 +52,7 @@ pub struct Metrics {
 thread_safe::prove! {
     Metrics {
         registry, requests, durations, sizes, long_running, inflight, inqueue, own, aborts, slis, body_sizes,
-        deprecated, terminations, series, access, watches
+        deprecated, terminations, series, served, access, watches
     }
 }
 
@@ -66,32 +69,33 @@ impl Metrics {
         registry.register(platform::process_collector()).expect("each name is registered once");
         let labels = ["verb", "group", "version", "resource", "subresource", "scope", "component"];
         let with = |more: &[&'static str]| labels.iter().chain(more).copied().collect::<Vec<_>>();
+        let mut families = Vec::new();
         let metrics = Metrics {
-            requests: register(
-                &registry,
+            requests: per_resource(
+&mut families,
                 IntCounterVec::new(
                     Opts::new("apiserver_request_total", "Requests by verb, resource, scope and HTTP status code."),
                     &with(&["code", "dry_run"]),
                 ),
             ),
-            durations: register(
-                &registry,
+            durations: per_resource(
+&mut families,
                 HistogramVec::new(
                     HistogramOpts::new("apiserver_request_duration_seconds", "Time to the answer, in seconds.")
                         .buckets(LATENCY_BUCKETS.to_vec()),
                     &with(&["dry_run"]),
                 ),
             ),
-            sizes: register(
-                &registry,
+            sizes: per_resource(
+&mut families,
                 HistogramVec::new(
                     HistogramOpts::new("apiserver_response_sizes", "Bytes of answers whose size is known.")
                         .buckets(prometheus::exponential_buckets(1000.0, 10.0, 7).expect("constant arguments")),
                     &labels,
                 ),
             ),
-            long_running: register(
-                &registry,
+            long_running: per_resource(
+&mut families,
                 IntGaugeVec::new(
                     Opts::new("apiserver_longrunning_requests", "Watches and other requests that last."),
                     &labels,
@@ -99,15 +103,15 @@ impl Metrics {
             ),
             inflight: by_kind(&registry, "apiserver_current_inflight_requests", "Requests being answered now."),
             inqueue: by_kind(&registry, "apiserver_current_inqueue_requests", "Requests that wait for their turn now."),
-            own: register(
-                &registry,
+            own: per_resource(
+&mut families,
                 IntCounterVec::new(
                     Opts::new("apiserver_selfrequest_total", "Requests that this server's own parts have made."),
                     &["verb", "group", "resource", "subresource"],
                 ),
             ),
-            aborts: register(
-                &registry,
+            aborts: per_resource(
+&mut families,
                 IntCounterVec::new(
                     Opts::new(
                         "apiserver_request_aborts_total",
@@ -116,8 +120,8 @@ impl Metrics {
                     &labels[..6],
                 ),
             ),
-            slis: register(
-                &registry,
+            slis: per_resource(
+&mut families,
                 HistogramVec::new(
                     HistogramOpts::new(
                         "apiserver_request_sli_duration_seconds",
@@ -127,8 +131,8 @@ impl Metrics {
                     &labels,
                 ),
             ),
-            body_sizes: register(
-                &registry,
+            body_sizes: per_resource(
+&mut families,
                 HistogramVec::new(
                     HistogramOpts::new(
                         "apiserver_request_body_size_bytes",
@@ -138,15 +142,15 @@ impl Metrics {
                     &["group", "resource", "verb"],
                 ),
             ),
-            deprecated: register(
-                &registry,
+            deprecated: per_resource(
+&mut families,
                 IntGaugeVec::new(
                     Opts::new("apiserver_requested_deprecated_apis", "Deprecated APIs that have been requested."),
                     &["group", "version", "resource", "subresource", "removed_release"],
                 ),
             ),
-            terminations: register(
-                &registry,
+            terminations: per_resource(
+&mut families,
                 IntCounterVec::new(
                     Opts::new(
                         "apiserver_request_terminations_total",
@@ -156,10 +160,12 @@ impl Metrics {
                 ),
             ),
             series: AllSeries::default(),
+            served: Arc::default(),
             access: AccessMetrics::new(&registry),
-            watches: WatchMetrics::new(&registry),
+            watches: WatchMetrics::new(&mut families),
             registry,
         };
+        resources::collector(families, metrics.served.clone(), metrics.series.clone()).register(&metrics.registry);
         Arc::new(metrics)
     }
 
@@ -217,6 +223,16 @@ impl Drop for Counted {
     fn drop(&mut self) {
         self.0.dec();
     }
+}
+
+/// Adds a family to those whose series end with their resource, and returns it.
+fn per_resource<F: Removable + Clone + 'static>(
+    families: &mut Vec<Box<dyn Removable>>,
+    family: prometheus::Result<F>,
+) -> F {
+    let family = family.expect("constant names and labels are valid");
+    families.push(Box::new(family.clone()));
+    family
 }
 
 /// Registers gauges by request kind, in [`KINDS`] order.

@@ -20,7 +20,7 @@ use std::{
 
 use apimachinery::{
     Str,
-    meta::{GroupVersionResource, status::Status},
+    meta::{GroupVersion, GroupVersionResource, status::Status},
     request::RequestInfo,
 };
 use arc_swap::{ArcSwap, Guard};
@@ -144,6 +144,13 @@ impl Peers {
     /// Returns the groups that peers serve under `/apis`.
     pub(crate) fn groups(&self) -> Vec<Group> {
         self.known.load().values().flat_map(|peer| peer.groups.iter().cloned()).collect()
+    }
+
+    /// Returns the group version of each resource that a peer serves.
+    pub(crate) fn versions(&self) -> Vec<GroupVersion> {
+        let known = self.known();
+        let resources = known.values().flat_map(|peer| &peer.resources);
+        resources.map(|resource| GroupVersion::new(resource.group.clone(), resource.version.clone())).collect()
     }
 
     fn known(&self) -> Guard<Arc<BTreeMap<Str, Peer>>> {

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use apimachinery::Str;
+use histograms::{
+    owned::{OwnedSeries, Owner, Owners},
+    register,
+};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
 
 /// The kind of a conversion failure.
@@ -30,6 +33,8 @@ pub struct ConversionMetrics {
     requests: IntCounterVec,
     latencies: HistogramVec,
     by_definition: HistogramVec,
+    /// The versions of the CRDs that have a webhook.
+    versions: Owners,
 }
 
 impl ConversionMetrics {
@@ -49,17 +54,21 @@ impl ConversionMetrics {
             requests: requests.expect(valid),
             latencies: HistogramVec::new(latencies, &labels).expect(valid),
             by_definition: HistogramVec::new(by_definition, &definition_labels).expect(valid),
+            versions: Owners::default(),
         }
     }
 
     /// Registers these metrics and those of custom resource rules with the server.
     pub fn register(&self, registry: &Registry) {
         generic_server::custom::cel::register_metrics(registry);
-        let collectors: [Box<dyn prometheus::core::Collector>; 3] =
-            [Box::new(self.requests.clone()), Box::new(self.latencies.clone()), Box::new(self.by_definition.clone())];
-        for collector in collectors {
-            registry.register(collector).expect("each name is registered once");
-        }
+        register(registry, Ok(self.requests.clone()));
+        register(registry, Ok(self.latencies.clone()));
+        let versions = self.versions.clone();
+        let series = OwnedSeries::new(vec![Box::new(self.by_definition.clone())], move |sweep| {
+            versions.sweep(sweep, ["crd_name", "from_version"]);
+            versions.sweep(sweep, ["crd_name", "to_version"]);
+        });
+        series.register(registry);
     }
 
     pub(super) fn observe(&self, definition: &str, from: &str, to: &str, elapsed: Duration, failure: Option<Failure>) {
@@ -71,13 +80,8 @@ impl ConversionMetrics {
         self.by_definition.with_label_values(&[definition, from, to, succeeded]).observe(elapsed.as_secs_f64());
     }
 
-    /// Removes the series of a deleted CRD.
-    pub(crate) fn forget(&self, definition: &str, versions: &[Str]) {
-        for (from, to) in versions.iter().flat_map(|from| versions.iter().map(move |to| (from, to))) {
-            for succeeded in ["true", "false"] {
-                // Most of these series never existed.
-                let _ = self.by_definition.remove_label_values(&[definition, from.as_str(), to.as_str(), succeeded]);
-            }
-        }
+    /// Returns the guard that keeps the series of one version of a CRD.
+    pub(super) fn owner(&self, definition: &str, version: &str) -> Owner {
+        self.versions.add(&[definition, version])
     }
 }

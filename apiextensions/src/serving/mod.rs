@@ -131,11 +131,6 @@ impl Served {
         self.uid.clone()
     }
 
-    /// Returns the version names, if there are several.
-    pub(crate) fn versions(&self) -> Vec<Str> {
-        self.registry.versions().iter().map(|row| row.version.clone()).collect()
-    }
-
     /// Returns the registry of its objects.
     pub(crate) fn registry(&self) -> &Arc<Registry> {
         &self.registry

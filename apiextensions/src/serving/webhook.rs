@@ -12,6 +12,7 @@ use std::{
 use apimachinery::{Str, Value, codec::json, meta::status::Status, object, schema};
 use async_trait::async_trait;
 use generic_server::custom::CustomStrategy;
+use histograms::owned::Owner;
 use outbound::{Call, Resolver};
 use registry::resource::RemoteConversion;
 use tokio::sync::Semaphore;
@@ -41,6 +42,7 @@ pub(super) struct Webhook {
     hook: outbound::Webhook,
     calls: Semaphore,
     metrics: Arc<ConversionMetrics>,
+    _series: Vec<Owner>,
 }
 
 /// A failed review: the kind of failure and upstream's message.
@@ -62,14 +64,16 @@ impl Webhook {
         let config = webhook.get("clientConfig")?;
         let versions = webhook.get("conversionReviewVersions").and_then(Value::as_array).unwrap_or_default();
         let known = |version: &Value| ["v1", "v1beta1"].into_iter().find(|known| version.as_str() == Some(known));
+        let name = definition.0.str_at(&["metadata", "name"]).unwrap_or("");
         Some(Arc::new(Webhook {
-            definition: definition.0.str_at(&["metadata", "name"]).unwrap_or("").into(),
+            definition: name.into(),
             group: definition.group(),
             review: versions.iter().find_map(known),
             strategy: strategy.clone(),
             hook: outbound::Webhook::of_config(config, services.clone()),
             calls: Semaphore::new(CALLS),
             metrics: metrics.clone(),
+            _series: definition.versions().map(|version| metrics.owner(name, &version.name())).collect(),
         }))
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock, PoisonError, RwLock},
 };
 
 use histograms::Histogram;
@@ -27,9 +27,22 @@ pub(super) struct Series {
     sizes: OnceLock<Histogram>,
 }
 
-/// All series looked up so far: as many as the request counter family has.
-#[derive(Default)]
-pub(super) struct AllSeries(RwLock<HashMap<SeriesKey, Series>>);
+/// All series looked up so far: as many as the request counter family has. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct AllSeries(Arc<RwLock<HashMap<SeriesKey, Series>>>);
+
+impl AllSeries {
+    /// Drops the handles whose labels are not kept.
+    pub(super) fn retain(&self, keeps: impl Fn(&Labels) -> bool) {
+        // Responses wait for the write lock, and usually nothing is gone.
+        if self.0.read().unwrap_or_else(PoisonError::into_inner).keys().all(|key| keeps(&key.labels)) {
+            return;
+        }
+        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|key, _| keeps(&key.labels));
+        all.shrink_to_fit();
+    }
+}
 
 impl Series {
     pub(super) fn slis(&self, metrics: &Metrics, key: &SeriesKey) -> &Histogram {
@@ -51,14 +64,15 @@ impl Metrics {
         let [verb, group, version, resource, subresource, scope, component] = labels.values();
         let with_both = [verb, group, version, resource, subresource, scope, component, code.as_str(), *dry_run];
         let with_dry_run = [verb, group, version, resource, subresource, scope, component, *dry_run];
-        let series = Series {
+        let look_up = || Series {
             requests: self.requests.with_label_values(&with_both),
             durations: self.durations.with_label_values(&with_dry_run),
             slis: OnceLock::new(),
             sizes: OnceLock::new(),
         };
+        // Looked up under the lock, so that a sweep which removes the series also finds these handles.
         let mut all = self.series.0.write().unwrap_or_else(PoisonError::into_inner);
-        count(all.entry(key.clone()).or_insert(series));
+        count(all.entry(key.clone()).or_insert_with(look_up));
     }
 }
 

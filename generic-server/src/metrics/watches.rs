@@ -2,9 +2,11 @@
 
 use std::time::Instant;
 
-use histograms::{Histogram, HistogramVec, register};
-use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
+use histograms::{Histogram, HistogramVec, owned::Removable};
+use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, exponential_buckets};
 use registry::resource::Resource;
+
+use super::per_resource;
 
 /// Watch event metrics, by resource.
 pub(crate) struct WatchMetrics {
@@ -26,7 +28,7 @@ pub(crate) struct WatchCounter {
 }
 
 impl WatchMetrics {
-    pub(super) fn new(registry: &Registry) -> Self {
+    pub(super) fn new(families: &mut Vec<Box<dyn Removable>>) -> Self {
         let labels = ["group", "version", "resource"];
         let events = Opts::new("apiserver_watch_events_total", "Events that were sent to watches.");
         let sizes = HistogramOpts::new("apiserver_watch_events_sizes", "Bytes of events that were sent to watches.")
@@ -37,9 +39,9 @@ impl WatchMetrics {
         );
         let listings = listings.buckets(LISTINGS.to_vec());
         WatchMetrics {
-            listings: register(registry, HistogramVec::new(listings, &["group", "version", "resource", "scope"])),
-            events: register(registry, IntCounterVec::new(events, &labels)),
-            sizes: register(registry, HistogramVec::new(sizes, &labels)),
+            listings: per_resource(families, HistogramVec::new(listings, &["group", "version", "resource", "scope"])),
+            events: per_resource(families, IntCounterVec::new(events, &labels)),
+            sizes: per_resource(families, HistogramVec::new(sizes, &labels)),
         }
     }
 

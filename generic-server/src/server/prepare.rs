@@ -20,12 +20,13 @@ use super::{
 use crate::{
     delegated::ClientTrust,
     delegation::GenericServer,
-    metrics::{Metrics, MetricsEndpoint},
+    endpoint::WILDCARD,
+    metrics::{Metrics, MetricsEndpoint, ServedResources},
     options::HealthOptions,
     pages::{Build, register_discovery},
     pipeline::{Concurrency, Impersonation, Pipeline},
     resource::{Compiled, claim_names},
-    table::{CacheMetrics, ResourceTable, StorageMetrics, StoreMetrics},
+    table::{CacheMetrics, ResourceTable, StorageMetrics, StoreMetrics, loaded},
     tasks::{Task, Tasks},
     transport::{Lifecycle, Listener},
 };
@@ -189,6 +190,7 @@ impl Builder {
             profiling: front.options.profiling,
         };
         let (trust, server) = (access.trust.clone(), pages.attach(self));
+        started.sweep_metrics(&server, &metrics);
         let pipeline = Arc::new(started.pipeline(server, front, access, tracer, metrics));
         let Started { tasks, ready, stores, own_caches, .. } = started;
         Ok(PreparedServer {
@@ -231,6 +233,24 @@ impl Started {
             of_tasks: &front.task_checks,
         };
         checks.endpoints()
+    }
+
+    /// Makes the metrics of a resource end when the chain stops serving it.
+    fn sweep_metrics(&self, front: &GenericServer, metrics: &Arc<Metrics>) {
+        let (tables, versions) = (self.tables.clone(), front.versions.clone());
+        metrics.follow(move || {
+            let (tables, mut served) = (loaded(&tables).ok()?, ServedResources::default());
+            for remote in versions.as_ref()?.remote()? {
+                served.add(&remote.group, &remote.version, "");
+            }
+            for entry in tables.iter().flat_map(|table| table.entries()) {
+                let resource = if entry.endpoints.contains_key(WILDCARD) { "" } else { entry.row.plural.as_str() };
+                served.add(&entry.row.group, &entry.row.version, resource);
+            }
+            Some(served)
+        });
+        let sweeping = Metrics::sweep_periodically(Arc::downgrade(metrics));
+        tokio::spawn(self.lifecycle.requested().clone().run_until_cancelled_owned(sweeping));
     }
 
     fn pipeline(

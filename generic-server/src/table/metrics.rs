@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
-use histograms::register;
+use histograms::{owned::OwnedSeries, register};
 use prometheus::{GaugeVec, Opts, Registry as Prometheus};
 use storage::Store;
 
@@ -30,8 +30,19 @@ impl StorageMetrics {
         let objects =
             Opts::new("apiserver_storage_objects", "Stored objects by resource; -1 if they cannot be counted.");
         let bytes = Opts::new("apiserver_storage_size_bytes", "Bytes of the database on its disk.");
+        let objects = GaugeVec::new(objects, &["resource"]).expect("constant names are valid");
+        let served = tables.clone();
+        let series = OwnedSeries::new(vec![Box::new(objects.clone())], move |sweep| {
+            let mut names: HashSet<Str> = HashSet::new();
+            for table in &served {
+                let table = table.load();
+                names.extend(table.entries().filter_map(|entry| Some(entry.registry.as_ref()?.row.qualified())));
+            }
+            sweep.retain(["resource"], |[name]| names.contains(name));
+        });
+        series.register(registry);
         StorageMetrics {
-            objects: register(registry, GaugeVec::new(objects, &["resource"])),
+            objects,
             bytes: register(registry, GaugeVec::new(bytes, &["storage_cluster_id"])),
             status: register(registry, Ok(StatusMetrics::new(store))),
             tables,
@@ -71,16 +82,6 @@ impl StorageMetrics {
             if registry.external().is_none() && seen.insert(name.clone()) {
                 let count = registry.count().await.map_or(FAILED, |count| count as f64);
                 self.objects.with_label_values(&[name.as_str()]).set(count);
-            }
-        }
-        // Remove the series of resources that no longer exist.
-        for family in prometheus::core::Collector::collect(&self.objects) {
-            for metric in family.get_metric() {
-                let name = metric.get_label().first().map_or("", |label| label.value());
-                if !seen.contains(name) {
-                    // It may already have been removed, which is fine.
-                    let _ = self.objects.remove_label_values(&[name]);
-                }
             }
         }
     }

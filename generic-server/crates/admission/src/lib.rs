@@ -124,12 +124,15 @@ impl Policies {
     pub fn plugin(&self, name: &str, manifests: &Manifests) -> Result<Option<Arc<dyn Admission>>, ManifestError> {
         let lister = |plural: &str| self.listers[plural].clone();
         let selectors = source::selector_support(&self.engine.namespaces);
+        let (validating, mutating) = (self.validating.owners.clone(), self.mutating.owners.clone());
         Ok(Some(match name {
             "ValidatingAdmissionPolicy" => Arc::new(policy::validating::Validating {
                 source: PolicySource::new(
                     lister("validatingadmissionpolicies"),
                     lister("validatingadmissionpolicybindings"),
-                    manifests.of("ValidatingAdmissionPolicy", move |loaded| Hook::all_of(loaded, selectors))?,
+                    manifests
+                        .of("ValidatingAdmissionPolicy", move |loaded| Hook::all_of(loaded, selectors, &validating))?,
+                    self.validating.owners.clone(),
                 ),
                 engine: self.engine.clone(),
                 metrics: self.validating.clone(),
@@ -138,7 +141,9 @@ impl Policies {
                 source: PolicySource::new(
                     lister("mutatingadmissionpolicies"),
                     lister("mutatingadmissionpolicybindings"),
-                    manifests.of("MutatingAdmissionPolicy", move |loaded| Hook::all_of(loaded, selectors))?,
+                    manifests
+                        .of("MutatingAdmissionPolicy", move |loaded| Hook::all_of(loaded, selectors, &mutating))?,
+                    self.mutating.owners.clone(),
                 ),
                 engine: self.engine.clone(),
                 metrics: self.mutating.clone(),

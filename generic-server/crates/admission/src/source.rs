@@ -16,6 +16,7 @@ use apimachinery::{
 use arc_swap::ArcSwapOption;
 use cel::SelectorSupport;
 use generic_server::offload;
+use histograms::owned::{Owner, Owners};
 use registry::{Derived, Lister, resource::Resource};
 use storage::cache::{Object, Snapshot};
 use tokio::sync::Mutex;
@@ -45,11 +46,12 @@ pub(crate) struct Policy<W> {
     pub(crate) conditions: Conditions,
     pub(crate) variables: Vec<Variable>,
     pub(crate) work: W,
+    _series: Owner,
 }
 
 impl<W: PolicyProgram> Policy<W> {
     /// Compiles a policy, with or without selector support in its expressions.
-    pub(crate) fn of(policy: &Value, selectors: SelectorSupport) -> Self {
+    pub(crate) fn of(policy: &Value, selectors: SelectorSupport, owners: &Owners) -> Self {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
         let param_kind = ParamKind::of(spec);
         let mut compiler = Compiler::new(param_kind.is_some(), true).with_selectors(selectors);
@@ -62,12 +64,13 @@ impl<W: PolicyProgram> Policy<W> {
             param_kind,
             variables,
             work: W::of(spec, &mut compiler),
+            _series: owners.add(&[Meta::of(policy).name()]),
         }
     }
 }
 
 /// A binding.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Binding {
     pub(crate) name: Str,
     policy: Str,
@@ -75,18 +78,21 @@ pub(crate) struct Binding {
     pub(crate) param_ref: Option<ParamRef>,
     /// The validation actions; empty for mutations.
     pub(crate) actions: Vec<Str>,
+    _series: Owner,
 }
 
 impl Binding {
-    pub(crate) fn of(binding: &Value) -> Self {
+    pub(crate) fn of(binding: &Value, owners: &Owners) -> Self {
         let spec = binding.get("spec").unwrap_or(&Value::Null);
         let actions = spec.get("validationActions").and_then(Value::as_array).unwrap_or_default();
+        let (name, policy) = (Meta::of(binding).name(), spec.str_at(&["policyName"]).unwrap_or_default());
         Binding {
-            name: Meta::of(binding).name().into(),
-            policy: spec.str_at(&["policyName"]).unwrap_or_default().into(),
+            name: name.into(),
+            policy: policy.into(),
             matches: spec.get("matchResources").filter(|m| !m.is_null()).map(Matches::of),
             param_ref: ParamRef::of(spec),
             actions: actions.iter().filter_map(Value::as_shared_str).cloned().collect(),
+            _series: owners.add(&[policy, name]),
         }
     }
 }
@@ -105,10 +111,10 @@ impl<W> Clone for Hook<W> {
 
 impl<W: PolicyProgram> Hook<W> {
     /// Compiles the manifest policies, with their bindings.
-    pub(crate) fn all_of(loaded: Loaded, selectors: SelectorSupport) -> Vec<Self> {
-        let mut bindings = by_policy(loaded.bindings.iter().map(Binding::of).map(Arc::new));
+    pub(crate) fn all_of(loaded: Loaded, selectors: SelectorSupport, owners: &Owners) -> Vec<Self> {
+        let mut bindings = by_policy(loaded.bindings.iter().map(|binding| Arc::new(Binding::of(binding, owners))));
         let hooks = loaded.objects.iter().map(|policy| {
-            let policy = Arc::new(Policy::of(policy, selectors));
+            let policy = Arc::new(Policy::of(policy, selectors, owners));
             Hook { bindings: bindings.remove(&policy.name).unwrap_or_default(), policy }
         });
         hooks.collect()
@@ -137,6 +143,8 @@ pub(crate) struct PolicySource<W> {
     state: ArcSwapOption<State<W>>,
     /// The parsed bindings. Also held while policies are compiled, so that each is compiled once.
     parsed: Mutex<Derived<Arc<Binding>>>,
+    /// The owners of metric series.
+    owners: Owners,
 }
 
 type Hooks<W> = Arc<Vec<Hook<W>>>;
@@ -160,8 +168,13 @@ pub(crate) fn agree_in(field: &str, a: &Arc<Object>, b: &Arc<Object>) -> bool {
 }
 
 impl<W: PolicyProgram> PolicySource<W> {
-    pub(crate) fn new(policies: Arc<Lister>, bindings: Arc<Lister>, files: Option<Arc<Static<Hook<W>>>>) -> Self {
-        PolicySource { policies, bindings, files, state: ArcSwapOption::empty(), parsed: Mutex::default() }
+    pub(crate) fn new(
+        policies: Arc<Lister>,
+        bindings: Arc<Lister>,
+        files: Option<Arc<Static<Hook<W>>>>,
+        owners: Owners,
+    ) -> Self {
+        PolicySource { policies, bindings, files, state: ArcSwapOption::empty(), parsed: Mutex::default(), owners }
     }
 
     /// Returns the policies that may apply to writes of a row: manifest policies first, then bound policies by name;
@@ -220,7 +233,7 @@ impl<W: PolicyProgram> PolicySource<W> {
         before: Option<&State<W>>,
     ) -> Result<State<W>, Status> {
         parsed.update(&self.bindings, bindings, |object, _| {
-            Ok(Some(Arc::new(Binding::of(&self.bindings.decode(object.bytes())?))))
+            Ok(Some(Arc::new(Binding::of(&self.bindings.decode(object.bytes())?, &self.owners))))
         });
         let found: Vec<&Arc<Binding>> = parsed.values().collect::<Result<_, Status>>()?;
         let selectors = selector_support(&self.policies);
@@ -235,7 +248,7 @@ impl<W: PolicyProgram> PolicySource<W> {
                 Some(known) => known.1.clone(),
                 None => {
                     let value = self.policies.decode(object.bytes())?;
-                    Arc::new(offload::once(object.bytes().len(), || Policy::of(&value, selectors)))
+                    Arc::new(offload::once(object.bytes().len(), || Policy::of(&value, selectors, &self.owners)))
                 }
             };
             compiled.insert(name, Compiled(object.clone(), policy.clone()));

@@ -1,12 +1,12 @@
 //! Metrics, under upstream's names (`apiserver_flowcontrol_*`).
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use histograms::{Histogram, HistogramVec};
+use histograms::{
+    Histogram, HistogramVec,
+    owned::{Owner, Owners, Removable},
+    register,
+};
 use prometheus::{Gauge, GaugeVec, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
 use crate::{
@@ -55,7 +55,8 @@ pub struct Metrics {
     request_utilization: TimingHistograms,
     demand: TimingHistograms,
     kinds: TimingHistograms,
-    flows: Mutex<HashMap<(String, String), Arc<FlowMetrics>>>,
+    flows: Owners,
+    levels: Owners,
 }
 
 /// The counters of one flow schema on one level, looked up once.
@@ -73,6 +74,7 @@ pub struct FlowMetrics {
     execution: [Histogram; 2],
     estimated: Histogram,
     watchers: Histogram,
+    _series: Owner,
 }
 
 /// The metrics of one level.
@@ -83,6 +85,7 @@ pub(crate) struct LevelMetrics {
     requests_waiting: TimingHistogram,
     demand: TimingHistogram,
     kinds: [[TimingHistogram; 2]; 2],
+    _series: Owner,
 }
 
 fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
@@ -183,14 +186,15 @@ impl Metrics {
                 &KINDS,
                 &["phase", "request_kind"],
             ),
-            flows: Mutex::default(),
+            flows: Owners::default(),
+            levels: Owners::default(),
         };
         metrics.register(registry);
         metrics
     }
 
     fn register(&self, registry: &Registry) {
-        let collectors: Vec<Box<dyn prometheus::core::Collector>> = vec![
+        let of_flows: Vec<Box<dyn Removable>> = vec![
             Box::new(self.dispatched.clone()),
             Box::new(self.rejected.clone()),
             Box::new(self.inqueue.clone()),
@@ -202,6 +206,8 @@ impl Metrics {
             Box::new(self.execution.clone()),
             Box::new(self.estimated.clone()),
             Box::new(self.watchers.clone()),
+        ];
+        let of_levels: Vec<Box<dyn Removable>> = vec![
             Box::new(self.current_r.clone()),
             Box::new(self.nominal.clone()),
             Box::new(self.lower.clone()),
@@ -212,44 +218,42 @@ impl Metrics {
             Box::new(self.demand_deviation.clone()),
             Box::new(self.demand_smoothed.clone()),
             Box::new(self.target.clone()),
-            Box::new(self.fair_fraction.clone()),
             Box::new(self.seat_utilization.clone()),
             Box::new(self.request_utilization.clone()),
             Box::new(self.demand.clone()),
-            Box::new(self.kinds.clone()),
         ];
-        for collector in collectors {
-            registry.register(collector).expect("each name is registered once");
-        }
+        self.flows.series(FLOW, of_flows).register(registry);
+        self.levels.series(LEVEL, of_levels).register(registry);
+        register(registry, Ok(self.fair_fraction.clone()));
+        register(registry, Ok(self.kinds.clone()));
     }
 
-    /// Returns the counters of a flow schema on a level.
+    /// Returns the counters of a flow schema on a level. Its series end when all such counters are dropped.
     pub fn flow(&self, level: &str, schema: &str) -> Arc<FlowMetrics> {
-        let mut flows = self.flows.lock().unwrap_or_else(PoisonError::into_inner);
-        let make = || {
-            let labels = [level, schema];
-            let of_wait = |execute| self.wait.with_label_values(&[level, schema, execute]);
-            let of_type = |kind| self.execution.with_label_values(&[level, schema, kind]);
-            Arc::new(FlowMetrics {
-                level: level.to_owned(),
-                schema: schema.to_owned(),
-                dispatched: self.dispatched.with_label_values(&labels),
-                rejected: self.rejected.clone(),
-                inqueue: self.inqueue.with_label_values(&labels),
-                inqueue_seats: self.inqueue_seats.with_label_values(&labels),
-                executing: self.executing.with_label_values(&labels),
-                executing_seats: self.executing_seats.with_label_values(&labels),
-                queue_length: self.queue_length.with_label_values(&labels),
-                waited: [of_wait("false"), of_wait("true")],
-                execution: [of_type("regular"), of_type("watch")],
-                estimated: self.estimated.with_label_values(&labels),
-                watchers: self.watchers.with_label_values(&labels),
-            })
-        };
-        flows.entry((level.to_owned(), schema.to_owned())).or_insert_with(make).clone()
+        let labels = [level, schema];
+        let owner = self.flows.add(&labels);
+        let of_wait = |execute| self.wait.with_label_values(&[level, schema, execute]);
+        let of_type = |kind| self.execution.with_label_values(&[level, schema, kind]);
+        Arc::new(FlowMetrics {
+            level: level.to_owned(),
+            schema: schema.to_owned(),
+            dispatched: self.dispatched.with_label_values(&labels),
+            rejected: self.rejected.clone(),
+            inqueue: self.inqueue.with_label_values(&labels),
+            inqueue_seats: self.inqueue_seats.with_label_values(&labels),
+            executing: self.executing.with_label_values(&labels),
+            executing_seats: self.executing_seats.with_label_values(&labels),
+            queue_length: self.queue_length.with_label_values(&labels),
+            waited: [of_wait("false"), of_wait("true")],
+            execution: [of_type("regular"), of_type("watch")],
+            estimated: self.estimated.with_label_values(&labels),
+            watchers: self.watchers.with_label_values(&labels),
+            _series: owner,
+        })
     }
 
     pub(crate) fn level(&self, level: &str) -> LevelMetrics {
+        let owner = self.levels.add(&[level]);
         let kind = |phase, kind| self.kinds.with(&[phase, kind]);
         LevelMetrics {
             current_r: self.current_r.with_label_values(&[level]),
@@ -261,6 +265,7 @@ impl Metrics {
                 [kind("waiting", "readOnly"), kind("waiting", "mutating")],
                 [kind("executing", "readOnly"), kind("executing", "mutating")],
             ],
+            _series: owner,
         }
     }
 

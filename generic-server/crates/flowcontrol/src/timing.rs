@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
-use histograms::families::{Members, describe, histogram};
+use histograms::{
+    families::{Members, describe, histogram},
+    owned::Removable,
+};
 use prometheus::{
     core::{Collector, Desc},
     proto::{MetricFamily, MetricType},
@@ -97,6 +100,12 @@ impl State {
         let bucket = self.bounds.partition_point(|bound| *bound < ratio);
         self.nanos[bucket] += passed;
         self.sum += ratio * passed as f64;
+    }
+}
+
+impl Removable for TimingHistograms {
+    fn remove_series(&self, values: &[&str]) {
+        self.members.forget(values);
     }
 }
 

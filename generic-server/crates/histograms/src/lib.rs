@@ -6,6 +6,7 @@
 
 mod buckets;
 pub mod families;
+pub mod owned;
 pub mod summary;
 
 use std::{

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use histograms::owned::{Owner, Owners, Removable};
 use http::{Method, StatusCode};
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, core::Collector};
+use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use server_local::ServerLocal;
 
 use crate::certificates;
@@ -14,6 +15,8 @@ struct Families {
     durations: HistogramVec,
     request_sizes: HistogramVec,
     response_sizes: HistogramVec,
+    /// The hosts that have a client.
+    hosts: Owners,
 }
 
 /// Bucket bounds, in seconds.
@@ -32,24 +35,28 @@ static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
         durations: histogram("request_duration_seconds", "Time of requests to other servers, in seconds.", &SECONDS),
         request_sizes: histogram("request_size_bytes", "Size of requests to other servers, in bytes.", &BYTES),
         response_sizes: histogram("response_size_bytes", "Size of responses from other servers, in bytes.", &BYTES),
+        hosts: Owners::default(),
     }
 });
 
 /// Registers the metrics for outbound requests and server certificates.
 pub fn register_requests(registry: &Registry) {
     let families = FAMILIES.get();
-    let Families { requests, durations, request_sizes, response_sizes } = &*families;
-    let all: [Box<dyn Collector>; 4] = [
+    let Families { requests, durations, request_sizes, response_sizes, hosts } = &*families;
+    let all: Vec<Box<dyn Removable>> = vec![
         Box::new(requests.clone()),
         Box::new(durations.clone()),
         Box::new(request_sizes.clone()),
         Box::new(response_sizes.clone()),
     ];
-    for family in all {
-        // Another server in the same process (in tests) may have registered its own.
-        let _ = registry.register(family);
-    }
+    // Another server in the same process (in tests) may have registered its own.
+    let _ = registry.register(Box::new(hosts.series(["host"], all)));
     certificates::register(registry);
+}
+
+/// Returns the guard that keeps a host's series.
+pub(crate) fn owner(host: &str) -> Owner {
+    FAMILIES.get().hosts.add(&[host])
 }
 
 /// Records a request's body size and its response status, if any.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use histograms::owned::{OwnedSeries, Owners};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 
 use crate::{activation::OUT_OF_BUDGET, source::Binding};
@@ -11,6 +12,8 @@ use crate::{activation::OUT_OF_BUDGET, source::Binding};
 pub(crate) struct Metrics {
     checks: IntCounterVec,
     durations: HistogramVec,
+    /// The policies in effect, and the bindings with their policies.
+    pub(crate) owners: Owners,
 }
 
 /// The histogram buckets, in seconds.
@@ -27,15 +30,21 @@ impl Metrics {
         let help = "Time of evaluations of admission policies that had findings, in seconds.";
         let durations = HistogramOpts::new(name("duration_seconds"), help).buckets(BUCKETS.to_vec());
         let valid = "constant names and labels are valid";
-        Metrics { checks: checks.expect(valid), durations: HistogramVec::new(durations, labels).expect(valid) }
+        Metrics {
+            checks: checks.expect(valid),
+            durations: HistogramVec::new(durations, labels).expect(valid),
+            owners: Owners::default(),
+        }
     }
 
     pub(crate) fn register(&self, registry: &Registry) {
-        let collectors: [Box<dyn prometheus::core::Collector>; 2] =
-            [Box::new(self.checks.clone()), Box::new(self.durations.clone())];
-        for collector in collectors {
-            registry.register(collector).expect("each name is registered once");
-        }
+        let owners = self.owners.clone();
+        let series =
+            OwnedSeries::new(vec![Box::new(self.checks.clone()), Box::new(self.durations.clone())], move |sweep| {
+                owners.sweep(sweep, ["policy"]);
+                owners.sweep(sweep, ["policy", "policy_binding"]);
+            });
+        series.register(registry);
     }
 
     /// Records an evaluation. `error` is the failure type and `action` the enforcement action.

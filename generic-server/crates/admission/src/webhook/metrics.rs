@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, core::Collector};
+use histograms::owned::{Owners, Removable};
+use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use registry::admission::Operation;
 
 /// The metrics of both plugins; `kind` is `admit` or `validating`.
@@ -13,6 +14,8 @@ pub(crate) struct Metrics {
     rejections: IntCounterVec,
     open: IntCounterVec,
     exclusions: IntCounterVec,
+    /// The names of the webhooks in effect.
+    pub(super) owners: Owners,
 }
 
 /// The histogram buckets, in seconds.
@@ -53,20 +56,19 @@ impl Metrics {
                 "Writes that match conditions have kept from webhooks.",
                 &["name", "kind", "type", "operation"],
             ),
+            owners: Owners::default(),
         }
     }
 
     pub(crate) fn register(&self, registry: &Registry) {
-        let collectors: [Box<dyn Collector>; 5] = [
+        let families: Vec<Box<dyn Removable>> = vec![
             Box::new(self.durations.clone()),
             Box::new(self.requests.clone()),
             Box::new(self.rejections.clone()),
             Box::new(self.open.clone()),
             Box::new(self.exclusions.clone()),
         ];
-        for collector in collectors {
-            registry.register(collector).expect("each name is registered once");
-        }
+        self.owners.series(["name"], families).register(registry);
     }
 
     pub(super) fn called(

@@ -71,7 +71,12 @@ pub(crate) fn plugin(
     let webhooks = |plugin, plural, kind| {
         let lister = lister(plural);
         let selectors = selector_support(&lister);
-        let callers = Callers { services: services.clone(), users: manifests.users(plugin), selectors };
+        let callers = Callers {
+            services: services.clone(),
+            users: manifests.users(plugin),
+            selectors,
+            owners: metrics.owners.clone(),
+        };
         let of_files = callers.clone();
         let files = manifests.of(plugin, move |loaded| Hook::all_of_files(&loaded, &of_files))?;
         Ok::<_, ManifestError>(Webhooks {

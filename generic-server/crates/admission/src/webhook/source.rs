@@ -12,6 +12,7 @@ use apimachinery::{
 use arc_swap::ArcSwapOption;
 use cel::SelectorSupport;
 use generic_server::offload;
+use histograms::owned::{Owner, Owners};
 use outbound::{Resolver, WebhookUsers};
 use registry::{Derived, Lister, resource::Resource};
 use storage::cache::{Object, Snapshot};
@@ -49,6 +50,7 @@ pub(super) struct Hook {
     /// The first review version that both sides support.
     pub(super) review: Option<Version>,
     pub(super) client: outbound::Webhook,
+    _series: Owner,
 }
 
 impl Hook {
@@ -56,8 +58,9 @@ impl Hook {
         let text = |name: &str| webhook.str_at(&[name]);
         let versions = webhook.get("admissionReviewVersions").and_then(Value::as_array).unwrap_or_default();
         let seconds = webhook.get("timeoutSeconds").and_then(Value::as_i64).and_then(|s| u64::try_from(s).ok());
+        let name = text("name").unwrap_or_default();
         Hook {
-            name: text("name").unwrap_or_default().into(),
+            name: name.into(),
             configuration: configuration.into(),
             key,
             matches: Matches::of_webhook(webhook),
@@ -72,6 +75,7 @@ impl Hook {
                 callers.services.clone(),
                 callers.users.as_deref(),
             ),
+            _series: callers.owners.add(&[name]),
         }
     }
 
@@ -106,6 +110,8 @@ pub(super) struct Callers {
     pub(super) users: Option<Arc<WebhookUsers>>,
     /// Whether their conditions can authorize with selectors.
     pub(super) selectors: SelectorSupport,
+    /// The owners of metric series.
+    pub(super) owners: Owners,
 }
 
 /// The webhooks of one configuration kind.

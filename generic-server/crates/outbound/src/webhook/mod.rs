@@ -15,6 +15,7 @@ use apimachinery::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use histograms::owned::Owner;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use reload::Watched;
 use tokio::time::Instant;
@@ -48,6 +49,7 @@ pub struct Webhook {
     origin: String,
     path: String,
     shown_host: String,
+    _series: Owner,
     access: Access,
     authenticator: Authenticator,
     services: Option<Arc<Resolver>>,
@@ -113,8 +115,10 @@ impl Webhook {
 
     pub(crate) fn with_access(target: WebhookTarget, access: Access, services: Option<Arc<Resolver>>) -> Self {
         let (origin, path) = target.origin_and_path();
+        let shown_host = target.shown_host();
         Webhook {
-            shown_host: target.shown_host(),
+            _series: metrics::owner(&shown_host),
+            shown_host,
             target,
             origin,
             path,

@@ -9,7 +9,10 @@ use std::{
 use apimachinery::Str;
 use async_trait::async_trait;
 use bytes::Bytes;
-use histograms::{Histogram, HistogramVec, LATENCY_BUCKETS, register};
+use histograms::{
+    Histogram, HistogramVec, LATENCY_BUCKETS,
+    owned::{Owner, Owners, Removable},
+};
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry as Prometheus};
 use server_local::ServerLocal;
 use storage::{Error, Expect, KeyValue, Layer, Range, RangeResult, Revision, Store};
@@ -38,11 +41,18 @@ static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
     }
 });
 
+/// The resources that have a store. A changed CRD briefly has two.
+static RESOURCES: ServerLocal<Owners> = ServerLocal::new(Owners::default);
+
 /// Registers the storage operation metrics.
 pub fn register_storage_operations(registry: &Prometheus) {
-    register(registry, Ok(FAMILIES.get().requests.clone()));
-    register(registry, Ok(FAMILIES.get().errors.clone()));
-    register(registry, Ok(FAMILIES.get().durations.clone()));
+    let families = FAMILIES.get();
+    let all: Vec<Box<dyn Removable>> = vec![
+        Box::new(families.requests.clone()),
+        Box::new(families.errors.clone()),
+        Box::new(families.durations.clone()),
+    ];
+    RESOURCES.get().series(["group", "resource"], all).register(registry);
 }
 
 /// The operations that metrics distinguish.
@@ -66,6 +76,7 @@ pub(super) struct Measured {
     resource: Str,
     /// The series by [`Operation`], created on first use because most resources never need most of them.
     operations: [OnceLock<Series>; 6],
+    _series: Owner,
 }
 
 /// The series of one operation on one resource.
@@ -95,7 +106,8 @@ impl Drop for Running<'_> {
 impl Measured {
     pub(super) fn new(store: Arc<dyn Store>, row: &Resource) -> Self {
         let operations = from_fn(|_| OnceLock::new());
-        Measured { store, group: row.group.clone(), resource: row.plural.clone(), operations }
+        let owner = RESOURCES.get().add(&[&row.group, &row.plural]);
+        Measured { store, group: row.group.clone(), resource: row.plural.clone(), operations, _series: owner }
     }
 
     fn labels(&self, operation: usize) -> [&str; 3] {
@@ -123,18 +135,6 @@ impl Measured {
 /// Returns whether an error is the store's fault, unlike a conflict or a compacted revision.
 fn is_fault(error: &Error) -> bool {
     matches!(error, Error::NoSpace(_) | Error::Unavailable(_) | Error::Timeout(_) | Error::Corrupt(_))
-}
-
-/// Removes the series of a resource that is gone.
-impl Drop for Measured {
-    fn drop(&mut self) {
-        for place in (0..NAMES.len()).filter(|place| self.operations[*place].get().is_some()) {
-            // Another version of the same resource may have removed them.
-            let _ = FAMILIES.get().requests.remove_label_values(&self.labels(place));
-            let _ = FAMILIES.get().errors.remove_label_values(&self.labels(place));
-            let _ = FAMILIES.get().durations.remove_label_values(&self.labels(place));
-        }
-    }
 }
 
 /// Classifies a write to a key.
