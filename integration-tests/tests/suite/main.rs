@@ -49,6 +49,7 @@ mod large_bodies;
 mod leader_election;
 mod library;
 mod limits;
+mod metric_churn;
 mod metrics;
 mod migrations;
 mod monitoring;
