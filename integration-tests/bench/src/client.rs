@@ -1,6 +1,6 @@
 //! One identity's HTTP/2 connection, set up as client-go's.
 
-use std::{sync::Arc, time::Duration};
+use std::{cell::RefCell, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use apimachinery::codec::protobuf;
@@ -117,6 +117,29 @@ pub(crate) fn excerpt(body: &[u8]) -> String {
     String::from_utf8_lossy(json.as_deref().unwrap_or(body)).chars().take(500).collect()
 }
 
+/// A request that [`record`] saw, with its response.
+pub(crate) struct Exchange {
+    /// A number that the requests of one connection share.
+    pub(crate) connection: usize,
+    /// An unconnected client with the sender's identity.
+    pub(crate) client: Arc<Client>,
+    pub(crate) request: Request,
+    pub(crate) response: Bytes,
+}
+
+tokio::task_local! {
+    static RECORDED: RefCell<Vec<Exchange>>;
+}
+
+/// Runs `work`, and returns its successful uses of [`Client::call`].
+pub(crate) async fn record<T>(work: impl Future<Output = Result<T>>) -> Result<Vec<Exchange>> {
+    let recorded = async {
+        work.await?;
+        anyhow::Ok(RECORDED.with(RefCell::take))
+    };
+    RECORDED.scope(RefCell::default(), recorded).await
+}
+
 /// A client that connects on first use, and again after its connection has closed.
 pub(crate) struct Client {
     port: u16,
@@ -137,6 +160,12 @@ impl Client {
             authorization: token.map(|token| format!("Bearer {token}")),
             sender: Mutex::default(),
         })
+    }
+
+    /// Returns a client with the same identity for another server.
+    pub(crate) fn at(&self, port: u16) -> Arc<Self> {
+        let (tls, agent, authorization) = (self.tls.clone(), self.agent.clone(), self.authorization.clone());
+        Arc::new(Client { port, tls, agent, authorization, sender: Mutex::default() })
     }
 
     async fn connect(&self, protocol: &[u8]) -> Result<TokioIo<TlsStream<TcpStream>>> {
@@ -209,7 +238,14 @@ impl Client {
     /// Sends a request, and returns its response's whole body.
     pub(crate) async fn call(&self, request: &Request) -> Result<Bytes> {
         let body = self.open(request).await?.rest;
-        Ok(timeout(TIMEOUT, body.collect()).await??.to_bytes())
+        let response = timeout(TIMEOUT, body.collect()).await??.to_bytes();
+        // Usually nobody records.
+        let _ = RECORDED.try_with(|recorded| {
+            let (connection, client) = (std::ptr::from_ref(self).addr(), self.at(self.port));
+            let exchange = Exchange { connection, client, request: request.clone(), response: response.clone() };
+            recorded.borrow_mut().push(exchange);
+        });
+        Ok(response)
     }
 
     /// Repeats a request until it succeeds, for what takes effect after a delay.

@@ -24,8 +24,8 @@ use crate::{
 };
 
 pub(crate) const PODS: &str = "/api/v1/pods";
-const NODES: &str = "/api/v1/nodes";
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+pub(crate) const NODES: &str = "/api/v1/nodes";
+pub(crate) const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 /// With 30 pods on a node, a namespace has 3,000, which is Kubernetes' threshold.
 const NODES_PER_NAMESPACE: usize = 100;
 /// Requests in flight while a cluster is filled. More of them share a sync of the disk.

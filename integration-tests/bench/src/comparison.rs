@@ -1,8 +1,9 @@
-//! The cost of each operation on this server, embedded and on etcd, and on the Go server.
+//! The cost of each operation on this server, embedded and on etcd, on the Go server, and on the baseline.
 
 use anyhow::Result;
 
 use crate::{
+    baseline::Floor,
     cluster::Cluster,
     operation::{Cost, Operation},
     options::Options,
@@ -36,7 +37,12 @@ impl Costs {
 pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     let targets = options.targets(&["embedded", "etcd", "go"])?;
     let (mut costs, mut sizes) = (<[Costs; 3]>::default(), String::new());
+    let floor = report.check("recording for the baseline", Floor::record(options).await);
+    let mut baseline = Costs::default();
     for number in 1..=options.rounds {
+        if let Some(floor) = &floor {
+            baseline_round(floor, number, &mut baseline, options, report).await;
+        }
         for (target, costs) in targets.iter().zip(&mut costs) {
             let label = format!("round {number}, {}", target.title);
             sizes = report.check(&label, round(target, &label, costs, options, report).await).unwrap_or(sizes);
@@ -44,7 +50,7 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     }
     let (nodes, pods, rounds) = (count(options.nodes), count(options.pods), options.rounds);
     println!("CPU µs per operation, with {nodes} nodes and {pods} pods: medians of {rounds} rounds. {sizes}\n");
-    print_tables(&costs);
+    print_tables(&costs, &baseline);
     Ok(())
 }
 
@@ -66,7 +72,18 @@ async fn round(target: &Target, label: &str, costs: &mut Costs, options: &Option
     Ok(sizes)
 }
 
-fn print_tables([embedded, on_etcd, go]: &[Costs; 3]) {
+/// Measures every operation on the baseline.
+async fn baseline_round(floor: &Floor, number: usize, costs: &mut Costs, options: &Options, report: &Report) {
+    for operation in Operation::ALL {
+        let label = format!("round {number}, baseline, {}", operation.name());
+        if let Some(cost) = report.check(&label, floor.measure(operation, options.limit()).await) {
+            eprintln!("{label:38} {cost}");
+            costs.0.push((operation, cost));
+        }
+    }
+}
+
+fn print_tables([embedded, on_etcd, go]: &[Costs; 3], baseline: &Costs) {
     let ratio = |go: Option<f64>, ours: Option<f64>| figure(go.zip(ours).map(|(go, ours)| go / ours));
     let (lists, requests): (Vec<_>, Vec<_>) = Operation::ALL.into_iter().partition(|operation| operation.is_list());
     let cpu = requests.iter().chain(&lists).map(|&operation| {
@@ -77,6 +94,15 @@ fn print_tables([embedded, on_etcd, go]: &[Costs; 3]) {
         [title.to_owned()].into_iter().chain(costs).chain([ratio(total, ours)]).collect()
     });
     table(&["Operation", "Ours, embedded", "Ours + etcd", "Go + etcd", "Go with etcd / embedded"], cpu);
+
+    println!("Against the baseline, which only moves the same bytes over the same connections and to the disk:\n");
+    let floors = requests.iter().chain(&lists).map(|&operation| {
+        let (ours, floor) = (embedded.server(operation), baseline.server(operation));
+        let [rate, floor_rate] =
+            [embedded, baseline].map(|costs| figure(costs.median(operation, |cost| cost.per_second)));
+        vec![operation.row().1.to_owned(), figure(ours), figure(floor), ratio(ours, floor), rate, floor_rate]
+    });
+    table(&["Operation", "Ours, embedded", "Baseline", "Ours / baseline", "Per second", "Baseline per second"], floors);
 
     println!("On etcd, the servers' own CPU, and their requests to etcd per operation:\n");
     let etcd = requests.iter().map(|&operation| {

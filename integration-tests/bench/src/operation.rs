@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 use crate::{
     client::{Client, Request},
-    cluster::{Cluster, PODS, service_account},
+    cluster::{Cluster, LEASES, NODES, PODS, service_account},
     load::Limit,
     objects::{
         custom, encode,
@@ -93,6 +93,16 @@ impl Operation {
 
     pub(crate) fn is_list(self) -> bool {
         matches!(self, Operation::List | Operation::WatchList)
+    }
+
+    /// Returns the collection in which the controller's watches see it, if they do.
+    pub(crate) fn watched(self) -> Option<&'static str> {
+        match self {
+            Operation::Lease => Some(LEASES),
+            Operation::NodeStatus => Some(NODES),
+            Operation::PodStatus | Operation::PodCreate | Operation::Binding => Some(PODS),
+            Operation::List | Operation::WatchList | Operation::PodGet | Operation::Event | Operation::Apply => None,
+        }
     }
 
     pub(crate) fn works_on(self, target: &Target) -> bool {

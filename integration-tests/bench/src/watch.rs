@@ -149,6 +149,23 @@ pub(crate) async fn watch_list(client: &Client, path: &str) -> Result<usize> {
     timeout(TIMEOUT, read_objects(&mut body)).await?.with_context(|| format!("cannot watch-list {path}"))
 }
 
+/// Runs `work`, and also returns the first change in a collection meanwhile, as the bytes of its event and their length.
+pub(crate) async fn first_change<T>(
+    client: &Client,
+    collection: &str,
+    work: impl Future<Output = Result<T>>,
+) -> Result<(T, Bytes)> {
+    let (_, version) = list(client, collection).await?;
+    let mut body = open(client, collection, &Start::At(version)).await?;
+    let done = work.await?;
+    loop {
+        let frame = timeout(TIMEOUT, next_frame(&mut body)).await??;
+        if matches!(watch_event(&frame)?, ("ADDED" | "MODIFIED", _)) {
+            return Ok((done, [&u32::try_from(frame.len())?.to_be_bytes()[..], &frame[..]].concat().into()));
+        }
+    }
+}
+
 /// A count of failures. The first few are printed.
 #[derive(Default)]
 pub(crate) struct Failures(AtomicUsize);

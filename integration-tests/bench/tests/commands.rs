@@ -18,6 +18,9 @@ fn cluster_prints_tables() {
     let etcd_row = markdown.lines().rfind(|line| line.starts_with("| Lease renewal |")).unwrap();
     let etcd_requests: f64 = etcd_row.split('|').nth(3).unwrap().trim().parse().unwrap();
     assert!(etcd_requests >= 1.0, "{markdown}");
+    let floors = markdown.lines().skip_while(|line| !line.contains("| Ours / baseline |")).skip(2);
+    let rates: Vec<&str> = floors.map_while(|row| row.split('|').nth(6)).collect();
+    assert!(rates.len() == 10 && !rates.contains(&" – "), "{markdown}");
     assert!(markdown.contains("| List 4 pods"), "{markdown}");
 }
 
