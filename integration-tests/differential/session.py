@@ -13,6 +13,7 @@ from . import comparison
 from .accepted import Accepted
 from .answers import Answer, Variables
 from .comparison import Difference, differences
+from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
 from .steps import JSON, MERGE, WEBHOOK_PATCH, Step
 from .webhook import Webhook
@@ -142,6 +143,8 @@ class Session:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
         mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
+        stored = [it.go.body for it in self.exchanges if it.step.is_stored and it.go.ok]
+        mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
     def _judge(self, exchange: Exchange) -> None:
