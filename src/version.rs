@@ -1,6 +1,9 @@
 //! This build's version.
 
-use apimachinery::meta::{TimeForm, Timestamp};
+use apimachinery::{
+    go_text::quote,
+    meta::{TimeForm, Timestamp},
+};
 use generic_server::pages::Build;
 use registry::features::Versions;
 
@@ -35,7 +38,7 @@ pub(crate) fn numbers(text: &str) -> Result<Vec<u64>, String> {
     let (numbers, _) = split(text)?;
     let parts: Vec<&str> = numbers.split('.').collect();
     if parts.len() < 2 {
-        return Err(format!("illegal version string {text:?}"));
+        return Err(format!("illegal version string {}", quote(text)));
     }
     parts.into_iter().map(|part| number(part, text)).collect()
 }
@@ -46,7 +49,7 @@ fn split(text: &str) -> Result<(&str, &str), String> {
     let rest = trimmed.strip_prefix('v').unwrap_or(trimmed);
     let (numbers, extra) = rest.split_at(numbers_end(rest));
     if numbers.is_empty() {
-        return Err(format!("could not parse {text:?} as version"));
+        return Err(format!("could not parse {} as version", quote(text)));
     }
     Ok((numbers, extra))
 }
@@ -54,7 +57,7 @@ fn split(text: &str) -> Result<(&str, &str), String> {
 fn number(part: &str, text: &str) -> Result<u64, String> {
     part.parse().map_err(|_| {
         let why = format!("strconv.ParseUint: parsing {part:?}: value out of range");
-        format!("illegal non-numeric version component {part:?} in {text:?}: {why}")
+        format!("illegal non-numeric version component {} in {}: {why}", quote(part), quote(text))
     })
 }
 
@@ -62,15 +65,15 @@ fn number(part: &str, text: &str) -> Result<u64, String> {
 fn parse(text: &str) -> Result<[u64; 3], String> {
     let (numbers, extra) = split(text)?;
     let parts: Vec<&str> = numbers.split('.').collect();
-    let [major, minor, patch] = parts[..] else { return Err(format!("illegal version string {text:?}")) };
+    let [major, minor, patch] = parts[..] else { return Err(format!("illegal version string {}", quote(text))) };
     let number = |part: &str| {
         if has_leading_zero(part) {
-            return Err(format!("illegal zero-prefixed version component {part:?} in {text:?}"));
+            return Err(format!("illegal zero-prefixed version component {} in {}", quote(part), quote(text)));
         }
         self::number(part, text)
     };
     let numbers = [number(major)?, number(minor)?, number(patch)?];
-    let refused = || format!("could not parse pre-release/metadata ({extra}) in version {text:?}");
+    let refused = || format!("could not parse pre-release/metadata ({extra}) in version {}", quote(text));
     let (before, metadata) = match extra.trim_end().split_once('+') {
         Some((before, metadata)) => (before, Some(metadata)),
         None => (extra.trim_end(), None),
@@ -89,7 +92,7 @@ fn parse(text: &str) -> Result<[u64; 3], String> {
     }
     let is_number = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     match release.split('.').filter(is_number).find(|part| has_leading_zero(part)) {
-        Some(part) => Err(format!("illegal zero-prefixed version component {part:?} in {text:?}")),
+        Some(part) => Err(format!("illegal zero-prefixed version component {} in {}", quote(part), quote(text))),
         None => Ok(numbers),
     }
 }

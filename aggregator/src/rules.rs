@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    go_text::quote,
     meta::{FieldError, TimeForm, Timestamp, field_error::invalid_each, names},
     object,
     patch::apply::ResetFields,
@@ -74,7 +75,7 @@ impl Strategy for ApiServiceRules {
         if name == wanted {
             return Vec::new();
         }
-        vec![format!("must be `spec.version+\".\"+spec.group`: {wanted:?}")]
+        vec![format!("must be `spec.version+\".\"+spec.group`: {}", quote(&wanted))]
     }
 
     fn validate(&self, _cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use admission::PluginConfig;
-use apimachinery::config::suggestion;
+use apimachinery::{config::suggestion, go_text::quote};
 use kube_core::admission::{PluginSettings, is_idle};
 use registry::features::GateState;
 
@@ -93,7 +93,7 @@ impl Admission {
         for (flag, list) in lists {
             for name in list.iter().filter(|name| !is_known(name)) {
                 let meant = suggestion(name, PLUGINS.iter().map(|plugin| plugin.name));
-                findings.error(format!("{flag} plugin {name:?} is unknown{meant}"));
+                findings.error(format!("{flag} plugin {} is unknown{meant}", quote(name)));
             }
         }
         let both: Vec<_> = on.iter().filter(|name| off.contains(name)).map(String::as_str).collect();

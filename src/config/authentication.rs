@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{Str, meta::go_url::GoUrl};
+use apimachinery::{Str, go_text::quote, meta::go_url::GoUrl};
 use authn::webhook;
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
@@ -192,12 +192,14 @@ fn issuers(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
         let url = if issuer.contains(':') { GoUrl::parse(issuer).map(|_| ()) } else { Ok(()) };
         if let Err(why) = url {
             findings.error(format!(
-                "service-account-issuer {issuer:?} contained a ':' but was not a valid URL: parse {issuer:?}: {why}"
+                "service-account-issuer {} contained a ':' but was not a valid URL: parse {}: {why}",
+                quote(issuer),
+                quote(issuer)
             ));
         } else if issuer.is_empty() {
             findings.error("service-account-issuer should not be an empty string");
         } else if issuers[..at].contains(issuer) {
-            findings.error(format!("service-account-issuer {issuer:?} is already specified"));
+            findings.error(format!("service-account-issuer {} is already specified", quote(issuer)));
         }
     }
     if issuers.is_empty() { vec!["https://kubernetes.default.svc.cluster.local".to_owned()] } else { issuers }
@@ -224,8 +226,9 @@ fn signing_endpoint(flags: &Parsed, features: &GateState, findings: &mut Finding
         |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
     if endpoint.strip_prefix('@').is_some_and(|name| !name.split('.').all(is_word)) {
         findings.error(format!(
-            "invalid value {endpoint:?} passed for `--service-account-signing-endpoint`, when prefixed with @ must be a valid \
-             abstract socket name"
+            "invalid value {} passed for `--service-account-signing-endpoint`, when prefixed with @ must be a valid \
+             abstract socket name",
+            quote(&endpoint)
         ));
     }
     endpoint
@@ -237,7 +240,7 @@ fn check_jwks_uri(uri: &str, findings: &mut Findings) {
         Ok(url) if url.scheme == "https" => {}
         Ok(_) => findings.error(format!("service-account-jwks-uri requires https scheme, parsed as: {uri}")),
         Err(why) => {
-            findings.error(format!("service-account-jwks-uri must be a valid URL: parse {uri:?}: {why}"));
+            findings.error(format!("service-account-jwks-uri must be a valid URL: parse {}: {why}", quote(uri)));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use apimachinery::go_text::quote;
 use auth::Verdict;
 use authz::{
     Conditions, ReviewVersion, SelectorSupport, WebhookSettings, config,
@@ -90,7 +91,7 @@ fn from_modes(flags: &Parsed, has_policies: bool, findings: &mut Findings) -> Ve
             continue;
         }
         match AuthorizerType::of_name(name) {
-            None => findings.error(format!("authorization-mode {name:?} is not a valid mode")),
+            None => findings.error(format!("authorization-mode {} is not a valid mode", quote(name))),
             Some(AuthorizerType::Webhook) => authorizers.extend(webhook(flags, kubeconfig.clone(), findings)),
             Some(of_type) => authorizers.push(AuthorizerConfig::of(of_type)),
         }
@@ -118,7 +119,8 @@ fn webhook(flags: &Parsed, kubeconfig: Option<PathBuf>, findings: &mut Findings)
     let version = ReviewVersion::of_name(&name);
     if version.is_none() {
         findings.error(format!(
-            "unsupported webhook authorizer version {name:?}, supported versions are \"v1\", \"v1beta1\""
+            "unsupported webhook authorizer version {}, supported versions are \"v1\", \"v1beta1\"",
+            quote(&name)
         ));
     }
     if kubeconfig.is_none() {

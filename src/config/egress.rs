@@ -65,7 +65,8 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
     let content = crate::files::read(Path::new(&path));
     let read = content.inspect(|content| crate::files::warn_of_skipped(Path::new(&path), content)).map_err(|why| {
         format!(
-            "failed to read egress selector config: unable to read egress selector configuration from {path:?} [{why}]"
+            "failed to read egress selector config: unable to read egress selector configuration from {} [{why}]",
+            quote(&path)
         )
     });
     match read.and_then(|content| self::read(&content)) {
@@ -236,7 +237,7 @@ fn proxy(service: &Value) -> Result<Option<Proxy>, String> {
         _ => {
             let tcp = member(transport, "tcp").unwrap_or(&Value::Null);
             let url = said(tcp, &["url"]);
-            let uri: Uri = url.parse().map_err(|error| format!("invalid proxy server url {url:?}: {error}"))?;
+            let uri: Uri = url.parse().map_err(|error| format!("invalid proxy server url {}: {error}", quote(url)))?;
             let host = uri.host().unwrap_or_default();
             let port =
                 uri.port_u16().ok_or_else(|| format!("invalid proxy server url {url:?}: missing port in address"))?;

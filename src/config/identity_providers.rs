@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use apimachinery::Str;
+use apimachinery::{Str, go_text::quote};
 use authn::{
     config::{
         AnonymousConfig, AuthenticationConfiguration, Authenticators, ClaimMappings, ClaimValidationRule, Issuer,
@@ -106,8 +106,8 @@ impl IdentityProviders {
 
 fn in_file(path: &std::path::Path, why: &str) -> String {
     format!(
-        "--authentication-config: failed to load authentication configuration from file {:?}: {why}",
-        path.display().to_string()
+        "--authentication-config: failed to load authentication configuration from file {}: {why}",
+        quote(&path.display().to_string())
     )
 }
 
@@ -155,7 +155,7 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
     for name in flags.list("oidc-signing-algs") {
         match Algorithm::of_name(&name) {
             Some(algorithm) => algorithms.push(algorithm),
-            None => findings.error(format!("oidc: unsupported signing alg: {name:?}")),
+            None => findings.error(format!("oidc: unsupported signing alg: {}", quote(&name))),
         }
     }
     let authenticator = JwtAuthenticator {
@@ -272,8 +272,9 @@ mod tests {
         let off = "egress selector is not supported when StructuredAuthenticationConfigurationEgressSelector feature gate is \
                    disabled";
         let other = "egress selector must be either controlplane or cluster";
-        let said =
-            |network: &str, why: &str| format!("jwt[0].issuer.egressSelectorType: Invalid value: {network:?}: {why}");
+        let said = |network: &str, why: &str| {
+            format!("jwt[0].issuer.egressSelectorType: Invalid value: {}: {why}", quote(network))
+        };
         check("cluster", true, "");
         check("cluster", false, &said("cluster", off));
         check("etcd", true, &said("etcd", other));

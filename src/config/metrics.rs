@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use apimachinery::{
     config::Untyped,
+    go_text::quote,
     schema::{Schema, Shape},
 };
 use generic_server::metrics::MetricsFilter;
@@ -29,8 +30,9 @@ pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
     let before = previous_minor();
     if !hidden.is_empty() && hidden != before {
         findings.error(format!(
-            "metrics.showHiddenMetricsForVersion: Invalid value: {hidden:?}: must be omitted or have the value '{before}'; only the \
-             previous minor version is allowed"
+            "metrics.showHiddenMetricsForVersion: Invalid value: {}: must be omitted or have the value '{before}'; \
+             only the previous minor version is allowed",
+            quote(&hidden)
         ));
     }
     shown

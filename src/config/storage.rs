@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use apimachinery::go_text::quote;
 use generic_server::transport::CertificateFiles;
 
 use super::{Encryption, Findings, values};
@@ -81,7 +82,8 @@ impl Storage {
         let known = ["application/json", "application/yaml", "application/vnd.kubernetes.protobuf", ""];
         if !known.contains(&media_type.as_str()) {
             findings.error(format!(
-                "--storage-media-type {media_type:?} invalid, allowed values: {}",
+                "--storage-media-type {} invalid, allowed values: {}",
+                quote(&media_type),
                 known[..3].join(", ")
             ));
         }

@@ -8,6 +8,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::{json, scan},
+    go_text::quote,
     meta::field_error::{FieldError, aggregate, is_full},
     schema::structural,
     value::Path,
@@ -264,7 +265,7 @@ fn approval(definition: &Value) -> Option<Edit> {
             Condition::new(API_APPROVED, true, "ApprovedAnnotation", format!("approved in {address}"))
         }
         Approval::Bypassed(why) => {
-            Condition::new(API_APPROVED, false, "UnapprovedAnnotation", format!("not approved: {why:?}"))
+            Condition::new(API_APPROVED, false, "UnapprovedAnnotation", format!("not approved: {}", quote(why)))
         }
         Approval::Invalid => {
             Condition::new(API_APPROVED, false, "InvalidAnnotation", approval_problem(&approval).unwrap_or_default())

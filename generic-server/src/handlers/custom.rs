@@ -2,6 +2,7 @@
 //! built-in resources.
 
 use apimachinery::{
+    go_text::quote,
     meta::{gvk::GroupResource, names, status::Status},
     request::{Verb, Verbs},
 };
@@ -42,7 +43,7 @@ pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Optio
         return Err(Status::bad_request("name must be provided"));
     }
     if let Some(problem) = names::path_segment_name(&info.name).first() {
-        return Err(Status::bad_request(format!("Name parameter invalid: {:?}: {problem}", info.name.as_str())));
+        return Err(Status::bad_request(format!("Name parameter invalid: {}: {problem}", quote(&info.name))));
     }
     Ok(None)
 }

@@ -35,6 +35,7 @@ use std::{pin::pin, sync::Arc};
 use apimachinery::{
     Str,
     codec::scan,
+    go_text::quote,
     meta::{gvk::GroupResource, names, status::Status},
     request::{Route, Verb},
 };
@@ -317,7 +318,7 @@ fn check_route(request: &Request, entry: &TableEntry) -> Result<(), Status> {
         return Err(Status::method_not_allowed());
     }
     if name_in_path && let Some(problem) = names::path_segment_name(&info.name).first() {
-        return Err(Status::bad_request(format!("Name parameter invalid: {:?}: {problem}", info.name.as_str())));
+        return Err(Status::bad_request(format!("Name parameter invalid: {}: {problem}", quote(&info.name))));
     }
     Ok(())
 }

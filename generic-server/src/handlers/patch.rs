@@ -6,7 +6,7 @@ use apimachinery::{
     meta::{
         GvkRef,
         field_error::FieldError,
-        go_text::no_type_in,
+        go_text::{no_type_in, quote},
         gvk::{GroupKind, GroupResource, GroupVersion},
         status::{Details, Status},
     },
@@ -332,7 +332,7 @@ impl Patch<'_> {
         let unknown = |known: &[&str]| -> Vec<String> {
             let members = patched.as_object().into_iter().flat_map(|members| members.keys());
             let unknown = members.filter(|key| !known.contains(&key.as_str()));
-            unknown.map(|key| format!("unknown field {:?}", key.as_str())).collect()
+            unknown.map(|key| format!("unknown field {}", quote(key))).collect()
         };
         if row.built_in
             && version.is_empty()

@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     meta::{
         Meta,
         field_error::FieldError,
@@ -64,7 +65,7 @@ impl Paths {
     fn scale_of(&self, row: &Resource, object: &Value) -> Result<Value, Status> {
         let path = self.replicas_path();
         if !row.built_in && object.at(&path).is_none() {
-            let why = format!("the spec replicas field {:?} does not exist", format!(".{}", path.join(".")));
+            let why = format!("the spec replicas field {} does not exist", quote(&format!(".{}", path.join("."))));
             return Err(Status::internal_error(why));
         }
         Ok(self.scale(object))
@@ -280,7 +281,7 @@ impl Change for SetReplicas<'_> {
         if !self.row.built_in {
             if replicas == UNSET {
                 let path = format!(".{}", path.join("."));
-                return Err(Status::bad_request(format!("the spec replicas field {path:?} cannot be empty")));
+                return Err(Status::bad_request(format!("the spec replicas field {} cannot be empty", quote(&path))));
             }
             // A custom resource needs a resourceVersion, but its scale does not.
             if meta.resource_version().is_empty() {

@@ -2,7 +2,7 @@
 //! selects objects whose UID hashes into a range, so several clients can split a collection. Requires the
 //! ShardedListAndWatch feature gate.
 
-use apimachinery::{Str, Value, codec::json::scan};
+use apimachinery::{Str, Value, codec::json::scan, go_text::quote};
 use cel::syntax::{
     ast::{Call, Expr, ExprKind, Literal, operator},
     parse,
@@ -128,7 +128,7 @@ fn range(call: &Call) -> Result<(Key, Range), String> {
     };
     let path = field_path(path).map_err(|why| format!("shardRange() first argument: {why}"))?;
     let key = [Key::Uid, Key::Namespace].into_iter().find(|key| key.path() == path).ok_or_else(|| {
-        format!("unsupported field path {path:?}; supported: object.metadata.uid, object.metadata.namespace")
+        format!("unsupported field path {}; supported: object.metadata.uid, object.metadata.namespace", quote(&path))
     })?;
     let (start, first) = hexadecimal(start, "hexStart")?;
     let (end, last) = hexadecimal(end, "hexEnd")?;
@@ -153,19 +153,24 @@ fn hexadecimal(expr: &Expr, name: &str) -> Result<(Str, u128), String> {
         _ => return Err(format!("{name} must be a string literal (e.g. '0xff'), got expression kind {}", kind(expr))),
     };
     let Some(digits) = text.strip_prefix("0x") else {
-        return Err(format!("{name} must have '0x' prefix, got {:?}", text.as_str()));
+        return Err(format!("{name} must have '0x' prefix, got {}", quote(&text)));
     };
     if digits.is_empty() {
         return Err(format!("{name}: hex value is required after '0x'"));
     }
     if digits.len() > DIGITS + 1 {
-        return Err(format!("{name}: hex value too long ({} chars, max {}): {digits:?}", digits.len(), DIGITS + 1));
+        return Err(format!(
+            "{name}: hex value too long ({} chars, max {}): {}",
+            digits.len(),
+            DIGITS + 1,
+            quote(digits)
+        ));
     }
     if let Some(odd) = digits.chars().find(|c| !matches!(c, '0'..='9' | 'a'..='f')) {
-        return Err(format!("{name}: invalid hex character {:?} in {:?}", odd.to_string(), text.as_str()));
+        return Err(format!("{name}: invalid hex character {} in {}", quote(&odd.to_string()), quote(&text)));
     }
     if digits.len() > DIGITS && text != *END {
-        return Err(format!("{name}: 17-digit hex value must be '{END}' (2^64), got {:?}", text.as_str()));
+        return Err(format!("{name}: 17-digit hex value must be '{END}' (2^64), got {}", quote(&text)));
     }
     if digits.len() < DIGITS {
         let meant = format!("0x{digits:0>DIGITS$}");

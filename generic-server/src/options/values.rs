@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::Str;
+use apimachinery::{Str, go_text::quote};
 use authn::RequestHeaderOptions;
 use flags::Parsed;
 
@@ -43,7 +43,7 @@ pub fn only_tls13(flags: &Parsed, findings: &mut Findings) -> bool {
             false
         }
         other => {
-            findings.error(format!("unknown tls version {other:?}"));
+            findings.error(format!("unknown tls version {}", quote(other)));
             false
         }
     }
@@ -152,7 +152,7 @@ pub fn logging(flags: &Parsed, findings: &mut Findings) -> Logging {
         "text" => LogFormat::Text,
         "json" => LogFormat::Json,
         other => {
-            findings.error(format!("format: Invalid value: {other:?}: Unsupported log format"));
+            findings.error(format!("format: Invalid value: {}: Unsupported log format", quote(other)));
             LogFormat::Text
         }
     };

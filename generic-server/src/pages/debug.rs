@@ -1,6 +1,6 @@
 //! `/debug` endpoints: runtime control of log verbosity, and the profile index.
 
-use apimachinery::meta::status::Status;
+use apimachinery::{go_text::quote, meta::status::Status};
 use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
 
@@ -19,7 +19,7 @@ pub type SetVerbosity = fn(&str) -> Result<(), VerbosityError>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerbosityError {
     /// The input is not a number. Holds the message in Go's wording.
-    #[error("strconv.ParseInt: parsing {0:?}: invalid syntax")]
+    #[error("strconv.ParseInt: parsing {}: invalid syntax", quote(.0))]
     Syntax(String),
     /// Logging is disabled.
     #[error("nothing is logged")]

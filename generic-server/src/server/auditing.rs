@@ -10,6 +10,7 @@ use std::{
 use apimachinery::{
     Value,
     config::{Untyped, Warning, nearest},
+    go_text::quote,
 };
 use async_trait::async_trait;
 use audit::{
@@ -130,8 +131,9 @@ pub fn open_log(log: &AuditLog, metrics: &Metrics) -> Result<Log, AuditError> {
 
 /// Reads `--audit-policy-file`.
 fn read_policy(path: &Path, known: &KnownResources) -> Result<Policy, AuditError> {
-    let text = config_files::read(path)
-        .map_err(|why| AuditError::Policy(format!("failed to read file path {path:?}: {why}")))?;
+    let text = config_files::read(path).map_err(|why| {
+        AuditError::Policy(format!("failed to read file path {}: {why}", quote(&path.to_string_lossy())))
+    })?;
     let read = Policy::read(&text).map_err(|why| AuditError::Policy(format!("{why}: from file {}", path.display())))?;
     config_files::warn(
         path,

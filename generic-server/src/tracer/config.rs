@@ -65,7 +65,7 @@ impl Tracing {
         let invalid = |reason| TracingError::Invalid { path: path.to_owned(), reason };
         let content = std::fs::read(path).map_err(|error| {
             let why = error.to_string().split(" (os error").next().unwrap_or_default().to_lowercase();
-            let from = format!("unable to read tracing configuration from {path:?}");
+            let from = format!("unable to read tracing configuration from {}", go_text::quote(&path.to_string_lossy()));
             invalid(format!("failed to read tracing config: {from}: open {}: {why}", path.display()))
         })?;
         for warning in Untyped::parse(&content).iter().flat_map(Untyped::warnings) {

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use apimachinery::go_text::quote;
 use x509::{Issuer, IssuerError};
 
 pub(crate) const API_SERVER_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
@@ -22,7 +23,7 @@ pub struct AuthorityFiles {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
     /// The certificate cannot be loaded.
-    #[error("error reading CA cert file {:?}: {why}", path.display().to_string())]
+    #[error("error reading CA cert file {}: {why}", quote(&path.display().to_string()))]
     Certificate {
         /// The certificate file.
         path: PathBuf,
@@ -30,7 +31,7 @@ pub enum AuthorityError {
         why: String,
     },
     /// The key cannot be loaded.
-    #[error("error reading CA key file {:?}: {why}", path.display().to_string())]
+    #[error("error reading CA key file {}: {why}", quote(&path.display().to_string()))]
     Key {
         /// The key file.
         path: PathBuf,

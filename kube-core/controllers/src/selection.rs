@@ -1,10 +1,12 @@
 //! `--controllers`: which controllers run, in kube-controller-manager's syntax.
 
+use apimachinery::go_text::quote;
+
 use crate::names::{NAMES, Name};
 
 /// An unknown controller name. The message matches kube-controller-manager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not in the list of known controllers")]
+#[error("{} is not in the list of known controllers", quote(.0))]
 pub struct UnknownController(pub String);
 
 /// The parsed `--controllers` flag.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Value, codec::base64, meta::status::Status};
+use apimachinery::{Value, codec::base64, go_text::quote, meta::status::Status};
 use async_trait::async_trait;
 use auth::{Authorizer, User};
 use registry::admission::{Admission, Attributes, Operation, Steps};
@@ -42,7 +42,7 @@ impl Admission for Approval {
         if may(&*self.0, a.user, "approve", signer).await? {
             return Ok(());
         }
-        Err(a.forbidden(object, format!("user not permitted to approve requests with signerName {signer:?}")))
+        Err(a.forbidden(object, format!("user not permitted to approve requests with signerName {}", quote(signer))))
     }
 }
 
@@ -62,7 +62,7 @@ impl Admission for Signing {
         if (same("certificate") && same("conditions")) || may(&*self.0, a.user, "sign", signer).await? {
             return Ok(());
         }
-        Err(a.forbidden(object, format!("user not permitted to sign requests with signerName {signer:?}")))
+        Err(a.forbidden(object, format!("user not permitted to sign requests with signerName {}", quote(signer))))
     }
 }
 
@@ -113,6 +113,6 @@ impl Admission for Attesting {
         if is_collected || may(&*self.0, a.user, "attest", signer).await? {
             return Ok(());
         }
-        Err(a.forbidden(bundle, format!("user not permitted to attest for signerName {signer:?}")))
+        Err(a.forbidden(bundle, format!("user not permitted to attest for signerName {}", quote(signer))))
     }
 }

@@ -7,7 +7,7 @@
 mod related;
 mod volumes;
 
-use apimachinery::{Str, request::RequestInfo};
+use apimachinery::{Str, go_text::quote, request::RequestInfo};
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
 use registry::{Listers, features::Features};
@@ -230,7 +230,7 @@ impl Authorizer for NodeAuthorizer {
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
         match node_of(attributes.user) {
             None => Decision::no_opinion(""),
-            Some("") => Decision::no_opinion(format!("unknown node for user {:?}", attributes.user.name.as_str())),
+            Some("") => Decision::no_opinion(format!("unknown node for user {}", quote(&attributes.user.name))),
             Some(node) => self.decide(node, attributes.info, Freshness::Cached).await,
         }
     }

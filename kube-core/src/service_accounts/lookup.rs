@@ -8,6 +8,7 @@ use std::sync::{
 use apimachinery::{
     Str, Value,
     codec::{json, scan},
+    go_text::quote,
     meta::{TimeForm, Timestamp},
 };
 use authn::TokenError;
@@ -140,7 +141,7 @@ impl Bound {
 
     fn gone(&self) -> String {
         match self.kind {
-            Kind::Account | Kind::LegacyAccount => format!("serviceaccounts {:?} not found", self.name.as_str()),
+            Kind::Account | Kind::LegacyAccount => format!("serviceaccounts {} not found", quote(&self.name)),
             _ => INVALIDATED.to_owned(),
         }
     }

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use apimachinery::{
     Str,
     config::nearest,
+    go_text::quote,
     meta::{GroupVersionKind, Status},
 };
 use registry::{
@@ -33,7 +34,7 @@ pub(super) enum Unserved {
 
 pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionKind) -> Result<Unserved, Status> {
     let api_version = kind.api_version();
-    let start = format!("no matches for kind {:?} in version {api_version:?}", kind.kind);
+    let start = format!("no matches for kind {} in version {}", quote(&kind.kind), quote(&api_version));
     let at = |field, why: &str| error(Rule::Kind, field, format!("{start}: {why}"));
     let served = cluster.versions_of(&kind.group_kind());
     let served: Vec<Str> = served.iter().map(|entry| entry.row.api_version()).collect();

@@ -2,7 +2,10 @@
 
 use apimachinery::{
     Value,
-    meta::{GroupVersionKind, go_text::WrongType},
+    meta::{
+        GroupVersionKind,
+        go_text::{WrongType, quote},
+    },
     object,
 };
 
@@ -33,7 +36,7 @@ pub(crate) fn conform(
     for (key, value) in patched.as_object().into_iter().flatten() {
         match fields.iter().find(|(field, _)| key == field) {
             None if matches!(key.as_str(), "kind" | "apiVersion") => {}
-            None => problems.push(format!("unknown field {:?}", key.as_str())),
+            None => problems.push(format!("unknown field {}", quote(key))),
             Some(_) if value.is_null() => {}
             Some((_, go_type)) => match is_set(value, go_type) {
                 Ok(true) => options.set(&[key], value.clone()),

@@ -36,6 +36,16 @@ pub fn quote(text: &str) -> String {
     out
 }
 
+/// Displays a string as [`quote`] does, for a message that may never be formatted.
+#[derive(Clone, Copy, Debug)]
+pub struct Quoted<'a>(pub &'a str);
+
+impl std::fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&quote(self.0))
+    }
+}
+
 fn push_escape(out: &mut String, args: std::fmt::Arguments<'_>) {
     out.write_fmt(args).expect("writing to a String does not fail");
 }
@@ -181,6 +191,7 @@ mod tests {
             ("\u{e0001}", r#""\U000e0001""#),
         ] {
             assert_eq!(quote(text), want);
+            assert_eq!(Quoted(text).to_string(), want);
         }
     }
 

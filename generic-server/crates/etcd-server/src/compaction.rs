@@ -6,6 +6,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use apimachinery::go_text::quote;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -104,10 +105,10 @@ pub(crate) async fn run(database: Arc<Database>, retention: Retention, stop: Can
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RetentionError {
     /// An unknown mode.
-    #[error("unknown auto-compaction-mode {0:?}")]
+    #[error("unknown auto-compaction-mode {}", quote(.0))]
     Mode(String),
     /// The retention is neither a number nor a duration.
-    #[error("error parsing CompactionRetention: time: invalid duration {0:?}")]
+    #[error("error parsing CompactionRetention: time: invalid duration {}", quote(.0))]
     Duration(String),
 }
 

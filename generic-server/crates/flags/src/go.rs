@@ -4,12 +4,13 @@ use apimachinery::go_text;
 
 /// Parses like Go's strconv.ParseBool.
 pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
-    go_text::parse_bool(text).ok_or_else(|| format!("strconv.ParseBool: parsing {text:?}: invalid syntax"))
+    go_text::parse_bool(text)
+        .ok_or_else(|| format!("strconv.ParseBool: parsing {}: invalid syntax", go_text::quote(text)))
 }
 
 /// Parses like Go's strconv.ParseInt with base 0: a prefix selects the base and allows underscores between digits.
 pub(crate) fn parse_int(text: &str, bits: u32) -> Result<i64, String> {
-    let fail = |what: &str| Err(format!("strconv.ParseInt: parsing {text:?}: {what}"));
+    let fail = |what: &str| Err(format!("strconv.ParseInt: parsing {}: {what}", go_text::quote(text)));
     let (negative, unsigned) = match text.strip_prefix(['-', '+']) {
         Some(rest) => (text.starts_with('-'), rest),
         None => (false, text),
@@ -37,7 +38,7 @@ pub(crate) fn parse_int(text: &str, bits: u32) -> Result<i64, String> {
 pub(crate) fn parse_float(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() => Ok(number),
-        _ => Err(format!("strconv.ParseFloat: parsing {text:?}: invalid syntax")),
+        _ => Err(format!("strconv.ParseFloat: parsing {}: invalid syntax", go_text::quote(text))),
     }
 }
 

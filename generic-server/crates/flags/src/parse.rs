@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ffi::OsString, net::IpAddr};
 
 use apimachinery::{
     config::{nearest, redact_urls},
+    go_text::quote,
     meta::GoDuration,
 };
 use lexopt::Arg;
@@ -27,7 +28,7 @@ pub enum FlagError {
     #[error("flag needs an argument: --{0}")]
     NeedsArgument(&'static str),
     /// A value is not of the flag's kind.
-    #[error("invalid argument {value:?} for \"--{flag}\" flag: {reason}")]
+    #[error("invalid argument {} for \"--{flag}\" flag: {reason}", quote(.value))]
     Invalid {
         /// The flag.
         flag: &'static str,
@@ -37,7 +38,7 @@ pub enum FlagError {
         reason: String,
     },
     /// An argument is neither a flag nor an expected operand.
-    #[error("{program:?} does not take any arguments, got [{argument:?}]")]
+    #[error("{} does not take any arguments, got [{}]", quote(.program), quote(.argument))]
     Leftover {
         /// The program's name.
         program: String,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use apimachinery::meta::GoDuration;
+use apimachinery::{go_text::quote, meta::GoDuration};
 
 use super::go::{parse_bool, parse_float, parse_int};
 
@@ -207,7 +207,7 @@ impl Value {
 }
 
 fn read_ip(text: &str) -> Result<IpAddr, String> {
-    text.trim().parse().map_err(|_| format!("failed to parse IP: {text:?}"))
+    text.trim().parse().map_err(|_| format!("failed to parse IP: {}", quote(text)))
 }
 
 /// Parses one line of CSV, in which double quotes protect commas.
@@ -265,7 +265,7 @@ fn read_ports(text: &str) -> Result<PortRange, String> {
     let port = |text: &str| match text.trim().parse::<u32>() {
         Ok(port) if port <= 65_535 => Ok(port as u16),
         Ok(_) => Err(format!("the port range cannot be greater than 65535: {text}")),
-        Err(_) => Err(format!("unable to parse port: {text:?}")),
+        Err(_) => Err(format!("unable to parse port: {}", quote(text))),
     };
     let (first, last) = if let Some((first, last)) = text.split_once('-') {
         (port(first)?, port(last)?)

@@ -102,7 +102,10 @@ impl Expected<'_> {
 
     fn unhandled(&self, why: impl fmt::Display) -> Status {
         let GvkRef { version, kind, .. } = self.gvk;
-        Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}"))
+        Status::bad_request(format!(
+            "{kind} in version {} cannot be handled as a {kind}: {why}",
+            go_text::quote(version)
+        ))
     }
 
     /// Returns the document, its strict decoding errors, and whether its deepest parts were truncated. In a built-in

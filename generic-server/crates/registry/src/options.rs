@@ -4,7 +4,7 @@ use apimachinery::{
     Str, Value,
     meta::{
         field_error::FieldError,
-        go_text::is_print,
+        go_text::{is_print, quote},
         gvk::GroupKind,
         status::Status,
         validation::{validate_dry_run, validate_field_manager},
@@ -300,7 +300,7 @@ pub fn parse_int(text: &str) -> Result<i64, Status> {
             std::num::IntErrorKind::PosOverflow | std::num::IntErrorKind::NegOverflow => "value out of range",
             _ => "invalid syntax",
         };
-        Status::bad_request(format!("strconv.ParseInt: parsing {text:?}: {why}"))
+        Status::bad_request(format!("strconv.ParseInt: parsing {}: {why}", quote(text)))
     })
 }
 

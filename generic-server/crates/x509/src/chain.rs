@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use apimachinery::go_text::quote;
 use rustls_pki_types::CertificateDer;
 
 use super::{
@@ -319,8 +320,9 @@ fn unknown_authority(hint: Option<(X509Error, &Certificate)>) -> X509Error {
         .or_else(|| subject.organizations.first().cloned())
         .unwrap_or_else(|| format!("serial:{}", candidate.serial));
     X509Error::new(format!(
-        "certificate signed by unknown authority (possibly because of {:?} while trying to verify candidate authority \
-         certificate {name:?})",
-        why.to_string()
+        "certificate signed by unknown authority (possibly because of {} while trying to verify candidate authority \
+         certificate {})",
+        quote(&why.to_string()),
+        quote(&name)
     ))
 }

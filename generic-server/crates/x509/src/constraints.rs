@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use apimachinery::go_text::quote;
 use x509_parser::extensions::{GeneralName, NameConstraints};
 
 use super::{X509Error, names::AlternativeNames};
@@ -41,7 +42,7 @@ impl Constraints {
                     GeneralName::RFC822Name(name) if name.contains('@') => out.emails.push(mailbox(name)?),
                     GeneralName::RFC822Name(name) => out.emails.push(domain("rfc822Name", name)?),
                     GeneralName::URI(name) if name.parse::<IpAddr>().is_ok() => {
-                        let why = format!("failed to parse URI constraint {name:?}: cannot be IP address");
+                        let why = format!("failed to parse URI constraint {}: cannot be IP address", quote(name));
                         return Err(X509Error::new(why));
                     }
                     GeneralName::URI(name) => out.uris.push(domain("URI", name)?),
@@ -69,20 +70,20 @@ impl Constraints {
         }
         for name in &names.dns {
             if !is_domain(name) {
-                return Err(refused(format!("x509: cannot parse dnsName {name:?}")));
+                return Err(refused(format!("x509: cannot parse dnsName {}", quote(name))));
             }
             let permitted = |list: &[String]| list.iter().any(|constraint| covers(constraint, name));
             let excluded = |list: &[String]| list.iter().any(|constraint| excludes(constraint, name));
             judge("DNS name", name, &self.permitted.dns, &self.excluded.dns, permitted, excluded)?;
         }
         for uri in &names.uris {
-            let host =
-                host_of(uri).ok_or_else(|| refused(format!("URI ({uri:?}) cannot be matched against constraints")))?;
+            let host = host_of(uri)
+                .ok_or_else(|| refused(format!("URI ({}) cannot be matched against constraints", quote(uri))))?;
             let within = |list: &[String]| list.iter().any(|constraint| covers(constraint, &host));
             judge("URI", uri, &self.permitted.uris, &self.excluded.uris, within, within)?;
         }
         for email in &names.emails {
-            let address = mailbox(email).map_err(|_| refused(format!("cannot parse rfc822Name {email:?}")))?;
+            let address = mailbox(email).map_err(|_| refused(format!("cannot parse rfc822Name {}", quote(email))))?;
             let host = address.rsplit_once('@').map_or("", |(_, host)| host);
             let covers = |c: &String| if c.contains('@') { *c == address } else { covers(c, host) };
             let within = |list: &[String]| list.iter().any(covers);
@@ -105,10 +106,10 @@ fn judge<T>(
     is_excluded: impl Fn(&[T]) -> bool,
 ) -> Result<(), X509Error> {
     if !permitted.is_empty() && !is_permitted(permitted) {
-        return Err(refused(format!("{kind} {name:?} is not permitted by any constraint")));
+        return Err(refused(format!("{kind} {} is not permitted by any constraint", quote(name))));
     }
     if is_excluded(excluded) {
-        return Err(refused(format!("{kind} {name:?} is excluded by a constraint")));
+        return Err(refused(format!("{kind} {} is excluded by a constraint", quote(name))));
     }
     Ok(())
 }
@@ -159,7 +160,7 @@ fn excludes(constraint: &str, name: &str) -> bool {
 /// Validates and returns a domain constraint, which may have a leading dot.
 fn domain(kind: &str, name: &str) -> Result<String, X509Error> {
     if !is_domain(name.strip_prefix('.').unwrap_or(name)) {
-        return Err(X509Error::new(format!("failed to parse {kind} constraint {name:?}")));
+        return Err(X509Error::new(format!("failed to parse {kind} constraint {}", quote(name))));
     }
     Ok(name.to_owned())
 }
@@ -172,7 +173,7 @@ fn is_domain(name: &str) -> bool {
 
 /// Parses a plain email address and lowercases its host. Quoted addresses are rejected.
 fn mailbox(text: &str) -> Result<String, X509Error> {
-    let malformed = || X509Error::new(format!("failed to parse rfc822Name constraint {text:?}"));
+    let malformed = || X509Error::new(format!("failed to parse rfc822Name constraint {}", quote(text)));
     let (local, host) = text.split_once('@').ok_or_else(malformed)?;
     let plain = |b: u8| (33..=126).contains(&b) && !b"\"(),:;<>@[\\]".contains(&b);
     let good =

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     meta::{GrRef, Meta, OwnerReference},
 };
 
@@ -96,7 +97,11 @@ async fn of_subresource(
 ) -> Result<Option<(Str, i64)>, String> {
     let list = shared.kinds.list();
     let Some(kind) = list.find(controller.api_version(), controller.kind()) else {
-        return Err(format!("no matches for kind {:?} in version {:?}", controller.kind(), controller.api_version()));
+        return Err(format!(
+            "no matches for kind {} in version {}",
+            quote(controller.kind()),
+            quote(controller.api_version())
+        ));
     };
     if !kind.has_scale {
         let qualified = kind.lister.row.qualified();

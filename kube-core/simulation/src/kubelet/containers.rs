@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use apimachinery::{
     Value,
+    go_text::quote,
     meta::{GoDuration, Meta, TimeForm, Timestamp},
     object,
 };
@@ -209,10 +210,16 @@ impl Step<'_> {
     fn is_blocked(&mut self, container: &Value, status: &mut Value, role: Role) -> bool {
         if role == Role::Main && self.behavior.lacks_image {
             let image = container.str_at(&["image"]).unwrap_or_default();
-            let why =
-                format!("Failed to pull image {image:?}: the annotation simulation.test/image-pull-error is true");
+            let why = format!(
+                "Failed to pull image {}: the annotation simulation.test/image-pull-error is true",
+                quote(image)
+            );
             if matches!(status.str_at(&["state", "waiting", "reason"]), Some("ErrImagePull" | "ImagePullBackOff")) {
-                wait(status, "ImagePullBackOff", format!("Back-off pulling image {image:?}: ErrImagePull: {why}"));
+                wait(
+                    status,
+                    "ImagePullBackOff",
+                    format!("Back-off pulling image {}: ErrImagePull: {why}", quote(image)),
+                );
                 self.report.warnings.push(("Failed", "Error: ImagePullBackOff".to_owned()));
             } else {
                 wait(status, "ErrImagePull", why.clone());
@@ -238,7 +245,7 @@ impl Step<'_> {
         status.set(&["started"], true);
         status.set(&["state"], object! { "running" => object! { "startedAt" => self.clock.text() } });
         self.report.routine.extend([
-            ("Pulled", format!("Container image {image:?} already present on machine")),
+            ("Pulled", format!("Container image {} already present on machine", quote(image))),
             ("Created", "Container created".to_owned()),
             ("Started", "Container started".to_owned()),
         ]);

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     json::scan,
     meta::{Meta, status::Status},
 };
@@ -78,7 +79,7 @@ impl<'a> Reference<'a> {
     }
 
     fn not_found(&self) -> String {
-        format!("{} {:?} not found", self.resource.trim_end_matches('s'), self.name)
+        format!("{} {} not found", self.resource.trim_end_matches('s'), quote(self.name))
     }
 }
 
@@ -131,7 +132,9 @@ impl Missing {
             let why = match shared.lister("", CLAIMS.resource).find(namespace, name).await? {
                 Some(claim) if scan::text(claim.bytes(), &["status", "phase"]).as_deref() == Some("Bound") => continue,
                 Some(_) => "PVC is not bound".to_owned(),
-                None => format!("failed to fetch PVC from API server: persistentvolumeclaims {name:?} not found"),
+                None => {
+                    format!("failed to fetch PVC from API server: persistentvolumeclaims {} not found", quote(name))
+                }
             };
             self.mounts.push(format!(
                 "Unable to attach or mount volumes: unmounted volumes=[{volume}], unattached volumes=[], failed to \

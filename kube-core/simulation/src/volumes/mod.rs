@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     meta::{GvrRef, Meta},
     object,
 };
@@ -55,7 +56,7 @@ impl Claims {
         let mut delayed = Vec::new();
         for name in names {
             let claim = peek(&self.claims, namespace, name);
-            let claim = claim.ok_or_else(|| format!("persistentvolumeclaim {name:?} not found"))?;
+            let claim = claim.ok_or_else(|| format!("persistentvolumeclaim {} not found", quote(name)))?;
             if Meta::of(&claim).is_terminating() {
                 return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
             }

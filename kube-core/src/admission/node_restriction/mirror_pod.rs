@@ -1,6 +1,6 @@
 //! Restricts mirror pods so that a kubelet cannot use a static pod to gain access to other API objects.
 
-use apimachinery::Value;
+use apimachinery::{Value, go_text::quote};
 
 use super::{holds, node_name};
 use crate::{admission::is_mirror, node_authorizer::references_of};
@@ -51,16 +51,16 @@ const PROJECTED: [(&str, Option<&str>); 6] = [
 
 /// Checks that a pod is a mirror pod of this node.
 pub(super) fn check(pod: &Value, node: &str) -> Result<(), String> {
-    let why = format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
+    let why = format!("pod does not have {MIRROR:?} annotation, node {} can only create mirror pods", quote(node));
     holds(is_mirror(pod), why)?;
-    let why = format!("node {node:?} can only create pods with spec.nodeName set to itself");
+    let why = format!("node {} can only create pods with spec.nodeName set to itself", quote(node));
     holds(node_name(pod) == node, why)
 }
 
 /// Checks that a pod references no API objects.
 pub(super) fn names_nothing(pod: &Value, node: &str) -> Result<(), String> {
     let found = named(pod).map_err(|why| format!("error checking mirror pod for API references: {why}"))?;
-    found.map_or(Ok(()), |what| Err(format!("node {node:?} can not create pods that reference {what}")))
+    found.map_or(Ok(()), |what| Err(format!("node {} can not create pods that reference {what}", quote(node))))
 }
 
 /// Returns the kind of API object that a pod references, if any.
@@ -88,11 +88,11 @@ fn named(pod: &Value) -> Result<Option<&'static str>, String> {
             continue;
         }
         if !has(&volume, "projected") {
-            return Err(format!("unknown volume type for volume  {name:?}"));
+            return Err(format!("unknown volume type for volume  {}", quote(name)));
         }
         for source in list(&volume, &["projected", "sources"]) {
             let found = PROJECTED.iter().find(|(member, _)| has(&source, member));
-            let (_, found) = found.ok_or_else(|| format!("unknown source for projected volume {name:?}"))?;
+            let (_, found) = found.ok_or_else(|| format!("unknown source for projected volume {}", quote(name)))?;
             if found.is_some() {
                 return Ok(*found);
             }

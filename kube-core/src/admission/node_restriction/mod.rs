@@ -10,6 +10,7 @@ use std::sync::Arc;
 use apimachinery::{
     Value,
     codec::base64,
+    go_text::{Quoted, quote},
     meta::{Meta, status::Status},
 };
 use async_trait::async_trait;
@@ -72,7 +73,7 @@ impl Admission for NodeRestriction {
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(node) = node_of(a.user).filter(|_| a.operation != Operation::Connect) else { return Ok(()) };
         if node.is_empty() {
-            let why = format!("could not determine node from user {:?}", a.user.name.as_str());
+            let why = format!("could not determine node from user {}", quote(&a.user.name));
             return Err(a.forbidden(object, why));
         }
         match (a.row.group.as_str(), a.row.plural.as_str(), a.subresource) {
@@ -151,13 +152,14 @@ impl NodeRestriction {
                 refused(a, pod, mirror_pod::names_nothing(pod, node))
             }
             Operation::Delete => {
-                let why = format!("node {node:?} can only delete pods with spec.nodeName set to itself");
+                let why = format!("node {} can only delete pods with spec.nodeName set to itself", quote(node));
                 self.on_node(a, pod, node, a.name, &why).await.map(|_| ())
             }
             other => {
                 let why = format!(
-                    "unexpected operation {:?}, node {node:?} can only create and delete mirror pods",
-                    other.name()
+                    "unexpected operation {:?}, node {} can only create and delete mirror pods",
+                    other.name(),
+                    quote(node)
                 );
                 Err(a.forbidden(pod, why))
             }
@@ -167,7 +169,8 @@ impl NodeRestriction {
     /// Checks that a mirror pod's only owner is its node.
     async fn owner(&self, a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), Status> {
         let owners: Vec<_> = Meta::of(pod).owner_references().collect();
-        let can_only = |what: &str| Err(a.forbidden(pod, format!("node {node:?} can only create pods with {what}")));
+        let can_only =
+            |what: &str| Err(a.forbidden(pod, format!("node {} can only create pods with {what}", quote(node))));
         let [owner] = owners.as_slice() else {
             return can_only(match owners.len() {
                 0 => "an owner reference set to itself",
@@ -181,9 +184,10 @@ impl NodeRestriction {
             return can_only("a controller owner reference set to itself");
         }
         if owner.blocks_owner_deletion() {
-            return Err(
-                a.forbidden(pod, format!("node {node:?} must not set blockOwnerDeletion on an owner reference"))
-            );
+            return Err(a.forbidden(
+                pod,
+                format!("node {} must not set blockOwnerDeletion on an owner reference", quote(node)),
+            ));
         }
         let known = found(&self.nodes, "", node).await?;
         let (wanted, found) = (Meta::of(&known).uid(), owner.uid());
@@ -204,17 +208,20 @@ fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), String>
     let Some(old) = a.old.filter(|_| a.operation == Operation::Update) else {
         return Err(format!("unexpected operation {:?}", a.operation.name()));
     };
-    let why = format!("node {node:?} can only update pod status for pods with spec.nodeName set to itself");
+    let why = format!("node {} can only update pod status for pods with spec.nodeName set to itself", quote(node));
     holds(node_name(old) == node, why)?;
     let same = |path: &[&str]| {
         let part = |pod: &'_ Value| pod.at(path).cloned().unwrap_or_default();
         part(pod).semantic_eq(&part(old))
     };
-    holds(same(&["metadata", "labels"]), format_args!("node {node:?} cannot update labels through pod status"))?;
+    holds(
+        same(&["metadata", "labels"]),
+        format_args!("node {} cannot update labels through pod status", Quoted(node)),
+    )?;
     let claims = same(&["status", "resourceClaimStatuses"]);
-    holds(claims, format_args!("node {node:?} cannot update resource claim statues"))?;
+    holds(claims, format_args!("node {} cannot update resource claim statues", Quoted(node)))?;
     let extended = same(&["status", "extendedResourceClaimStatus"]);
-    holds(extended, format_args!("node {node:?} cannot update extended resource claim status"))
+    holds(extended, format_args!("node {} cannot update extended resource claim status", Quoted(node)))
 }
 
 /// Checks a node's claim status update. With `recovers` (gate RecoverVolumeExpansionFailure), nodes may also report the
@@ -241,7 +248,8 @@ fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str, recovers: bool) -
     let pretty = |claim| internal::pretty_object("PersistentVolumeClaimSpec", "PersistentVolumeClaimStatus", claim);
     let difference = diff::between(&pretty(&old), &pretty(&new));
     Err(format!(
-        "node {node:?} is not allowed to update fields other than status.quantity and status.conditions: {difference}"
+        "node {} is not allowed to update fields other than status.quantity and status.conditions: {difference}",
+        quote(node)
     ))
 }
 

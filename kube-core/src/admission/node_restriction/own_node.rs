@@ -3,7 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use apimachinery::{Value, meta::Meta};
+use apimachinery::{
+    Value,
+    go_text::{Quoted, quote},
+    meta::Meta,
+};
 use registry::admission::{Attributes, Operation};
 
 use super::{holds, named};
@@ -26,7 +30,7 @@ const OWN_LABELS: [&str; 11] = [
 /// Checks that a node may write this Node object.
 pub(super) fn check(a: &Attributes<'_>, object: &Value, node: &str) -> Result<(), String> {
     let name = named(a, object);
-    holds(name == node, format_args!("node {node:?} is not allowed to modify node {name:?}"))?;
+    holds(name == node, format_args!("node {} is not allowed to modify node {}", Quoted(node), Quoted(name)))?;
     match (a.operation, a.old) {
         (Operation::Create, _) => check_new(object, node),
         (Operation::Update, Some(old)) => check_change(object, old, node),
@@ -40,14 +44,14 @@ fn config_source(node: &Value) -> Option<&Value> {
 }
 
 fn check_new(new: &Value, node: &str) -> Result<(), String> {
-    let why = format!("node {node:?} is not allowed to create pods with a non-nil configSource");
+    let why = format!("node {} is not allowed to create pods with a non-nil configSource", quote(node));
     holds(config_source(new).is_none(), why)?;
     let labels = forbidden_labels(new, None);
-    holds(labels.is_empty(), format!("node {node:?} is not allowed to set the following labels: {labels}"))
+    holds(labels.is_empty(), format!("node {} is not allowed to set the following labels: {labels}", quote(node)))
 }
 
 fn check_change(new: &Value, old: &Value, node: &str) -> Result<(), String> {
-    let allowed = |is: bool, what: &str| holds(is, format_args!("node {node:?} is not allowed to {what}"));
+    let allowed = |is: bool, what: &str| holds(is, format_args!("node {} is not allowed to {what}", Quoted(node)));
     // Older kubelets drop unknown fields.
     let changed = config_source(new).is_some_and(|new| !config_source(old).is_some_and(|old| new.semantic_eq(old)));
     allowed(!changed, "update configSource to a new non-nil configSource")?;

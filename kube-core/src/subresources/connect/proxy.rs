@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use apimachinery::{Value, meta::status::Status};
+use apimachinery::{Value, go_text::quote, meta::status::Status};
 use async_trait::async_trait;
 use generic_server::{
     endpoint::Endpoint,
@@ -92,7 +92,7 @@ impl Proxy {
     }
 
     async fn pod(&self, namespace: &str, id: &str) -> Result<Location<'_>, Status> {
-        let invalid = || Status::bad_request(format!("invalid pod request {id:?}"));
+        let invalid = || Status::bad_request(format!("invalid pod request {}", quote(id)));
         let (scheme, name, port) = parse(id).ok_or_else(invalid)?;
         let pod = self.outlets.pods.get_value(namespace, name).await?;
         simulated::refuse_pod(&self.outlets.kubelets.nodes, &pod).await?;
@@ -105,7 +105,7 @@ impl Proxy {
     }
 
     async fn service(&self, namespace: &str, id: &str) -> Result<Location<'_>, Status> {
-        let invalid = || Status::bad_request(format!("invalid service request {id:?}"));
+        let invalid = || Status::bad_request(format!("invalid service request {}", quote(id)));
         let (scheme, name, port) = parse(id).ok_or_else(invalid)?;
         let mut port = port.to_owned();
         if let Ok(number) = port.parse::<i64>() {
@@ -117,7 +117,7 @@ impl Proxy {
                 })?;
             port = found.str_at(&["name"]).unwrap_or_default().to_owned();
         }
-        let none = |of: &str| Status::service_unavailable(format!("no endpoints available for service {of:?}"));
+        let none = |of: &str| Status::service_unavailable(format!("no endpoints available for service {}", quote(of)));
         let endpoints = match self.outlets.endpoints.get_value(namespace, name).await {
             Ok(endpoints) => endpoints,
             Err(status) if status.is_not_found() => {
@@ -162,7 +162,7 @@ impl Proxy {
     }
 
     async fn node(&self, id: &str) -> Result<Location<'_>, Status> {
-        let invalid = || Status::bad_request(format!("invalid node request {id:?}"));
+        let invalid = || Status::bad_request(format!("invalid node request {}", quote(id)));
         let (scheme, name, port) = parse(id).ok_or_else(invalid)?;
         let kubelets = &self.outlets.kubelets;
         let kubelet = kubelets.find(name, &kubelets.nodes.group_resource()).await?;

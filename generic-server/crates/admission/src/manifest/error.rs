@@ -5,6 +5,7 @@ use std::{io, path::PathBuf};
 use apimachinery::{
     Str,
     config::ConfigError,
+    go_text::quote,
     meta::{field_error, field_error::FieldError},
 };
 
@@ -12,7 +13,7 @@ use super::SUFFIX;
 
 /// An error loading manifests. Displays upstream's message.
 #[derive(Debug, thiserror::Error)]
-#[error("failed to load static {of} manifests from {directory:?}: {fault}")]
+#[error("failed to load static {of} manifests from {}: {fault}", quote(&.directory.to_string_lossy()))]
 pub struct ManifestError {
     /// `policy` or `webhook`.
     pub of: &'static str,
@@ -29,7 +30,7 @@ pub enum ManifestFault {
     #[error("{0}")]
     Read(io::Error),
     /// Unexpected content on a document separator line.
-    #[error("failed to split YAML documents in file {file:?}: invalid Yaml document separator: {separator}")]
+    #[error("failed to split YAML documents in file {}: invalid Yaml document separator: {separator}", quote(.file))]
     Separator {
         /// The file.
         file: String,
@@ -45,7 +46,11 @@ pub enum ManifestFault {
         fault: ObjectFault,
     },
     /// A binding to a policy that no file defines.
-    #[error("binding {binding:?} references policy {policy:?} which does not exist in the manifest directory")]
+    #[error(
+        "binding {} references policy {} which does not exist in the manifest directory",
+        quote(.binding),
+        quote(.policy)
+    )]
     NoPolicy {
         /// The binding.
         binding: String,
@@ -67,7 +72,7 @@ pub enum ObjectFault {
     #[error("unsupported resource type *{0}")]
     Unsupported(String),
     /// An object with invalid fields.
-    #[error("{kind} {name:?}: {}", field_error::aggregate(.errors).unwrap_or_default())]
+    #[error("{kind} {}: {}", quote(.name), field_error::aggregate(.errors).unwrap_or_default())]
     Invalid {
         /// Its kind.
         kind: Str,
@@ -77,13 +82,13 @@ pub enum ObjectFault {
         errors: Vec<FieldError>,
     },
     /// An object without a name.
-    #[error("resource in file {file:?} must have a name")]
+    #[error("resource in file {} must have a name", quote(.file))]
     NoName {
         /// Its file.
         file: String,
     },
     /// A name without the suffix required in manifests.
-    #[error("{name:?} in file {file:?} must have a name ending with {SUFFIX:?}")]
+    #[error("{} in file {} must have a name ending with {SUFFIX:?}", quote(.name), quote(.file))]
     NameSuffix {
         /// Its name.
         name: String,
@@ -91,7 +96,7 @@ pub enum ObjectFault {
         file: String,
     },
     /// A name already used by another object of the same kind.
-    #[error("duplicate name {name:?} found in file {file:?} (previously seen in {before:?})")]
+    #[error("duplicate name {} found in file {} (previously seen in {})", quote(.name), quote(.file), quote(.before))]
     Duplicate {
         /// Its name.
         name: String,
@@ -101,7 +106,7 @@ pub enum ObjectFault {
         before: String,
     },
     /// A policy with parameters, which would depend on cluster state.
-    #[error("{kind} {name:?}: spec.paramKind is not supported for static manifests")]
+    #[error("{kind} {}: spec.paramKind is not supported for static manifests", quote(.name))]
     ParamKind {
         /// Its kind.
         kind: Str,
@@ -109,13 +114,13 @@ pub enum ObjectFault {
         name: String,
     },
     /// A binding with parameters, which would depend on cluster state.
-    #[error("binding {0:?}: spec.paramRef is not supported for static manifests")]
+    #[error("binding {}: spec.paramRef is not supported for static manifests", quote(.0))]
     ParamRef(String),
     /// A binding without a policy name.
-    #[error("binding {0:?} must reference a policy (spec.policyName)")]
+    #[error("binding {} must reference a policy (spec.policyName)", quote(.0))]
     NoPolicyName(String),
     /// A binding whose policy name lacks the manifest suffix.
-    #[error("binding {binding:?}: spec.policyName {policy:?} must end with {SUFFIX:?}")]
+    #[error("binding {}: spec.policyName {} must end with {SUFFIX:?}", quote(.binding), quote(.policy))]
     PolicySuffix {
         /// The binding.
         binding: String,
@@ -123,7 +128,7 @@ pub enum ObjectFault {
         policy: String,
     },
     /// A webhook that cannot be located without cluster state.
-    #[error("webhook {webhook:?} in {configuration:?} (file {file:?}): {fault}")]
+    #[error("webhook {} in {} (file {}): {fault}", quote(.webhook), quote(.configuration), quote(.file))]
     Client {
         /// The webhook.
         webhook: String,

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use apimachinery::{Value, codec::json, meta::status::Status, patch::json_patch};
+use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch};
 use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
@@ -108,7 +108,7 @@ fn changed(
         return Err(broken(Status::internal_error(format!("admission webhook {:?} {why}", target.hook.name.as_str()))));
     }
     if answer.patch_type != "JSONPatch" {
-        return Err(Failure::Call(format!("unsupported patch type {:?}", answer.patch_type.as_str()), 400));
+        return Err(Failure::Call(format!("unsupported patch type {}", quote(&answer.patch_type)), 400));
     }
     let patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);

@@ -18,6 +18,8 @@ pub mod strategic;
 pub use gofmt::go_format;
 pub use operations::json_patch_findings;
 
+use crate::go_text::quote;
+
 /// A patch error, classified by the Status that upstream returns.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
@@ -31,7 +33,7 @@ pub enum PatchError {
     #[error("{0}")]
     TooLarge(String),
     /// 422 `Invalid` for the field `patch`, without a kind or name.
-    #[error("patch: Invalid value: {value:?}: {detail}")]
+    #[error("patch: Invalid value: {}: {detail}", quote(.value))]
     Invalid {
         /// The patch as it is shown to the client.
         value: String,

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, sync::Arc};
 
-use apimachinery::{Str, meta::status::Status};
+use apimachinery::{Str, go_text::quote, meta::status::Status};
 use async_trait::async_trait;
 use auth::{User, undecided};
 
@@ -102,7 +102,7 @@ impl TokenError {
 }
 
 fn quoted(audiences: &[Str]) -> String {
-    audiences.iter().map(|audience| format!("{:?}", audience.as_str())).collect::<Vec<_>>().join(" ")
+    audiences.iter().map(|audience| quote(audience)).collect::<Vec<_>>().join(" ")
 }
 
 fn joined(errors: &[TokenError]) -> String {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value, codec::json, object, value::Seen};
+use apimachinery::{Str, Value, codec::json, go_text::quote, object, value::Seen};
 use async_trait::async_trait;
 use auth::User;
 use outbound::{Backoff, CallError, KnownKinds, KubeconfigWebhook, ReviewKind};
@@ -25,7 +25,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// An unsupported webhook API version. Displays as upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unsupported authentication webhook version {0:?}, supported versions are {v1:?}, {v1beta1:?}",
+    "unsupported authentication webhook version {}, supported versions are {v1:?}, {v1beta1:?}",
+    quote(.0),
     v1 = VERSIONS[0],
     v1beta1 = VERSIONS[1]
 )]

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use apimachinery::go_text::quote;
+
 use super::{Content, Stamp, hash};
 
 /// The file extensions of manifests.
@@ -42,8 +44,8 @@ impl Directory {
 impl Content for Directory {
     fn read(path: &Path) -> io::Result<Self> {
         let said = |what: &str, path: &Path, error: &io::Error| {
-            let (quoted, path) = (path.display().to_string(), path.display());
-            io::Error::new(error.kind(), format!("failed to read {what} {quoted:?}: open {path}: {}", plain(error)))
+            let (quoted, path) = (quote(&path.to_string_lossy()), path.display());
+            io::Error::new(error.kind(), format!("failed to read {what} {quoted}: open {path}: {}", plain(error)))
         };
         let mut files = Vec::new();
         for file in Directory::paths(path).map_err(|error| said("manifest directory", path, &error))? {

@@ -1,12 +1,14 @@
 //! Flag errors, with etcd's messages.
 
+use apimachinery::go_text::quote;
+
 use crate::compaction::RetentionError;
 
 /// A flag error that prevents startup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FlagError {
     /// An argument is not a flag.
-    #[error("{0:?} is not a valid flag")]
+    #[error("{} is not a valid flag", quote(.0))]
     NoFlag(String),
     /// An unknown flag.
     #[error("flag provided but not defined: -{0}")]
@@ -25,7 +27,7 @@ pub enum FlagError {
         why: &'static str,
     },
     /// A value cannot be parsed.
-    #[error("invalid value {value:?} for flag -{flag}")]
+    #[error("invalid value {} for flag -{flag}", quote(.value))]
     Invalid {
         /// The flag.
         flag: &'static str,
@@ -33,7 +35,7 @@ pub enum FlagError {
         value: String,
     },
     /// A value is neither true nor false.
-    #[error("invalid boolean value {value:?} for -{flag}")]
+    #[error("invalid boolean value {} for -{flag}", quote(.value))]
     Bool {
         /// The flag.
         flag: &'static str,
@@ -41,7 +43,7 @@ pub enum FlagError {
         value: String,
     },
     /// A value is not a list of server URLs.
-    #[error("invalid value {value:?} for flag -{flag}: {why}")]
+    #[error("invalid value {} for flag -{flag}: {why}", quote(.value))]
     Url {
         /// The flag.
         flag: &'static str,
@@ -54,7 +56,7 @@ pub enum FlagError {
     #[error("--advertise-client-urls is required when --listen-client-urls is set explicitly")]
     NotAdvertised,
     /// The initial cluster does not include this member; holds the member's name.
-    #[error("couldn't find local name {0:?} in the initial cluster configuration")]
+    #[error("couldn't find local name {} in the initial cluster configuration", quote(.0))]
     NotOfCluster(String),
     /// The initial cluster has several members; holds the flag's value.
     #[error("--initial-cluster={0} cannot be served: this etcd is one member")]
@@ -69,7 +71,7 @@ pub enum FlagError {
     #[error(transparent)]
     Retention(#[from] RetentionError),
     /// An unknown log level.
-    #[error("unrecognized level: {0:?}")]
+    #[error("unrecognized level: {}", quote(.0))]
     LogLevel(String),
 }
 

@@ -34,7 +34,7 @@ pub enum KubeconfigError {
         why: String,
     },
     /// A token file is empty.
-    #[error("read empty token from file {:?}", .0.display().to_string())]
+    #[error("read empty token from file {}", quote(&.0.display().to_string()))]
     EmptyToken(PathBuf),
     /// The token, or username and password, cannot be sent in a header. The message omits them.
     #[error("the token has characters that are invalid in an HTTP header")]

@@ -3,6 +3,7 @@
 use apimachinery::{
     Str, Value,
     codec::{Media, cbor},
+    go_text::quote,
     meta::{GroupVersion, GvkRef, status::Status},
     object,
     schema::builtin,
@@ -59,7 +60,7 @@ impl Expected<'_> {
                 let (_, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why.to_string(), bytes))?;
                 let GvkRef { version, kind: wanted, .. } = self.gvk;
                 let kind = if kind.is_empty() { wanted } else { kind.as_str() };
-                let text = format!("{kind} in version {version:?} cannot be handled as a {wanted}: {error}");
+                let text = format!("{kind} in version {} cannot be handled as a {wanted}: {error}", quote(version));
                 return Err(Status::bad_request(text));
             }
         };

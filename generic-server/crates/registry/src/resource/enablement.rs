@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use apimachinery::meta::{GroupVersion, GroupVersionResource, GvrRef};
+use apimachinery::{
+    go_text::quote,
+    meta::{GroupVersion, GroupVersionResource, GvrRef},
+};
 
 use super::{REGISTERED, Resource, emulation::Emulated};
 use crate::features::BINARY;
@@ -36,7 +39,10 @@ pub enum EnablementError {
     #[error("runtime-config invalid key {0}")]
     Key(String),
     /// A key whose resource is not lowercase.
-    #[error("invalid key {key}: group/version/resource and resource is always lowercase plural, not {resource:?}")]
+    #[error(
+        "invalid key {key}: group/version/resource and resource is always lowercase plural, not {}",
+        quote(.resource)
+    )]
     ResourceName {
         /// The key.
         key: String,
@@ -58,7 +64,7 @@ pub enum EnablementError {
         value: String,
     },
     /// The value of a version or resource is not a boolean.
-    #[error("invalid value of {key}: {value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax")]
+    #[error("invalid value of {key}: {value}, err: strconv.ParseBool: parsing {}: invalid syntax", quote(.value))]
     Value {
         /// The key.
         key: String,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     meta::gvk::{GroupVersion, GroupVersionKind, GvkRef, GvrRef},
     request::Verbs,
     schema::LazySchema,
@@ -255,10 +256,13 @@ impl Resource {
         };
         (!known).then(|| match self.unknown_field {
             UnknownField::OnlyMetadata => {
-                format!("\"{field}\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\"")
+                format!(
+                    "{} is not a known field selector: only \"metadata.name\", \"metadata.namespace\"",
+                    quote(field)
+                )
             }
             UnknownField::Unsupported => format!("field label not supported: {field}"),
-            UnknownField::UnsupportedForKind => format!("field label \"{field}\" not supported for {}", self.kind),
+            UnknownField::UnsupportedForKind => format!("field label {} not supported for {}", quote(field), self.kind),
             UnknownField::UnsupportedForVersion => {
                 format!("field label not supported for {}, Kind={}: {field}", self.api_version(), self.kind)
             }

@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    go_text::quote,
     meta::{
         field_error::FieldError,
         gvk::GroupKind,
@@ -46,7 +47,7 @@ impl Lister {
             CacheEntry::Object(_) => None,
         });
         if !self.settings.deletes_unreadable {
-            let first = broken.next().map(|b| format!("unable to transform key {:?}: {}", &*b.key, b.error.0));
+            let first = broken.next().map(|b| format!("unable to transform key {}: {}", quote(&b.key), b.error.0));
             return Status::internal_error(first.unwrap_or_default());
         }
         let resource = self.group_resource();

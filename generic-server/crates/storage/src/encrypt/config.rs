@@ -6,6 +6,7 @@ use std::{collections::HashSet, time::Duration};
 use apimachinery::{
     codec::{base64, json},
     config::{APISERVER_CONFIG_SIBLINGS, ConfigError, ConfigKind, Untyped, list, object, pointer, root, text, texts},
+    go_text::quote,
     meta::GoDuration,
     schema::{Field, IntFormat, Schema, Shape},
 };
@@ -236,7 +237,7 @@ impl Validation {
     }
 
     fn invalid(&mut self, field: &str, value: &str, why: &str) {
-        self.errors.push(format!("{field}: Invalid value: {value:?}: {why}"));
+        self.errors.push(format!("{field}: Invalid value: {}: {why}", quote(value)));
     }
 
     fn overlaps(&mut self, resources: &[String], field: &str) {

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, error::Error};
 
+use apimachinery::go_text::quote;
 use bytes::Bytes;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -103,7 +104,7 @@ where
         Err(why) => return Outcome::Failed(why.to_string()),
     };
     let Some(version) = version_of(&kubelet.protocol) else {
-        return Outcome::Failed(format!("unable to upgrade connection: unknown protocol {:?}", kubelet.protocol));
+        return Outcome::Failed(format!("unable to upgrade connection: unknown protocol {}", quote(&kubelet.protocol)));
     };
     let connection = Connection::client(kubelet.io);
     run(&connection, version, options, inputs, sink).await

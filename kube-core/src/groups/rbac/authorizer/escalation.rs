@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use apimachinery::{
     Value,
+    go_text::quote,
     meta::{GroupResource, GvrRef, status::Status},
     request::{RequestInfo, resource_info},
 };
@@ -117,8 +118,8 @@ impl NoEscalation {
             errors => format!("; resolution errors: [{}]", errors.join(", ")),
         };
         Some(format!(
-            "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}{unresolved}",
-            a.user.name.as_str(),
+            "user {} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}{unresolved}",
+            quote(&a.user.name),
             Texts(&a.user.groups),
             named.join("\n")
         ))

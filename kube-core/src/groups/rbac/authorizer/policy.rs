@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use apimachinery::{Str, Value, request::RequestInfo};
+use apimachinery::{Str, Value, go_text::quote, request::RequestInfo};
 use auth::User;
 use imbl::HashMap;
 use registry::Lister;
@@ -72,7 +72,7 @@ impl RoleRef {
     /// Returns the error message for a missing role.
     fn missing(&self) -> String {
         let kind = if self.namespace.is_some() { "role" } else { "clusterrole" };
-        format!("{kind}.rbac.authorization.k8s.io {:?} not found", self.name.as_str())
+        format!("{kind}.rbac.authorization.k8s.io {} not found", quote(&self.name))
     }
 }
 
@@ -386,12 +386,12 @@ fn subject_of(subject: &Value, namespace: &str) -> Option<(Subject, String)> {
     let kind = subject.str_at(&["kind"])?;
     let name = subject.str_at(&["name"]).unwrap_or_default();
     match kind {
-        "User" => Some((Subject::User(name.into()), format!("User {name:?}"))),
-        "Group" => Some((Subject::Group(name.into()), format!("Group {name:?}"))),
+        "User" => Some((Subject::User(name.into()), format!("User {}", quote(name)))),
+        "Group" => Some((Subject::Group(name.into()), format!("Group {}", quote(name)))),
         "ServiceAccount" => {
             let namespace = subject.str_at(&["namespace"]).filter(|n| !n.is_empty()).unwrap_or(namespace);
             let user = Subject::User(format!("system:serviceaccount:{namespace}:{name}").into());
-            let shown = format!("ServiceAccount {:?}", format!("{name}/{namespace}"));
+            let shown = format!("ServiceAccount {}", quote(&format!("{name}/{namespace}")));
             (!namespace.is_empty()).then_some((user, shown))
         }
         _ => None,
@@ -401,9 +401,9 @@ fn subject_of(subject: &Value, namespace: &str) -> Option<(Subject, String)> {
 fn reason_start(binding: &Value, namespace: Option<&str>, role: &RoleRef) -> Str {
     let name = binding.str_at(&["metadata", "name"]).unwrap_or_default();
     let binding = match namespace {
-        None => format!("ClusterRoleBinding {name:?}"),
-        Some(namespace) => format!("RoleBinding {:?}", format!("{name}/{namespace}")),
+        None => format!("ClusterRoleBinding {}", quote(name)),
+        Some(namespace) => format!("RoleBinding {}", quote(&format!("{name}/{namespace}"))),
     };
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
-    format!("RBAC: allowed by {binding} of {kind} {:?} to ", role.name.as_str()).into()
+    format!("RBAC: allowed by {binding} of {kind} {} to ", quote(&role.name)).into()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use apimachinery::{Str, Value, request::RequestInfo};
+use apimachinery::{Str, Value, go_text::quote, request::RequestInfo};
 
 /// The wildcard for any verb, group, resource or path.
 pub(super) const ALL: &str = "*";
@@ -212,7 +212,7 @@ pub(crate) struct Texts<'a>(pub(crate) &'a [Str]);
 
 impl fmt::Display for Texts<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let quoted: Vec<String> = self.0.iter().map(|t| format!("{:?}", t.as_str())).collect();
+        let quoted: Vec<String> = self.0.iter().map(|t| quote(t)).collect();
         write!(f, "[{}]", quoted.join(" "))
     }
 }

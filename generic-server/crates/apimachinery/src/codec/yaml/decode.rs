@@ -10,7 +10,7 @@ use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle, Tag};
 
 use super::{
     YamlError,
-    go_syntax::{go_quote, go_syntax},
+    go_syntax::go_syntax,
     input::{Lenient, parser},
     json,
     reread::reread,
@@ -20,6 +20,7 @@ use super::{
 use crate::{
     Map, Str, Value,
     codec::text::{Warning, replaced_in_json},
+    go_text::quote,
     json::max_depth,
 };
 
@@ -295,7 +296,7 @@ impl<'a> Decoder<'a> {
                 }
             };
             if matches!(key, Key::Int(_) | Key::Float(_) | Key::Bool(_)) && key.clone().name() != text {
-                self.warn(|| format!("the unquoted key {text:.32} is read as {}", go_quote(&key.clone().name())));
+                self.warn(|| format!("the unquoted key {text:.32} is read as {}", quote(&key.clone().name())));
             }
             self.count_in_open(size);
             self.set_key(key);
@@ -505,7 +506,7 @@ impl Key {
 
     fn go_syntax(&self) -> String {
         match self {
-            Key::Text(s) => go_quote(s),
+            Key::Text(s) => quote(s),
             other => other.clone().name().into(),
         }
     }

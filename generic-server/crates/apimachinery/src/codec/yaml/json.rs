@@ -5,8 +5,8 @@
 
 use std::collections::HashSet;
 
-use super::{go_syntax::go_quote, resolve::Scalar};
-use crate::{Str, Value, json};
+use super::resolve::Scalar;
+use crate::{Str, Value, go_text::quote, json};
 
 /// Decodes a JSON object, and returns whether it has duplicate keys. Returns `None` for any other text.
 pub(super) fn decode(bytes: &[u8]) -> Option<(Value, bool)> {
@@ -68,7 +68,7 @@ pub(super) fn duplicates(bytes: &[u8], max: usize) -> Vec<String> {
                 if let Some(key) = current.keys.replace(key.as_shared_str().cloned().unwrap_or_default()) {
                     let space = bytes[at + 1..].iter().take_while(|byte| byte.is_ascii_whitespace());
                     let line = line + space.filter(|byte| **byte == b'\n').count();
-                    current.duplicate = Some(format!("line {line}: key {} already set in map", go_quote(&key)));
+                    current.duplicate = Some(format!("line {line}: key {} already set in map", quote(&key)));
                 }
             }
             _ => {}

@@ -4,7 +4,7 @@ use super::{
     element::{key_of, value_key},
     types::{Atom, ListAtom, key_default},
 };
-use crate::{Str, Value, schema::ListType};
+use crate::{Str, Value, go_text::quote, schema::ListType};
 
 /// Returns an item's serialized path element, or upstream's error message.
 pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Result<Str, String> {
@@ -28,7 +28,7 @@ pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Resul
                     key.extend(value.map(|value| (name.as_str(), value)));
                 }
                 if key.is_empty() {
-                    let quoted: Vec<String> = names.iter().map(|name| format!("{name:?}")).collect();
+                    let quoted: Vec<String> = names.iter().map(|name| quote(name)).collect();
                     return Err(format!(
                         "associative list with keys has an element that omits all key fields [{}] (and doesn't have default \
                          values for any key fields)",

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::field_set::{FieldSet, FieldSetError};
-use crate::{Map, Str, Value};
+use crate::{Map, Str, Value, go_text::quote};
 
 /// The name of the entry that absorbs the oldest updates once there are too many.
 const OLD_UPDATES: &str = "ancient-changes";
@@ -40,7 +40,7 @@ pub enum ManagedFieldsError {
     #[error("missing fieldsType in managed fields entry {0}")]
     NoFieldsType(usize),
     /// An entry with an unknown fields type.
-    #[error("invalid fieldsType {found:?} in managed fields entry {index}")]
+    #[error("invalid fieldsType {} in managed fields entry {index}", quote(.found))]
     UnknownFieldsType {
         /// The entry's index.
         index: usize,
@@ -114,7 +114,6 @@ impl Entry {
 
     /// Formats the manager for conflict messages: `"x" with subresource "status" using apps/v1`.
     pub(super) fn shown(&self) -> String {
-        let quote = crate::meta::go_text::quote;
         let mut text = quote(&self.manager);
         if !self.subresource.is_empty() {
             text.push_str(&format!(" with subresource {}", quote(&self.subresource)));

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use crate::{
+    go_text::quote,
     patch::PatchError,
     schema::{PatchStrategy, Schema, Shape},
 };
@@ -72,5 +73,5 @@ pub(super) fn kind(schema: &Schema) -> &'static str {
 }
 
 fn unknown_field(type_name: &str, key: &str) -> PatchError {
-    PatchError::Internal(format!("unable to find api field in struct {type_name} for the json field {key:?}"))
+    PatchError::Internal(format!("unable to find api field in struct {type_name} for the json field {}", quote(key)))
 }

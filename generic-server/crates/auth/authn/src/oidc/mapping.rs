@@ -1,6 +1,6 @@
 //! Maps claims to a user.
 
-use apimachinery::{Map, Str, Value};
+use apimachinery::{Map, Str, Value, go_text::quote};
 use auth::User;
 
 use super::{
@@ -59,7 +59,7 @@ fn name(mappings: &ClaimMappings, expressions: &Expressions, claims: &Map, value
     }
     let claim_name = mappings.username.claim.as_str();
     let name = text(claims, claim_name);
-    let name = name.map_err(|why| format!("oidc: parse username claims {claim_name:?}: {why}"))?;
+    let name = name.map_err(|why| format!("oidc: parse username claims {}: {why}", quote(claim_name)))?;
     if claim_name == "email"
         && let Some(verified) = claims.get("email_verified")
     {
@@ -79,7 +79,7 @@ fn groups(
 ) -> Result<Vec<Str>, String> {
     let claim_name = mappings.groups.claim.as_str();
     if let Some(groups) = claims.get(claim_name).filter(|_| !claim_name.is_empty()) {
-        let groups = texts(groups).map_err(|why| format!("oidc: parse groups claim {claim_name:?}: {why}"))?;
+        let groups = texts(groups).map_err(|why| format!("oidc: parse groups claim {}: {why}", quote(claim_name)))?;
         return Ok(groups.iter().map(|group| prefixed(mappings.groups.prefix.as_ref(), group)).collect());
     }
     let Some(expression) = &expressions.groups else { return Ok(Vec::new()) };
@@ -89,7 +89,7 @@ fn groups(
 fn uid(mappings: &ClaimMappings, expressions: &Expressions, claims: &Map, value: &cel::Value) -> Result<Str, String> {
     let claim_name = mappings.uid.claim.as_str();
     if !claim_name.is_empty() {
-        return text(claims, claim_name).map_err(|why| format!("oidc: parse uid claim {claim_name:?}: {why}"));
+        return text(claims, claim_name).map_err(|why| format!("oidc: parse uid claim {}: {why}", quote(claim_name)));
     }
     let Some(expression) = &expressions.uid else { return Ok(Str::default()) };
     expression.text(value, "uid").map_err(|why| format!("oidc: error evaluating uid claim expression: {why}"))
