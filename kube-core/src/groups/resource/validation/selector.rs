@@ -46,7 +46,7 @@ pub(super) fn expression(expression: &Field<'_>, stored: bool, errors: &mut Erro
     match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
         Ok(program) if !matches!(program.result(), Type::Bool | Type::Dyn) => {
-            let detail = format!("must evaluate to bool or the unknown type, not {}", program.result());
+            let detail = format!("must evaluate to bool or the unknown type, not {}", program.result().full_name());
             expression.invalid_text(detail, errors);
         }
         Ok(program) if program.cost().max > MAX_COST => {
@@ -77,6 +77,7 @@ mod tests {
         check("device.attributes['gpu.test'].fast", &[]);
         check("cel.bind(gpu, device.attributes['gpu.test'], gpu.fast && gpu.model == 'x1')", &[]);
         check("1", &["must evaluate to bool or the unknown type, not int"]);
+        check("[null]", &["must evaluate to bool or the unknown type, not list(null_type)"]);
         let unknown = "compilation failed: ERROR: <input>:1:1: undeclared reference to 'gadget' (in container '')\n | \
                        gadget.driver == 'x'\n | ^";
         check("gadget.driver == 'x'", &[unknown]);
