@@ -230,10 +230,10 @@ fn mutation(mutation: &Field<'_>, compiler: &mut Compiler, errors: &mut Errors) 
     };
     let patch = mutation.at(member);
     if patch.is_set() {
-        let text = patch.at("expression");
-        match text.text().trim().is_empty() {
-            true => text.required("", errors),
-            false => expression(&text, *wanted, compiler, errors),
+        let field = patch.at("expression");
+        match field.text().trim() {
+            "" => field.required("", errors),
+            text => expression_as(&field, text, compiler.compile(text, *wanted), errors),
         }
     } else {
         patch.required(format!("must be specified when patchType is {name}"), errors);
