@@ -7,6 +7,7 @@ use std::{
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     meta::{
         GroupVersionKind, Meta,
         field_error::{FieldError, FieldErrorKind},
@@ -360,8 +361,9 @@ fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     bare.map(|f| {
         let path = if f.contains('.') { " including a path (/)" } else { "" };
         format!(
-            "metadata.finalizers: {f:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with \
-             other finalizer writers"
+            "metadata.finalizers: {}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with \
+             other finalizer writers",
+            quote(f)
         )
     })
     .collect()
