@@ -16,7 +16,7 @@ use crate::{
         claims, pods,
         pods::{image_volumes, template::warnings},
     },
-    strategy::{FeatureRules, Rules},
+    strategy::{FeatureRules, Rules, restore},
     validation::{Field, not_an_int64},
 };
 
@@ -25,6 +25,7 @@ const WORKLOAD: Rules = Rules::WORKLOAD;
 /// The rules for deployments.
 pub(super) const DEPLOYMENTS: Rules = WORKLOAD
     .counts(&["spec", "metadata.annotations"])
+    .hidden_annotations(&[ROLLBACK_TO[2]])
     .defaults(deployment)
     .features(&[image_volumes::OF_CONTROLLERS])
     .refuse(|deployment| {
@@ -33,6 +34,7 @@ pub(super) const DEPLOYMENTS: Rules = WORKLOAD
         Some(format!("failed to parse annotation[{name}]={text} as int64: {why}"))
     })
     .status_leaves(&[&["spec"], &["metadata", "labels"]])
+    .status_update(|_, new, old| restore_annotation(new, old, &ROLLBACK_TO))
     .validate(validation::deployment)
     .validate_update(validation::deployment_update)
     .validate_status(validation::deployment_status)
@@ -60,6 +62,7 @@ pub(super) const DAEMON_SETS: Rules = WORKLOAD
     .refuse(|set| not_an_int64(set.str_at(&TEMPLATE_GENERATION)?))
     .create(create_daemon_set)
     .update(update_daemon_set)
+    .status_update(|_, new, old| restore_annotation(new, old, &TEMPLATE_GENERATION))
     .validate(validation::daemon_set)
     .validate_update(validation::daemon_set_update)
     .validate_status(validation::daemon_set_status)
@@ -110,14 +113,27 @@ fn stateful_set_warnings(features: &Features, set: &Value, old: Option<&Value>) 
 /// The annotation for a field that exists only in an older version.
 pub(super) const ROLLBACK_TO: [&str; 3] = ["metadata", "annotations", "deprecated.deployment.rollback.to"];
 
+/// Restores an annotation that upstream keeps in its internal spec, where a status update cannot change it.
+fn restore_annotation(new: &mut Value, old: &Value, path: &[&str; 3]) {
+    if old.at(path).is_some() {
+        restore(new, old, path);
+    } else if new.at(path).is_some() {
+        remove_annotation(new, path);
+    }
+}
+
+fn remove_annotation(object: &mut Value, path: &[&str; 3]) {
+    object.remove_at(path);
+    if is_empty(object.at(&path[..2])) {
+        object.remove_at(&path[..2]);
+    }
+}
+
 fn deployment(deployment: &mut Value) {
     match deployment.str_at(&ROLLBACK_TO).map(str::parse::<i64>) {
         Some(Ok(revision)) => deployment.set(&ROLLBACK_TO, revision.to_string()),
         Some(Err(error)) if *error.kind() == IntErrorKind::Empty => {
-            deployment.remove_at(&ROLLBACK_TO);
-            if is_empty(deployment.at(&ROLLBACK_TO[..2])) {
-                deployment.remove_at(&ROLLBACK_TO[..2]);
-            }
+            remove_annotation(deployment, &ROLLBACK_TO);
         }
         _ => {}
     }
