@@ -43,6 +43,7 @@ fn rules_follow_their_feature_gates() {
     server.set_arguments(&[
         "--feature-gates=DRANodeAllocatableResources=true,DRAListTypeAttributes=true,DRAConsumableCapacity=false",
         "--feature-gates=ContainerRestartRules=false,RestartAllContainersOnContainerExits=false",
+        "--feature-gates=TokenRequestServiceAccountUIDValidation=false",
     ]);
     server.run();
     for one in parse(include_str!("../gated.http")).expect("scenarios") {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    meta::{FieldError, GroupKind, GroupResource, GvkRef, Meta, TimeForm, Timestamp, status::Status},
+    meta::{FieldError, GroupKind, GroupResource, GroupVersionKind, GvkRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
 use async_trait::async_trait;
@@ -15,7 +15,7 @@ use storage::cache::ReadAt;
 use super::{TokenSettings, claims::NewToken, lookup::Lookup};
 use crate::{
     defaults::{part, pointer},
-    subresources::create_only::CreateOnlyRequest,
+    subresources::create_only::{CreateOnlyRequest, check_name},
 };
 
 const KIND: GvkRef<'static> = GvkRef::new("authentication.k8s.io", "v1", "TokenRequest");
@@ -71,6 +71,10 @@ impl TokenRequests {
             if accounts.settings().features.is_on("TokenRequestServiceAccountUIDValidation") {
                 return Err(Status::conflict(&GroupResource::new(KIND.group, KIND.kind), &name, &why));
             }
+            posted.warnings.push(format!(
+                "{why} but TokenRequestServiceAccountUIDValidation is not enabled. In the future, this will return a \
+                 conflict error"
+            ));
             posted.request.audit.annotate(UID_MISMATCH, why);
         }
         let now = Timestamp::now();
@@ -93,7 +97,9 @@ impl TokenRequests {
         request.set(&["metadata", "name"], account.name());
         request.set(&["metadata", "namespace"], account.namespace());
         request.set(&["metadata", "creationTimestamp"], now.text(TimeForm::Seconds));
-        request.set(&["metadata", "uid"], account.uid());
+        if Meta::of(request).uid().is_empty() {
+            request.set(&["metadata", "uid"], account.uid());
+        }
         let audiences = request.at(&["spec", "audiences"]).and_then(Value::as_array);
         if audiences.is_none_or(<[Value]>::is_empty) {
             request.set(&["spec", "audiences"], self.settings.audiences.to_vec());
@@ -108,16 +114,14 @@ impl TokenRequests {
             return Ok(Binding::default());
         };
         let text = |key: &str| reference.str_at(&[key]).unwrap_or_default();
-        let (group, version) = match text("apiVersion").split_once('/') {
-            Some((group, version)) => (group, version),
-            None => ("", text("apiVersion")),
-        };
+        let kind = GroupVersionKind::from_api_version(text("apiVersion"), text("kind"));
+        let group = kind.group.as_str();
         let (namespace, name) = (Meta::of(account).namespace(), text("name"));
         let mut binding = Binding::default();
+        if let ("", "Pod" | "Secret" | "Node") = (group, text("kind")) {
+            check_name(name)?;
+        }
         let object = match (group, text("kind")) {
-            ("", "Pod" | "Secret" | "Node") if name.is_empty() => {
-                return Err(Status::bad_request("Name parameter required.".to_owned()));
-            }
             ("", "Pod") => {
                 let pod = self.lookup.pods.get_value(namespace, name).await?;
                 let account = Meta::of(account).name();
@@ -134,10 +138,7 @@ impl TokenRequests {
             }
             ("", "Secret") => ("secret", self.lookup.secrets.get_value(namespace, name).await?),
             ("", "Node") => ("node", self.lookup.nodes.get_value("", name).await?),
-            (_, kind) => {
-                let why = format!("cannot bind token to object of type {group}/{version}, Kind={kind}");
-                return Err(Status::bad_request(why));
-            }
+            _ => return Err(Status::bad_request(format!("cannot bind token to object of type {kind}"))),
         };
         let uid = text("uid");
         if !uid.is_empty() && uid != Meta::of(&object.1).uid() {

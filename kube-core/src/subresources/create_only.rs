@@ -2,9 +2,11 @@
 
 use apimachinery::{
     Value,
+    go_text::quote,
     meta::{
         GvkRef,
         field_error::{FieldError, aggregate},
+        names,
         status::Status,
     },
     request::Verb,
@@ -109,4 +111,16 @@ pub(crate) fn done() -> Value {
 /// Aggregates validation errors into a 500, for kinds whose errors upstream does not report individually.
 pub(crate) fn plainly(errors: &[FieldError]) -> Result<(), Status> {
     aggregate(errors).map_or(Ok(()), |text| Err(Status::unknown_error(text)))
+}
+
+/// Refuses a name from a request's body that no stored object can have, as upstream does when it makes the key.
+pub(crate) fn check_name(name: &str) -> Result<(), Status> {
+    if name.is_empty() {
+        return Err(Status::bad_request("Name parameter required."));
+    }
+    let problems = names::path_segment_name(name);
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Status::bad_request(format!("Name parameter invalid: {}: {}", quote(name), problems.join(";"))))
 }

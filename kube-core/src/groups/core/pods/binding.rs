@@ -14,7 +14,7 @@ use registry::{Preconditions, Registry, features::Features, resource::Resource};
 use super::conditions;
 use crate::{
     defaults::is_empty,
-    subresources::create_only::{CreateOnlyRequest, done, plainly},
+    subresources::create_only::{CreateOnlyRequest, check_name, done, plainly},
 };
 
 /// The handler for both the pod subresource and the collection, where the body names the pod.
@@ -50,9 +50,7 @@ impl Binding {
         }
         plainly(&validate(&posted.document))?;
         posted.validate(&self.pods, &self.row, if asked.is_empty() { &name } else { &asked }).await?;
-        if name.is_empty() {
-            return Err(Status::bad_request("Name parameter required."));
-        }
+        check_name(&name)?;
         let binding = Meta::of(&posted.document);
         let wanted = Preconditions { uid: binding.uid().into(), resource_version: binding.resource_version().into() };
         let place = (posted.request.info.namespace.as_str(), name.as_str());
