@@ -101,7 +101,9 @@ impl PortChange {
     pub(crate) fn take_next(&mut self) -> Result<i64, PortError> {
         const SHOWN: i64 = 32768;
         let port = if self.dry_run {
-            self.taken.iter().max().unwrap_or(&SHOWN) + 1
+            // A dry run takes any port that is asked for, even a negative one or the largest.
+            let last = self.taken.iter().max().map_or(SHOWN, |last| (*last).max(0));
+            i32::try_from(last + 1).unwrap_or(i32::MIN).into()
         } else {
             self.set.take_next(self.random)?
         };
