@@ -36,6 +36,9 @@ impl Conversion for Reshaped {
         for time in ["deprecatedFirstTimestamp", "deprecatedLastTimestamp", "eventTime"] {
             fill(map, time, Value::Null);
         }
+        if let Some(Value::Object(series)) = map.get_mut("series") {
+            fill(series, "count", Value::Int(0));
+        }
         object
     }
 
@@ -53,6 +56,11 @@ impl Conversion for Reshaped {
         }
         for text in TEXTS {
             fill(map, text, Value::String(Str::default()));
+        }
+        if let Some(Value::Object(series)) = map.get_mut("series")
+            && series.get("count") == Some(&Value::Int(0))
+        {
+            series.remove("count");
         }
         object
     }
