@@ -31,7 +31,7 @@ pub(super) fn synced(mut object: Value, config: &Value) -> Value {
     }
     let mut applied = config.clone();
     applied.remove_at(&path);
-    if applied.at(&["metadata", "annotations"]).is_some_and(|a| a.as_object().is_none_or(crate::Map::is_empty)) {
+    if applied.at(&["metadata", "annotations"]).is_some_and(Value::is_null) {
         applied.remove_at(&["metadata", "annotations"]);
     }
     let mut text = json::encode(&applied);
