@@ -24,6 +24,7 @@ use crate::{
     },
     config::Config,
     flags::Parsed,
+    idle::IdleExit,
     pem_files::PemFiles,
     pki::{DataDirLock, Expiry, Pki, Renewal, is_unset},
     plain_io_error,
@@ -32,6 +33,10 @@ use crate::{
 /// Idle timeout for blocking threads. They take turns, so with tokio's ten seconds even a little work would keep the
 /// thirty startup threads alive.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
+
+/// The longest time that connections on a passed socket wait for readiness, which a damaged object prevents for good.
+/// Go's clients give up on a handshake after ten seconds.
+const READY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Validates the flags, and logs their warnings after `start_logging`.
 pub(crate) fn configure(flags: &Parsed, start_logging: impl FnOnce(&Config)) -> Result<Config> {
@@ -145,6 +150,15 @@ impl Instance {
         let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());
         let mut renewal = Renewal::new(config.clone(), pki, address);
         let kubeconfig = renewal.write_kubeconfig()?;
+        if environment.socket.is_some() {
+            // The client that caused this start has no way to wait for /readyz first.
+            let ready = tokio::time::timeout(READY_TIMEOUT, prepared.tasks.wait_ready());
+            lifecycle.requested().run_until_cancelled(ready).await;
+        }
+        let backlog = environment.backlog.get().cloned().unwrap_or_default();
+        if let Some(exit) = prepared.stores.first().and_then(|store| IdleExit::new(config, lifecycle, store, backlog)) {
+            tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(exit.run(prepared.tasks.clone())));
+        }
         let server = prepared.serve(tls, config.serving.connection.clone());
         if let Some(socket) = socket {
             tokio::spawn(socket.serve(lifecycle.stopped_listening().clone()));

@@ -8,6 +8,7 @@
 //! | `etcd` | `--etcd-servers` and `migrate`. etcd-client then needs `protoc`, or the patch in `docs/library.md` | on |
 //! | `jemalloc` | The binary's allocator, and the profiles at `/debug/pprof` | on |
 
+mod activation;
 mod backup;
 #[doc(hidden)]
 pub mod chain;
@@ -18,6 +19,7 @@ pub mod control_plane;
 mod files;
 mod flags;
 mod host;
+mod idle;
 mod instance;
 mod owner;
 mod pem_files;

@@ -1,11 +1,12 @@
 //! Runs the server as a process: with logging, signals, and messages for the operator and systemd.
 
-use std::io::Write as _;
+use std::{io::Write as _, net::TcpListener};
 
 use anyhow::{Context as _, Result};
 use generic_server::{logging, transport::Lifecycle};
 
 use crate::{
+    activation,
     chain::{self, Environment},
     config::Config,
     flags::{AddedFlags, Parsed, VARIABLE},
@@ -13,14 +14,19 @@ use crate::{
     record::Record,
 };
 
-/// Runs the server until a signal ends it. The flags include those `added` by the environment.
+/// Runs the server until a signal or `--idle-exit` ends it. The flags include those `added` by the environment.
 pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
+    let socket = activation::socket()?;
+    let address = socket.as_ref().map(TcpListener::local_addr).transpose().context("LISTEN_FDS")?;
+    let activated = address.map(|address| activation::with_address(flags, address)).transpose()?;
+    let flags = activated.as_ref().unwrap_or(flags);
     let config = instance::configure(flags, |config| logging::start(&config.logging))?;
     if let Some(added) = added {
         tracing::info!(flags = %added, "added the flags in {VARIABLE}");
     }
     platform::raise_descriptor_limit();
-    let ended = runtime()?.block_on(run(config, Record::of(flags), chain::authorization::fallback_warning(flags)));
+    let environment = Environment { socket, record: Some(Record::of(flags)), ..Environment::default() };
+    let ended = runtime()?.block_on(run(config, &environment, chain::authorization::fallback_warning(flags)));
     logging::finish();
     ended
 }
@@ -30,11 +36,10 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     instance::runtime_builder().build()
 }
 
-async fn run(config: Config, record: Record, authorization_warning: Option<&str>) -> Result<()> {
+async fn run(config: Config, environment: &Environment, authorization_warning: Option<&str>) -> Result<()> {
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     lifecycle.listen_for_signals().context("cannot listen for signals")?;
-    let environment = Environment { record: Some(record), ..Environment::default() };
-    let instance = Instance::start(&config, &lifecycle, &environment).await?;
+    let instance = Instance::start(&config, &lifecycle, environment).await?;
     if let Some(path) = &instance.kubeconfig {
         say(&format!("export KUBECONFIG={}", path.display()));
     }

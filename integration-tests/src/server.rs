@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     net::TcpListener,
+    os::fd::OwnedFd,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
     sync::Once,
@@ -30,11 +31,20 @@ pub(crate) fn isolated(program: &Path) -> Command {
     command
 }
 
+/// Prepares a command that runs a program with a listening socket, as systemd does. Its standard input is in use.
+pub fn with_socket(program: &Path, socket: &TcpListener) -> Command {
+    let mut command = isolated(Path::new("sh"));
+    command.args(["-c", r#"export LISTEN_FDS=1 LISTEN_PID=$$; exec "$0" "$@" 3<&0 </dev/null"#]).arg(program);
+    command.stdin(OwnedFd::from(socket.try_clone().expect("a descriptor")));
+    command
+}
+
 /// A running `kube-apiserver` with its own data directory. It is killed on drop.
 pub struct Server {
     child: Option<Child>,
     dir: TempDir,
     port: u16,
+    socket: Option<TcpListener>,
     data: PathBuf,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
@@ -61,6 +71,7 @@ impl Server {
             child: None,
             dir,
             port: free_port(),
+            socket: None,
             data,
             arguments: Vec::new(),
             environment: Vec::new(),
@@ -83,6 +94,13 @@ impl Server {
     /// Leaves `--controllers` at its default. Otherwise only the controllers named in the arguments run.
     pub fn use_default_controllers(&mut self) {
         self.has_default_controllers = true;
+    }
+
+    /// Listens on the server's behalf, and passes the socket to each start in place of the flags for the address.
+    pub fn use_socket_activation(&mut self) {
+        let socket = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
+        self.port = socket.local_addr().expect("bound").port();
+        self.socket = Some(socket);
     }
 
     /// Uses this binary instead of the one next to the test.
@@ -145,13 +163,16 @@ impl Server {
         self.log()
     }
 
-    fn spawn(&mut self) {
+    /// Starts the process, and does not wait for it.
+    pub fn spawn(&mut self) {
         let log = File::create(self.log_path()).expect("a log");
-        let child = isolated(&self.binary.clone().unwrap_or_else(binary))
-            .args(["--bind-address=127.0.0.1", "--allow-privileged=true"])
+        let program = self.binary.clone().unwrap_or_else(binary);
+        let child = (self.socket.as_ref().map_or_else(|| isolated(&program), |socket| with_socket(&program, socket)))
+            .args(self.socket.is_none().then_some("--bind-address=127.0.0.1"))
+            .arg("--allow-privileged=true")
             .args(self.mode())
             .args((!self.has_default_controllers).then_some("--controllers="))
-            .arg(format!("--secure-port={}", self.port))
+            .args(self.socket.is_none().then(|| format!("--secure-port={}", self.port)))
             .arg(format!("--data-dir={}", self.data().display()))
             .arg(format!("--token-auth-file={}", self.dir.path().join("tokens.csv").display()))
             .args(&self.arguments)
@@ -209,6 +230,24 @@ impl Server {
             let pid = child.id().to_string();
             assert!(Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs").success());
             assert!(child.wait().expect("waited for").success(), "{}", self.log());
+        }
+    }
+
+    /// Returns whether the process has exited. Panics if it has failed.
+    pub fn has_exited(&mut self) -> bool {
+        if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().expect("waited for")) {
+            self.child = None;
+            assert!(status.success(), "{status}:\n{}", self.log());
+        }
+        self.child.is_none()
+    }
+
+    /// Waits until the process exits by itself, successfully.
+    pub fn wait_for_exit(&mut self) {
+        let since = Instant::now();
+        while !self.has_exited() {
+            assert!(since.elapsed() < Duration::from_secs(180), "it does not exit:\n{}", self.log());
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
 

@@ -25,6 +25,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 pub(crate) use create::backup;
+use generic_server::transport::{Lifecycle, Usage};
 pub(crate) use objects::{is_snapshot, objects};
 pub(crate) use restore::{Existing, Restored, refuse_interrupted_restore, restore};
 use storage::{
@@ -51,15 +52,15 @@ const MIGRATED: &str = "MIGRATED";
 pub(crate) type Observer<'a> = &'a mut dyn FnMut(&'static str, u64) -> io::Result<()>;
 
 /// Records the server's command line for the subcommands. With the embedded store, it also answers the `backup`
-/// subcommand, and once `ready` is canceled runs the schedule. All of it ends when `stop` is canceled.
+/// subcommand, and once `ready` is canceled runs the schedule. All of it ends when shutdown is requested.
 pub(crate) fn start(
     (config, record): (&Config, Option<&Record>),
     pki: &Pki,
     (store, encryption): (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
     registry: &prometheus::Registry,
-    (ready, stop): (&CancellationToken, &CancellationToken),
+    (ready, lifecycle): (&CancellationToken, &Lifecycle),
 ) -> Result<()> {
-    let data_dir = &config.data_dir;
+    let (data_dir, stop) = (&config.data_dir, lifecycle.requested());
     let record = record.cloned().unwrap_or_else(|| Record::of_config(config));
     let record = record.with_encryption(&encryption.as_ref().map(|it| it.content()).unwrap_or_default());
     // A server on etcd may have no directory, or ignore the store of another server in it.
@@ -77,6 +78,7 @@ pub(crate) fn start(
         sources: Mutex::new(Sources::new(record, data_dir)),
         has_keys: CancellationToken::new(),
         stop: stop.clone(),
+        usage: lifecycle.usage().clone(),
     });
     let generating = pki.service_account_signing_key.clone().filter(|key| signs_tokens && !key.exists());
     // This makes the sources remember what the server has just read. A backup reports any error.
@@ -85,7 +87,7 @@ pub(crate) fn start(
     tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
     if let Some(backups) = Backups::of(&config.flags) {
         let schedule = schedule::Schedule::new(server, backups, registry)?;
-        tokio::spawn(stop.clone().run_until_cancelled_owned(schedule.run(ready.clone())));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(schedule.run(ready.clone(), lifecycle.usage().hold())));
     }
     Ok(())
 }
@@ -99,6 +101,8 @@ struct Server {
     /// Canceled once the sources have the service account signing key, which a first start generates in the background.
     has_keys: CancellationToken,
     stop: CancellationToken,
+    /// A backup holds the server, so that `--idle-exit` does not cut it short.
+    usage: Usage,
 }
 
 impl Server {

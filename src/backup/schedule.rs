@@ -15,6 +15,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
+use generic_server::transport::Hold;
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use prometheus::{Gauge, IntCounter, Registry};
 use storage::embedded::Snapshot;
@@ -73,7 +74,8 @@ impl Schedule {
     }
 
     /// Runs until it is dropped. It waits for the server to be ready, so one that keeps crashing replaces no backup.
-    pub(super) async fn run(self, ready: CancellationToken) {
+    /// The `hold` lasts until no backup is due, so even the shortest run catches up.
+    pub(super) async fn run(self, ready: CancellationToken, mut hold: Option<Hold>) {
         let this = Arc::new(self);
         // An unreadable object keeps a server unready for good.
         let _ = tokio::time::timeout(READY_TIMEOUT.min(this.settings.interval), ready.cancelled()).await;
@@ -81,7 +83,11 @@ impl Schedule {
         let mut wait = spawn_blocking(move || resuming.resume()).await.unwrap_or_default();
         let (interval, mut backoff) = (this.settings.interval, INITIAL_BACKOFF);
         loop {
-            tokio::time::sleep(wait).await;
+            if !wait.is_zero() {
+                drop(hold);
+                tokio::time::sleep(wait).await;
+                hold = this.server.usage.hold();
+            }
             let started = Instant::now();
             match this.clone().attempt().await {
                 Ok(()) => {

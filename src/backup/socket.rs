@@ -37,6 +37,8 @@ pub(super) async fn answer(server: Arc<Server>) {
         if !path.exists() {
             continue;
         }
+        // If the server is exiting, the subcommand reads the store itself afterward.
+        let Some(hold) = server.usage.hold() else { return };
         let connected = async {
             let (short, _link) = shorten(&path)?;
             tokio::net::UnixStream::connect(short).await
@@ -46,6 +48,7 @@ pub(super) async fn answer(server: Arc<Server>) {
         let _ = fs::remove_file(&path);
         let server = server.clone();
         tokio::spawn(async move {
+            let _hold = hold;
             match send(server, connected).await {
                 Ok(()) => tracing::info!("sent a backup to the backup subcommand"),
                 Err(error) => tracing::warn!(error = format!("{error:#}"), "cannot answer the backup subcommand"),

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use admission::{Manifests, Policies, RestMapper};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use apimachinery::{Str, meta::ip};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
@@ -48,8 +48,8 @@ pub(super) struct Assembly<'a> {
     pub(super) lifecycle: &'a Lifecycle,
     /// The address that the server will listen on.
     pub(super) address: SocketAddr,
-    /// The port, if the kernel picks it.
-    ephemeral: Option<Listener>,
+    /// The port, if it was passed in or the kernel picks it.
+    bound: Option<Listener>,
     pub(super) host: Str,
     /// This server's identity in leases and metrics.
     pub(super) server: String,
@@ -96,9 +96,12 @@ impl<'a> Assembly<'a> {
     ) -> Result<Self> {
         environment.step(backup::refuse_interrupted_restore(&config.data_dir))?;
         let bind = &config.serving.bind;
-        // The servers publish their port, so one that the kernel picks has to be bound first.
-        let ephemeral = (bind.port == 0 && !environment.is_dry_run()).then(|| listen(bind)).transpose()?;
-        let address = ephemeral.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
+        let bound = match &environment.socket {
+            Some(socket) => Some(socket.try_clone().and_then(Listener::from_std).context("LISTEN_FDS")?),
+            // The servers publish their port, so one that the kernel picks has to be bound first.
+            None => (bind.port == 0 && !environment.is_dry_run()).then(|| listen(bind)).transpose()?,
+        };
+        let address = bound.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
         if config.features.is_on("NativeHistograms") {
             histograms::enable_native();
         }
@@ -115,7 +118,7 @@ impl<'a> Assembly<'a> {
             pki,
             lifecycle,
             address,
-            ephemeral,
+            bound,
             host,
             server,
             metrics,
@@ -128,7 +131,7 @@ impl<'a> Assembly<'a> {
 
     /// Binds the port, unless that is done.
     pub(super) fn listener(&mut self) -> Result<Listener> {
-        self.ephemeral.take().map_or_else(|| listen(&self.config.serving.bind), Ok)
+        self.bound.take().map_or_else(|| listen(&self.config.serving.bind), Ok)
     }
 
     pub(super) async fn storage(&self) -> Result<Storage> {

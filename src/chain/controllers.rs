@@ -1,11 +1,14 @@
 //! Sets up the in-process controllers (`--controllers` and `--simulate-nodes`).
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
 use apimachinery::Str;
 use arc_swap::ArcSwap;
-use controllers::{Authorities, AuthorityFiles, ControllerOptions, PipelineSlot, framework::Framework};
+use controllers::{
+    Authorities, AuthorityFiles, ControllerOptions, PipelineSlot,
+    framework::{Backlog, Framework},
+};
 use generic_server::{table::ResourceTable, tasks::Task};
 use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers};
@@ -18,7 +21,7 @@ pub(super) fn controllers(
     pki: &Pki,
     (listers, definitions, tables): (&Listers, &Arc<Lister>, Vec<Arc<ArcSwap<ResourceTable>>>),
     token_keys: KeySource,
-    metrics: &prometheus::Registry,
+    (metrics, backlog): (&prometheus::Registry, &OnceLock<Backlog>),
 ) -> Result<(Vec<Task>, PipelineSlot)> {
     let pipeline_slot = PipelineSlot::default();
     let settings = &config.controllers;
@@ -41,6 +44,7 @@ pub(super) fn controllers(
         authorities,
     };
     let framework = Framework::new(options, Some(&token_keys), &root_ca);
+    backlog.get_or_init(|| framework.backlog());
     let (tasks, leadership) = framework.selected().unzip();
     let mut tasks = tasks.unwrap_or_default();
     match simulated_nodes {

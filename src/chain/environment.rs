@@ -1,11 +1,13 @@
 //! What a server gets from the program that runs it, and how `check` makes a dry run of a start.
 
 use std::{
+    net::TcpListener,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use anyhow::{Error, Result, anyhow, ensure};
+use controllers::framework::Backlog;
 use rustix::fs::{Access, access};
 use storage::embedded::{FileSystem as _, LocalFiles};
 
@@ -22,8 +24,12 @@ const NEARLY_FULL: u64 = 12 << 20;
 pub(crate) struct Environment {
     /// Whether the data directory ends with the server, so that nothing has to reach the disk.
     pub(crate) is_disposable: bool,
+    /// The listening socket, if the service manager has passed one.
+    pub(crate) socket: Option<TcpListener>,
     /// The tables that the server fills.
     pub(crate) tables: ServerTables,
+    /// The work queues of its controllers, if it has any.
+    pub(crate) backlog: OnceLock<Backlog>,
     /// The requests that it refuses, with `--record-refusals`.
     pub(crate) refusals: Arc<RefusalLog>,
     /// What takes the answers of admission, in a control plane that checks manifests.

@@ -72,7 +72,7 @@ impl Assembly<'_> {
             self.pki,
             (storage.stores.embedded.clone(), storage.backing.encryption.clone()),
             self.metrics.registry(),
-            (&server.ready, self.lifecycle.requested()),
+            (&server.ready, self.lifecycle),
         )
     }
 }

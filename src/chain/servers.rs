@@ -107,7 +107,8 @@ impl Assembly<'_> {
         keys: KeySource,
     ) -> Result<(Vec<Task>, PipelineSlot)> {
         let sources = (&storage.listers, extensions.definitions.lister(), self.tables.all());
-        let built = controllers(self.config, self.pki, sources, keys, self.metrics.registry());
+        let built =
+            controllers(self.config, self.pki, sources, keys, (self.metrics.registry(), &self.environment.backlog));
         Ok(self.environment.step(built)?.unwrap_or_default())
     }
 }

@@ -13,6 +13,7 @@ mod early_log;
 mod egress;
 mod features;
 mod identity_providers;
+mod idle;
 mod logging;
 mod manifests;
 mod metrics;
@@ -165,6 +166,7 @@ impl Config {
         values::check_data_dir(&data_dir, &mut findings);
         let requests = Requests::from_flags(flags, &mut findings);
         let serving = Serving::from_flags(flags, &requests, &mut findings);
+        idle::validate(flags, &mut findings);
         let versions = compatibility::versions(flags, &mut findings);
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);

@@ -92,6 +92,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Ours, "backup-dir", String, "", Used, "Directory for scheduled backups of the embedded store, certificates and keys. Unset: no scheduled backups."),
     row(Ours, "backup-interval", Duration, "12h0m0s", Used, "Time between scheduled backups."),
     row(Ours, "backup-retention", Int, "5", Used, "Number of scheduled backups to keep. Older ones are deleted after a successful backup."),
+    row(Ours, "idle-exit", Duration, "", Used, "Exit once no client has been connected for this long and the controllers have nothing to do. With socket activation, the next connection starts the server again. Only for the embedded store. Unset: never."),
     // Generic
     row(Generic, "advertise-address", Ip, "", Used, "IP address that the server publishes to the cluster in the kubernetes Service's endpoints. If unset, --bind-address or else the address of the host's default route."),
     row(Generic, "cors-allowed-origins", Strings, "", Used, "Regular expressions for the origins that may send cross-origin requests. If empty, CORS is disabled."),

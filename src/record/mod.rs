@@ -26,7 +26,7 @@ pub(crate) const RECORD: &str = "flags.json";
 pub(crate) const ENCRYPTION: &str = "encryption-provider-config";
 
 /// The flags that say nothing about a directory that exists.
-const UNRECORDED: [&str; 3] = ["data-dir", "from-snapshot", "help"];
+const UNRECORDED: [&str; 4] = ["data-dir", "from-snapshot", "help", "idle-exit"];
 /// The flags that select etcd, and those that cannot be combined with them. A `*` matches any text.
 const FOR_ETCD: &str = "etcd-servers*";
 const FOR_EMBEDDED: [&str; 2] = ["history", "backup-*"];

@@ -40,6 +40,7 @@ use super::{
     long_target,
     refuse::{MAX_HEADER_BYTES, MAX_HEADERS, refuse, too_many_headers},
     turn::Turns,
+    usage::Hold,
 };
 use crate::{
     Body,
@@ -177,12 +178,12 @@ pub async fn serve<S, F>(
     let strangers = Arc::new(UnauthenticatedConnections::default());
     let accept = async || {
         tokio::select! {
-            accepted = listener.accept() => Some(accepted),
+            accepted = lifecycle.usage().admit(listener.accept()) => Some(accepted),
             () = strangers.let_in() => None,
         }
     };
     let stop = lifecycle.stopped_listening();
-    while let Some(Some((stream, remote))) = stop.run_until_cancelled(accept()).await {
+    while let Some(Some(((stream, remote), hold))) = stop.run_until_cancelled(accept()).await {
         let server = Arc::clone(&server);
         let tls = tls.config(stream.local_addr().ok().map(|local| local.ip().to_canonical()));
         let guard = lifecycle.track_connection();
@@ -200,7 +201,7 @@ pub async fn serve<S, F>(
             let guest = visit.guest();
             let close = server.lifecycle.close_connections().clone();
             // Boxed because the future is large and many connections may be queued.
-            let connection = Box::pin(handle(server, tls, stream, (remote, guest.clone())));
+            let connection = Box::pin(handle(server, tls, stream, (remote, guest.clone(), hold)));
             tokio::select! {
                 biased;
                 ended = close.run_until_cancelled(connection) => {
@@ -232,7 +233,7 @@ async fn handle<S, F>(
     server: Arc<Server<S>>,
     tls: Arc<ServerConfig>,
     stream: TcpStream,
-    (remote, guest): (SocketAddr, Guest),
+    (remote, guest, hold): (SocketAddr, Guest, Hold),
 ) -> Result<(), ConnectionError>
 where
     S: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
@@ -270,7 +271,7 @@ where
         http2: session.alpn_protocol() == Some(b"h2"),
         guest: Some(guest),
     });
-    if peer.http2 { speak_http2(server, stream, peer).await } else { speak_http1(server, stream, peer).await }
+    if peer.http2 { speak_http2(server, stream, peer).await } else { speak_http1(server, stream, peer, hold).await }
 }
 
 /// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
@@ -356,7 +357,12 @@ where
     }
 }
 
-async fn speak_http1<S, F>(server: Arc<Server<S>>, stream: Secured, peer: Peer) -> Result<(), ConnectionError>
+async fn speak_http1<S, F>(
+    server: Arc<Server<S>>,
+    stream: Secured,
+    peer: Peer,
+    hold: Hold,
+) -> Result<(), ConnectionError>
 where
     S: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
@@ -392,7 +398,7 @@ where
             Ok::<_, Infallible>(response)
         })
     });
-    let stream = TokioIo::new(Heads::new(stream, Arc::clone(&usage)));
+    let stream = TokioIo::new(Heads::new(stream, Arc::clone(&usage)).holding(hold));
     let mut connection = pin!(http.serve_connection(stream, service).with_upgrades());
     let mut told = None;
     let closing = || async {

@@ -11,7 +11,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{long_target::RequestLine, target::FirstLine};
+use super::{long_target::RequestLine, target::FirstLine, usage::Hold};
 use crate::activity::Activity;
 
 /// The number of request head bytes retained to diagnose errors.
@@ -34,12 +34,29 @@ pub(super) struct Heads<S> {
     rest: Vec<u8>,
     /// The response that replaces hyper's, and the number of bytes sent.
     refusal: Option<(Vec<u8>, usize)>,
+    /// It is kept here because an upgraded stream outlives the task of its connection.
+    _hold: Option<Hold>,
 }
 
 impl<S> Heads<S> {
     pub(super) fn new(stream: S, usage: Arc<Activity>) -> Self {
         let (line, long_line, position) = Default::default();
-        Heads { stream, usage, head: Vec::new(), line, long_line, position, rest: Vec::new(), refusal: None }
+        Heads {
+            stream,
+            usage,
+            head: Vec::new(),
+            line,
+            long_line,
+            position,
+            rest: Vec::new(),
+            refusal: None,
+            _hold: None,
+        }
+    }
+
+    /// Keeps a client's hold for as long as the stream is open.
+    pub(super) fn holding(self, hold: Hold) -> Self {
+        Heads { _hold: Some(hold), ..self }
     }
 }
 

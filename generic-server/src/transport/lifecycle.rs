@@ -20,6 +20,8 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
+use super::usage::Usage;
+
 /// The grace period for a connection that is still busy after its streams were signaled to end.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
@@ -60,6 +62,7 @@ struct Inner {
     close_connections: CancellationToken,
     requests: TaskTracker,
     connections: TaskTracker,
+    usage: Usage,
     /// The number of streams that have been assigned a termination time.
     ended: AtomicU64,
 }
@@ -77,6 +80,7 @@ impl Lifecycle {
             close_connections: CancellationToken::new(),
             requests: TaskTracker::new(),
             connections: TaskTracker::new(),
+            usage: Usage::new(),
             ended: AtomicU64::new(0),
         }))
     }
@@ -143,6 +147,12 @@ impl Lifecycle {
     /// Returns the number of open connections.
     pub fn open_connections(&self) -> usize {
         self.0.connections.len()
+    }
+
+    /// Returns whether and since when the server is without clients.
+    #[doc(hidden)]
+    pub fn usage(&self) -> &Usage {
+        &self.0.usage
     }
 
     /// Requests shutdown, as the first signal does.

@@ -64,6 +64,19 @@ impl Listener {
         Ok(Self { inner, local })
     }
 
+    /// Takes over a socket that already listens, such as one from systemd. Must be called inside the runtime.
+    ///
+    /// # Errors
+    /// The socket is a connection, or the OS refuses it.
+    pub fn from_std(socket: std::net::TcpListener) -> io::Result<Self> {
+        if socket2::SockRef::from(&socket).peer_addr().is_ok() {
+            return Err(io::Error::other("it is a connection, not a listening socket"));
+        }
+        socket.set_nonblocking(true)?;
+        let local = socket.local_addr()?;
+        Ok(Self { inner: TcpListener::from_std(socket)?, local })
+    }
+
     /// Returns the bound address, including the assigned port.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
@@ -109,6 +122,15 @@ mod tests {
         let client = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.expect("connects");
         let (_stream, remote) = listener.accept().await;
         assert_eq!(remote, client.local_addr().expect("an address"));
+    }
+
+    #[tokio::test]
+    async fn only_a_listening_socket_is_taken_over() {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("binds");
+        let early = std::net::TcpStream::connect(socket.local_addr().expect("an address")).expect("connects");
+        let (_stream, remote) = Listener::from_std(socket).expect("it listens").accept().await;
+        assert_eq!(remote, early.local_addr().expect("an address"));
+        assert!(Listener::from_std(std::os::fd::OwnedFd::from(early).into()).is_err());
     }
 
     #[tokio::test]

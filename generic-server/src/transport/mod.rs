@@ -4,7 +4,8 @@
 //! `listener` accepts connections, `tls` configures their encryption, and `connection` serves HTTP/1.1 or HTTP/2 and
 //! calls the service. `refuse` and `head` reject malformed requests, while `target`, `long_target` and `frames` let
 //! unusual ones through. `turn` runs HTTP/2 requests, `interim` tells them to continue, and `gather` batches their
-//! writes. `activity` decides when to close a connection, and `lifecycle` coordinates shutdown.
+//! writes. `activity` decides when to close a connection, `usage` whether there are any, and `lifecycle` coordinates
+//! shutdown.
 
 mod connection;
 mod frames;
@@ -19,6 +20,7 @@ mod refuse;
 mod target;
 mod tls;
 mod turn;
+mod usage;
 
 pub(crate) use connection::HANDSHAKE_ERRORS;
 pub use connection::{ConnectionOptions, Lasting, Memo, Peer, PeerInfo, serve};
@@ -26,3 +28,5 @@ pub use lifecycle::{Lifecycle, ShutdownOptions};
 pub use listener::{BindOptions, Listener};
 pub(crate) use long_target::LongTarget;
 pub use tls::{CertificateFiles, CipherSuiteError, SniCertificate, Tls, TlsError, TlsOptions, known_cipher_suites};
+#[doc(hidden)]
+pub use usage::{Hold, Usage};

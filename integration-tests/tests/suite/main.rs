@@ -37,6 +37,7 @@ mod go_clients;
 mod health;
 mod helm;
 mod history;
+mod idle_exit;
 mod killed_deletions;
 mod kopf;
 mod kube_rs;

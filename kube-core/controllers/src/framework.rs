@@ -17,7 +17,7 @@ pub use crate::{
     names::Work,
     ready::Ready,
     term::Leadership,
-    workqueue::{Backoff, Key as QueueKey, Metrics, Outcome, Queue},
+    workqueue::{Backlog, Backoff, Key as QueueKey, Metrics, Outcome, Queue},
 };
 use crate::{
     families::Families,
@@ -74,6 +74,11 @@ impl Framework {
         let selected = NAMES.iter().filter(|known| self.selection.has(known.name) && can_run(known.name));
         let tasks = selected.map(|known| self.controller(known.name, known.account, &leadership, known.work));
         Some((std::iter::once(election).chain(tasks).collect(), leadership))
+    }
+
+    /// Returns the work queues of all controllers that this framework makes.
+    pub fn backlog(&self) -> Backlog {
+        self.shared.metrics.backlog()
     }
 
     /// Builds the task of an election, and the handle to its result.

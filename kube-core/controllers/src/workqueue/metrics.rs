@@ -1,10 +1,6 @@
 //! Metrics of work queues, under client-go's names.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
-};
+use std::sync::Weak;
 
 use prometheus::{
     GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -12,10 +8,7 @@ use prometheus::{
     proto::MetricFamily,
 };
 
-/// A source for the total and longest duration of work in progress.
-pub(super) trait Unfinished: Send + Sync {
-    fn unfinished(&self) -> (Duration, Duration);
-}
+use super::backlog::{Backlog, Unfinished};
 
 /// The metric families, shared between clones.
 #[derive(Clone)]
@@ -42,7 +35,7 @@ pub(super) struct OfQueue {
 struct Running {
     unfinished: GaugeVec,
     longest: GaugeVec,
-    queues: Arc<Mutex<HashMap<&'static str, Weak<dyn Unfinished>>>>,
+    backlog: Backlog,
 }
 
 impl Metrics {
@@ -72,7 +65,7 @@ impl Metrics {
                     "workqueue_longest_running_processor_seconds",
                     "For how many seconds the longest work has been going on.",
                 ),
-                queues: Arc::default(),
+                backlog: Backlog::default(),
             },
         };
         let families: [Box<dyn Collector>; 6] = [
@@ -89,9 +82,14 @@ impl Metrics {
         metrics
     }
 
+    /// Returns the queues that are measured.
+    pub(crate) fn backlog(&self) -> Backlog {
+        self.running.backlog.clone()
+    }
+
     /// Returns the metrics for a queue.
     pub(super) fn queue(&self, name: &'static str, queue: Weak<dyn Unfinished>) -> OfQueue {
-        self.running.queues.lock().unwrap_or_else(PoisonError::into_inner).insert(name, queue);
+        self.running.backlog.queues().insert(name, queue);
         let name = &[name];
         OfQueue {
             depth: self.depth.with_label_values(name),
@@ -109,7 +107,7 @@ impl Collector for Running {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        for (name, queue) in self.queues.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for (name, queue) in self.backlog.queues().iter() {
             let (sum, longest) = queue.upgrade().map(|queue| queue.unfinished()).unwrap_or_default();
             self.unfinished.with_label_values(&[*name]).set(sum.as_secs_f64());
             self.longest.with_label_values(&[*name]).set(longest.as_secs_f64());

@@ -1,6 +1,7 @@
 //! A keyed work queue. Each key is queued at most once and processed by one worker at a time; failures are retried with
 //! increasing backoff.
 
+mod backlog;
 mod metrics;
 mod state;
 
@@ -14,8 +15,10 @@ use std::{
 };
 
 use apimachinery::meta::status::Status;
+pub use backlog::Backlog;
+use backlog::Unfinished;
 pub use metrics::Metrics;
-use metrics::{OfQueue, Unfinished};
+use metrics::OfQueue;
 pub use state::Backoff;
 use state::State;
 use tokio::{
@@ -58,6 +61,10 @@ impl<K> Clone for Queue<K> {
 impl<K: Key> Unfinished for Inner<K> {
     fn unfinished(&self) -> (Duration, Duration) {
         self.lock().unfinished(Instant::now())
+    }
+
+    fn has_work_before(&self, horizon: Instant) -> bool {
+        self.lock().has_work_before(horizon)
     }
 }
 

@@ -154,6 +154,11 @@ impl<K: Clone + Eq + Hash> State<K> {
         times.fold(Default::default(), |(sum, longest), time| (sum + time, longest.max(time)))
     }
 
+    /// Returns whether a key is queued or in progress, or is delayed until no later than `horizon`.
+    pub(super) fn has_work_before(&self, horizon: Instant) -> bool {
+        !self.dirty.is_empty() || !self.processing.is_empty() || self.next_due().is_some_and(|due| due <= horizon)
+    }
+
     /// Returns whether no key is queued, delayed or in progress.
     #[cfg(test)]
     pub(super) fn is_idle(&self) -> bool {
@@ -219,6 +224,20 @@ mod tests {
         s.done(&"a", at(2));
         assert_eq!(s.add_due(at(20)), 0);
         assert!(s.is_idle());
+    }
+
+    #[test]
+    fn distant_keys_are_no_work() {
+        let (mut s, now) = state();
+        let at = |seconds| now + Duration::from_secs(seconds);
+        s.add_at("a", at(5));
+        assert!(s.has_work_before(at(5)) && !s.has_work_before(at(4)));
+        s.add("b", now);
+        assert!(s.has_work_before(now));
+        s.take(now);
+        assert!(s.has_work_before(now));
+        s.done(&"b", now);
+        assert!(!s.has_work_before(now));
     }
 
     #[test]
