@@ -18,6 +18,7 @@ bench cluster [PART...]    Compares this server, embedded and on etcd, with the 
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
+                             sleep
 bench simulation [PART...] Compares simulated nodes with the stock control plane. By default, all parts:
                              helm deployment growth
 bench validate [PART...]   Measures `kube-apiserver validate` on --count documents [10000], and on a tenth of them.
@@ -32,8 +33,8 @@ bench in-process           Compares control planes in one process with server pr
   --nodes N            [100; scale: 5000]
   --pods N             [1000; scale: 150000]
   --seconds S          The length of a measurement [1.5; scale: 900; standalone: 30]
-  --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects
-                       or starts
+  --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
+                       starts or control planes
   --in-flight N        Concurrent requests [16]
   --out DIR            Where charts go [.]
 run:

@@ -19,11 +19,16 @@ pub(crate) struct Process {
 impl Process {
     /// Starts a command, with its output in `log` or else on the terminal.
     pub(crate) fn spawn(command: &mut Command, log: Option<&Path>) -> Result<Self> {
+        Self::spawn_with_input(command.stdin(Stdio::null()), log)
+    }
+
+    /// Like [`Self::spawn`], for a command that has its standard input.
+    pub(crate) fn spawn_with_input(command: &mut Command, log: Option<&Path>) -> Result<Self> {
         if let Some(log) = log {
             let file = File::create(log)?;
             command.stdout(file.try_clone()?).stderr(file);
         }
-        let child = command.stdin(Stdio::null()).spawn();
+        let child = command.spawn();
         let child = child.with_context(|| format!("cannot start {}", command.get_program().display()))?;
         Ok(Process { child, log: log.map(Path::to_owned) })
     }
@@ -60,6 +65,14 @@ impl Process {
         }
     }
 
+    /// Returns whether the process has exited. Fails if it has failed.
+    pub(crate) fn has_finished(&mut self) -> Result<bool> {
+        match self.child.try_wait()? {
+            Some(status) if !status.success() => bail!("the process ended with {status}:\n{}", self.log_tail()),
+            status => Ok(status.is_some()),
+        }
+    }
+
     pub(crate) fn log_tail(&self) -> String {
         let log = self.log.as_ref().and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
@@ -84,7 +97,15 @@ impl Process {
 
 /// Returns a field of a process's `/proc/PID/status`, in MiB.
 pub(crate) fn memory(pid: u32, field: &str) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    mebibytes(&fs::read_to_string(format!("/proc/{pid}/status"))?, field)
+}
+
+/// Returns a process's resident memory in MiB, with each shared page divided among the processes that map it.
+pub(crate) fn proportional_memory(pid: u32) -> Result<f64> {
+    mebibytes(&fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?, "Pss")
+}
+
+fn mebibytes(status: &str, field: &str) -> Result<f64> {
     let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
     Ok(line.with_context(|| format!("no {field}"))?.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
 }

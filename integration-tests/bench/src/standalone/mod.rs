@@ -4,6 +4,7 @@ mod deletion;
 mod memory;
 mod requests;
 pub(crate) mod server;
+mod sleep;
 pub(crate) mod start;
 
 use anyhow::{Result, ensure};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{options::Options, report::Report};
 
-const PARTS: [&str; 12] = [
+const PARTS: [&str; 13] = [
     "start",
     "envtest",
     "idle",
@@ -24,6 +25,7 @@ const PARTS: [&str; 12] = [
     "crds",
     "watches",
     "requests",
+    "sleep",
 ];
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -48,6 +50,7 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
             "history" => memory::history(target, count(20_000)).await,
             "crds" => memory::definitions(target, count(200)).await,
             "watches" => memory::watches(target, count(2000)).await,
+            "sleep" => sleep::run(target, count(100)).await,
             _ => requests::run(target).await,
         };
         report.check(part, result);

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Prints the median and the longest of some times, and returns the median in milliseconds.
-fn print(what: &str, times: impl IntoIterator<Item = Duration>) -> f64 {
+pub(super) fn print(what: &str, times: impl IntoIterator<Item = Duration>) -> f64 {
     let millis: Vec<f64> = times.into_iter().map(|time| time.as_secs_f64() * 1e3).collect();
     let (count, longest, median) = (millis.len(), millis.iter().copied().reduce(f64::max), median(millis));
     println!("{what}: median {} ms, longest {} ms, of {count}", figure(median), figure(longest));
