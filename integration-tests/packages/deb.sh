@@ -42,7 +42,7 @@ upgrade() {
 purge() {
     inside dpkg --remove kube-apiserver
     [ "$(service_property ActiveState)" = inactive ]
-    inside dpkg --purge kube-apiserver | grep 'Keeping the objects and keys'
+    inside dpkg --purge kube-apiserver | grep 'Keeping the objects and keys in /var/lib/kube-apiserver\.'
     inside dpkg --install /package.deb
     kubectl get configmap kept
     inside dpkg --purge kube-apiserver
@@ -98,6 +98,7 @@ check_deb() {
     new_installation
     tour_in "$PWD/root" /usr/bin/kube-apiserver
     upgrade
+    instances
     purge
     over_dynamic_user
     from_tarball
