@@ -188,7 +188,7 @@ impl Run {
                 match self.message(rule, &plain) {
                     Ok(message) => self.findings.push(found(failed(rule, new, message, at))),
                     Err(why) => {
-                        self.findings.push(found(FieldError::invalid(below(at, &rule.field_path), kind, why)));
+                        self.findings.push(found(FieldError::invalid(reported_at(rule, at), kind, why)));
                         return Err(Stop);
                     }
                 }
@@ -275,7 +275,15 @@ fn failed(rule: &Rule, value: &Value, message: Option<String>, at: &Path<'_>) ->
         _ if !rule.field_path.is_empty() => BadValue::Omitted,
         scalar => BadValue::from(scalar),
     };
-    FieldError::new(kind, below(at, &rule.field_path), shown, detail)
+    FieldError::new(kind, reported_at(rule, at), shown, detail)
+}
+
+/// Returns the path of a rule's error. Upstream appends `fieldPath` as one name, so a leading key reads `spec.map.[a]`.
+fn reported_at(rule: &Rule, at: &Path<'_>) -> String {
+    match rule.field_path.is_empty() {
+        true => at.to_string(),
+        false => at.field(&below(&Path::ROOT, &rule.field_path)).to_string(),
+    }
 }
 
 fn below(at: &Path<'_>, steps: &[Segment]) -> String {

@@ -1,7 +1,6 @@
 //! Address formats: email, hostname, IP, CIDR and MAC.
 
 use std::{
-    cmp::Ordering,
     net::{Ipv4Addr, Ipv6Addr},
     sync::LazyLock,
 };
@@ -53,8 +52,7 @@ pub(super) fn is_mac(text: &str) -> bool {
 }
 
 /// Returns whether this is a hostname: labels of letters, digits and symbols of any script. The last of several labels
-/// needs at least two such characters and no consecutive or trailing dashes; a lone label allows one dash, after its
-/// first character.
+/// is two or more letters; a lone label allows one dash, after its first character.
 pub(super) fn is_hostname(text: &str) -> bool {
     if text.len() > 255 || text.split('.').any(|label| label.is_empty() || label.len() > 63) {
         return false;
@@ -68,31 +66,22 @@ pub(super) fn is_hostname(text: &str) -> bool {
     };
     let ends = |label: &str| label.starts_with(is_label_char) && label.ends_with(is_label_char);
     let parent = |label: &str| ends(label) && label.chars().all(|c| c == '-' || is_label_char(c));
-    let count = last.chars().filter(|c| *c != '-').count();
-    parents.split('.').all(parent)
-        && ends(last)
-        && count >= 2
-        && last.split('-').all(|part| !part.is_empty() && all(part))
+    parents.split('.').all(parent) && last.chars().count() >= 2 && last.chars().all(is_letter)
 }
 
 fn is_label_char(c: char) -> bool {
-    static OTHERS: LazyLock<ClassUnicode> = LazyLock::new(|| {
-        let mut letters = class::unicode("L").expect("a category");
-        letters.union(&class::unicode("S").expect("a category"));
-        letters
-    });
-    let found = |c: char| {
-        OTHERS.ranges().binary_search_by(|r| {
-            if r.end() < c {
-                Ordering::Less
-            } else if r.start() > c {
-                Ordering::Greater
-            } else {
-                Ordering::Equal
-            }
-        })
-    };
-    c.is_ascii_alphanumeric() || found(c).is_ok()
+    static SYMBOLS: LazyLock<ClassUnicode> = LazyLock::new(|| class::unicode("S").expect("a category"));
+    c.is_ascii_digit() || is_letter(c) || is_in(&SYMBOLS, c)
+}
+
+fn is_letter(c: char) -> bool {
+    static LETTERS: LazyLock<ClassUnicode> = LazyLock::new(|| class::unicode("L").expect("a category"));
+    c.is_ascii_alphabetic() || is_in(&LETTERS, c)
+}
+
+fn is_in(class: &ClassUnicode, c: char) -> bool {
+    let ranges = class.ranges();
+    ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
 }
 
 /// Returns whether this is an RFC 5322 address as Go's net/mail parses it: `a@b`, `"a b"@c`, `Name <a@b>`.
