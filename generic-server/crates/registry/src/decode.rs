@@ -209,7 +209,8 @@ impl Expected<'_> {
             _ => api_version,
         };
         // A Scale is a built-in type, whatever its parent resource.
-        if self.row.built_in || (self.gvk.kind != self.row.kind && (api_version.is_empty() || api_version == expected)) {
+        if self.row.built_in || (self.gvk.kind != self.row.kind && (api_version.is_empty() || api_version == expected))
+        {
             let older = OLDER.contains(&(api_version.as_str(), self.gvk.kind));
             let api_version = if api_version.is_empty() || older { expected.clone() } else { api_version };
             let kind = if kind.is_empty() { self.gvk.kind.to_owned() } else { kind };

@@ -285,6 +285,18 @@ impl<'a> Apply<'a> {
     }
 }
 
+/// Returns whether two objects differ at most in their managed fields.
+fn same_fields(one: &Value, other: &Value) -> bool {
+    fn same_except(one: Option<&Value>, other: Option<&Value>, except: &str) -> bool {
+        let (Some(Value::Object(one)), Some(Value::Object(other))) = (one, other) else { return false };
+        one.iter()
+            .filter(|(name, _)| name.as_str() != except)
+            .eq(other.iter().filter(|(name, _)| name.as_str() != except))
+    }
+    same_except(Some(one), Some(other), "metadata")
+        && same_except(one.get("metadata"), other.get("metadata"), "managedFields")
+}
+
 #[async_trait]
 impl Change for Apply<'_> {
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
@@ -308,6 +320,10 @@ impl Change for Apply<'_> {
         decode::check_namespace(&object, self.namespace, self.row.namespaced)?;
         decode::check_name(&object, self.name)?;
         let (row, kind) = (self.row, self.row.gvk());
+        // An apply that changes no field adds no defaults. The object lacks those that its storage version prunes.
+        if !row.built_in && current.is_some_and(|current| same_fields(current, &object)) {
+            return Ok(Some(object));
+        }
         let mut problems = Vec::new();
         let object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
