@@ -168,7 +168,13 @@ impl OrderedList<'_> {
         if before.is_empty() && none.is_empty() {
             return Err(PatchError::Internal("no elements in any of the given slices".into()));
         }
-        of_objects(before, none)?;
+        if of_objects(before, none)?
+            && key.is_none()
+            && merged.is_empty()
+            && let Some(first) = before.first()
+        {
+            return Err(no_merge_key(first, ""));
+        }
         arrange(merged, &wanted, &Places::of(before, key)?, key).map(Some)
     }
 
