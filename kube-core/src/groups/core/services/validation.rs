@@ -117,7 +117,8 @@ fn by_type(spec: &Field<'_>, service: Service<'_>, errors: &mut Errors) {
         "ExternalName" => {
             for member in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
                 let field = spec.at(member);
-                if !field.is_empty() {
+                // The policy is a pointer upstream, so an empty one is set.
+                if !field.is_empty() || field.value().as_str().is_some() {
                     field.forbidden(NOT_FOR_EXTERNAL, errors);
                 }
             }

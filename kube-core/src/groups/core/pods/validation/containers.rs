@@ -80,8 +80,10 @@ pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut 
         }
         for member in FORBIDDEN_IN_EPHEMERAL {
             let held = container.at(member);
-            // Go holds resources by value, so empty resources count as unset.
-            if held.is_set() && !(*member == "resources" && held.is_empty()) {
+            // Go holds resources by value, and drops even an empty list of rules while their gate is off.
+            let may_be_empty =
+                *member == "resources" || (*member == "restartPolicyRules" && !errors.has("ContainerRestartRules"));
+            if held.is_set() && !(may_be_empty && held.is_empty()) {
                 held.forbidden(NOT_IN_EPHEMERAL, errors);
             }
         }
