@@ -169,4 +169,8 @@ def _unnamed(value: Json) -> Json:
 def _with_generated_name(body: Any) -> Any:
     """Ends `generateName` with the text by which the random suffix is recognized."""
     prefix = at(body, ("metadata", "generateName"))
-    return put(body, ("metadata", "generateName"), f"{prefix[:40]}gen-") if prefix and isinstance(prefix, str) else body
+    if not (prefix and isinstance(prefix, str)):
+        return body
+    # Servers cut the prefix by bytes.
+    start = prefix.encode(errors="replace")[:40].decode(errors="ignore")
+    return put(body, ("metadata", "generateName"), f"{start}gen-")
