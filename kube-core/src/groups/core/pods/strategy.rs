@@ -57,14 +57,6 @@ fn create(cx: &WriteContext<'_>, pod: &mut Value) {
     if let Some(spec) = pod.get_mut("spec") {
         defaults::service_account(spec);
     }
-    drop_empty_overhead(new, &["spec", "overhead"]);
-}
-
-/// Drops an empty overhead, which decoding keeps for admission, so that it is no change to an immutable spec.
-pub(crate) fn drop_empty_overhead(object: &mut Value, path: &[&str]) {
-    if object.at(path).is_some_and(|overhead| is_empty(Some(overhead))) {
-        object.remove_at(path);
-    }
 }
 
 /// Returns the initial condition for a pod with scheduling gates.
@@ -83,10 +75,18 @@ fn gated(pod: &Value) -> Option<Value> {
     })
 }
 
-/// Keeps the two names of the service account in step.
+/// Keeps the two names of the service account in step, and drops an empty overhead.
 fn update(_cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
     if let Some(spec) = new.get_mut("spec") {
         defaults::service_account(spec);
+    }
+    drop_empty_overhead(new, &["spec", "overhead"]);
+}
+
+/// Drops an empty overhead, which decoding keeps for admission, so that it is no change to an immutable spec.
+pub(crate) fn drop_empty_overhead(object: &mut Value, path: &[&str]) {
+    if object.at(path).is_some_and(|overhead| is_empty(Some(overhead))) {
+        object.remove_at(path);
     }
 }
 
