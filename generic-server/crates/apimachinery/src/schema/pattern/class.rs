@@ -14,24 +14,19 @@ pub(super) fn any() -> ClassUnicode {
 
 const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
 
-/// Returns the ASCII-only class for `\d`, `\s`, `\w` or their negations.
+/// Returns the ASCII-only class for `\d`, `\s` or `\w`.
 pub(super) fn perl(letter: char) -> Option<ClassUnicode> {
-    let mut class = match letter.to_ascii_lowercase() {
+    Some(match letter {
         'd' => ranges(&[('0', '9')]),
         's' => ranges(&[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')]),
         'w' => ranges(WORD),
         _ => return None,
-    };
-    if letter.is_ascii_uppercase() {
-        class.negate();
-    }
-    Some(class)
+    })
 }
 
-/// Returns a POSIX class such as `[:alpha:]`; a leading `^` negates it.
+/// Returns a POSIX class such as `[:alpha:]`.
 pub(super) fn posix(name: &str) -> Option<ClassUnicode> {
-    let plain = name.strip_prefix('^');
-    let mut class = ranges(match plain.unwrap_or(name) {
+    Some(ranges(match name {
         "alnum" => &[('0', '9'), ('A', 'Z'), ('a', 'z')],
         "alpha" => &[('A', 'Z'), ('a', 'z')],
         "ascii" => &[('\0', '\x7f')],
@@ -47,26 +42,29 @@ pub(super) fn posix(name: &str) -> Option<ClassUnicode> {
         "word" => WORD,
         "xdigit" => &[('0', '9'), ('A', 'F'), ('a', 'f')],
         _ => return None,
-    });
-    if plain.is_some() {
-        class.negate();
-    }
-    Some(class)
+    }))
 }
 
-/// Returns the class for `\p{Name}`: a category or script in Unicode's spelling, or `Any` for all characters.
+/// Returns the class for `\p{Name}`: a category, a script, `Any`, `ASCII` or `Assigned`. Case, spaces, hyphens and
+/// underscores do not matter. Differs: Unicode's binary properties and the short names of scripts are known too.
 pub(in crate::schema) fn unicode(name: &str) -> Option<ClassUnicode> {
-    if name == "Any" {
-        return Some(any());
-    }
-    let spelt =
-        name.starts_with(|c: char| c.is_ascii_uppercase()) && name.chars().all(|c| c.is_ascii_alphabetic() || c == '_');
-    if !spelt {
+    let name = name.replace([' ', '-', '_'], "").to_ascii_lowercase();
+    if !name.bytes().all(|byte| byte.is_ascii_alphabetic()) {
         return None;
     }
-    let hir = regex_syntax::parse(&format!(r"\p{{{name}}}")).ok()?;
-    match hir.into_kind() {
+    if matches!(name.as_str(), "cs" | "surrogate") {
+        return Some(ClassUnicode::empty());
+    }
+    match regex_syntax::parse(&format!(r"\p{{{name}}}")).ok()?.into_kind() {
         HirKind::Class(Class::Unicode(class)) => Some(class),
+        // Some categories have only one character.
+        HirKind::Literal(literal) => str::from_utf8(&literal.0).ok()?.chars().next().map(|c| ranges(&[(c, c)])),
         _ => None,
     }
+}
+
+/// Returns the characters in an inclusive range of code points. Surrogates occur in no text, and are left out.
+pub(super) fn code_points(low: u32, high: u32) -> ClassUnicode {
+    let (low, high) = (char::from_u32(low).unwrap_or('\u{e000}'), char::from_u32(high).unwrap_or('\u{d7ff}'));
+    ClassUnicode::new((low <= high).then(|| ClassUnicodeRange::new(low, high)))
 }

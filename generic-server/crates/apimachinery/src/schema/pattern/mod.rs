@@ -126,6 +126,11 @@ mod tests {
         check("^[^a]$", &["\n", "b"], &["a"]);
         check("(?P<a>x)(?P<a>y)", &["xy"], &[]);
         check("^(?U)a+?$", &["aaa"], &["b"]);
+        check(r"^\pl\p{uppercase letter}\p{GREEK}\p{ascii}\p{any}$", &["éAα-\n"], &["éaα-\n", "éAαé\n"]);
+        check(r"^\p{Zl}\P{Zp}$", &["\u{2028}a"], &["\u{2028}\u{2029}"]);
+        check(r"(?i)^\W[[:^alpha:]]$", &["-1"], &["k1", "-s"]);
+        check(r"^[^\x{D800}-\x{DFFF}]\P{Cs}$|\x{D800}", &["\u{d7ff}\u{e000}"], &["a"]);
+        check(r"^[a-\x{D900}]$", &["\u{d7ff}"], &["\u{e000}"]);
     }
 
     #[test]
@@ -154,5 +159,11 @@ mod tests {
         check("(?=a)", "invalid or unsupported Perl syntax: `(?=`");
         check("(?x)a", "invalid or unsupported Perl syntax: `(?x`");
         check("(?P<n", "invalid named capture: `(?P<n`");
+        check("(?<=a)", "invalid named capture: `(?<=a)`");
+        check("(?<", "invalid or unsupported Perl syntax: `(?<`");
+        check("(?i", "invalid or unsupported Perl syntax: `(?i`");
+        check(r"\x{g}", r"invalid escape sequence: `\x{g`");
+        check(r"\x{110000}", r"invalid escape sequence: `\x{110000`");
+        check(r"\p{}", r"invalid character class range: `\p{}`");
     }
 }

@@ -1,6 +1,6 @@
 //! Parses Go regular expressions (package regexp, with the flags of regexp.Compile) into regex-syntax's HIR.
 
-use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, Look, Repetition};
+use regex_syntax::hir::{Capture, Class, ClassUnicode, Hir, Look, Repetition};
 
 use super::{RegexError, class};
 
@@ -203,15 +203,22 @@ impl<'a> Parser<'a> {
         class
     }
 
+    /// Applies the flags to a named class. Case is folded first, or `(?i)\W` would match `k` by way of the Kelvin sign.
+    fn signed(&self, class: ClassUnicode, is_negated: bool) -> ClassUnicode {
+        let mut class = self.folded(class);
+        if is_negated {
+            class.negate();
+        }
+        class
+    }
+
     fn group(&mut self) -> Result<Option<Node>> {
         let flags = self.flags;
         let before = self.rest;
         self.next();
         let mut captures = true;
         if self.rest.starts_with('?') {
-            if before.starts_with("(?P<")
-                || before.starts_with("(?<") && !before.starts_with("(?<=") && !before.starts_with("(?<!")
-            {
+            if ["(?P<", "(?<"].iter().any(|start| before.strip_prefix(start).is_some_and(|rest| !rest.is_empty())) {
                 self.group_name(before)?;
             } else {
                 captures = false;
@@ -266,8 +273,7 @@ impl<'a> Parser<'a> {
                     continue;
                 }
                 Some(end @ (':' | ')')) if set || any => return Ok(end == ')'),
-                None => return error("missing closing )", self.whole),
-                Some(_) => return error("invalid or unsupported Perl syntax", self.since(before)),
+                _ => return error("invalid or unsupported Perl syntax", self.since(before)),
             }
             any = true;
         }
@@ -288,8 +294,7 @@ impl<'a> Parser<'a> {
         if let Some(class) = self.escaped_class()? {
             return Ok(Hir::class(Class::Unicode(class)));
         }
-        let c = self.escaped_char()?;
-        Ok(self.literal(c))
+        Ok(char::from_u32(self.escaped_char()?).map_or_else(Hir::fail, |c| self.literal(c)))
     }
 
     /// Parses a class escape such as `\d` or `\p{…}`.
@@ -297,9 +302,9 @@ impl<'a> Parser<'a> {
         let before = self.rest;
         let mut chars = before[1..].chars();
         let Some(letter) = chars.next() else { return Ok(None) };
-        if let Some(class) = class::perl(letter) {
+        if let Some(class) = class::perl(letter.to_ascii_lowercase()) {
             self.rest = chars.as_str();
-            return Ok(Some(self.folded(class)));
+            return Ok(Some(self.signed(class, letter.is_ascii_uppercase())));
         }
         if letter != 'p' && letter != 'P' {
             return Ok(None);
@@ -317,14 +322,11 @@ impl<'a> Parser<'a> {
         let Some(class) = class::unicode(plain.unwrap_or(name)) else {
             return error("invalid character class range", self.since(before));
         };
-        let mut class = self.folded(class);
-        if (letter == 'P') != plain.is_some() {
-            class.negate();
-        }
-        Ok(Some(class))
+        Ok(Some(self.signed(class, (letter == 'P') != plain.is_some())))
     }
 
-    fn escaped_char(&mut self) -> Result<char> {
+    /// Parses the escape of one code point, which may be a surrogate.
+    fn escaped_char(&mut self) -> Result<u32> {
         let before = self.rest;
         self.next(); // the backslash
         let Some(c) = self.next() else { return error("trailing backslash at end of expression", "") };
@@ -340,7 +342,7 @@ impl<'a> Parser<'a> {
                 }
                 Some(code)
             }
-            'x' if self.eat("{") => self.hexadecimal().filter(|_| self.eat("}")),
+            'x' if self.eat("{") => self.hexadecimal(),
             'x' => {
                 let (high, low) = (digit(self.next(), 16), digit(self.next(), 16));
                 high.zip(low).map(|(h, l)| h * 16 + l)
@@ -354,17 +356,22 @@ impl<'a> Parser<'a> {
             c if c.is_ascii() && !c.is_ascii_alphanumeric() => Some(c.into()),
             _ => None,
         };
-        match code.and_then(char::from_u32) {
-            Some(c) => Ok(c),
+        match code {
+            Some(code) => Ok(code),
             None => error("invalid escape sequence", self.since(before)),
         }
     }
 
+    /// Parses digits and the closing brace, or stops after the first character that is wrong.
     fn hexadecimal(&mut self) -> Option<u32> {
-        let end = self.rest.find(|c: char| !c.is_ascii_hexdigit())?;
-        let code = u32::from_str_radix(self.rest.get(..end)?, 16).ok()?;
-        self.rest = &self.rest[end..];
-        Some(code)
+        let mut code = self.next()?.to_digit(16)?;
+        while code <= u32::from(char::MAX) {
+            match self.next()? {
+                '}' => return Some(code),
+                digit => code = code * 16 + digit.to_digit(16)?,
+            }
+        }
+        None
     }
 
     /// Parses `[…]`.
@@ -380,10 +387,12 @@ impl<'a> Parser<'a> {
                 && let Some(end) = self.rest[2..].find(":]")
             {
                 let text = &self.rest[..end + 4];
-                let Some(named) = class::posix(&text[2..end + 2]) else {
+                let name = &text[2..end + 2];
+                let plain = name.strip_prefix('^');
+                let Some(named) = class::posix(plain.unwrap_or(name)) else {
                     return error("invalid character class range", text);
                 };
-                class.union(&self.folded(named));
+                class.union(&self.signed(named, plain.is_some()));
                 self.rest = &self.rest[text.len()..];
                 continue;
             }
@@ -403,7 +412,7 @@ impl<'a> Parser<'a> {
                     return error("invalid character class range", self.since(range));
                 }
             }
-            class.union(&self.folded(ClassUnicode::new([ClassUnicodeRange::new(low, high)])));
+            class.union(&self.folded(class::code_points(low, high)));
         }
         self.next();
         if negated {
@@ -412,13 +421,13 @@ impl<'a> Parser<'a> {
         Ok(class)
     }
 
-    fn class_char(&mut self, class: &str) -> Result<char> {
+    fn class_char(&mut self, class: &str) -> Result<u32> {
         match self.peek() {
             None => error("missing closing ]", class),
             Some('\\') => self.escaped_char(),
             Some(c) => {
                 self.next();
-                Ok(c)
+                Ok(c.into())
             }
         }
     }
