@@ -13,12 +13,12 @@ pub(super) const MAX_REPORTED: usize = 10_000;
 /// decoding format (`spec.items[1].m`). Keeps `apiVersion`, `kind` and `metadata` at the root and in embedded
 /// resources. Copies nothing if nothing is removed.
 pub fn prune(schema: &Schema, value: &mut Value) -> Vec<String> {
-    run(Spec { schema: Some(schema), root: true }, value)
+    run(Spec { schema: Some(schema), root: true, is_open: false }, value)
 }
 
 /// Like [`prune`], for a value below the root, such as a schema default.
 pub fn prune_part(schema: &Schema, value: &mut Value) -> Vec<String> {
-    run(Spec { schema: Some(schema), root: false }, value)
+    run(Spec::part(Some(schema)), value)
 }
 
 fn run(spec: Spec<'_>, value: &mut Value) -> Vec<String> {
@@ -36,6 +36,8 @@ fn run(spec: Spec<'_>, value: &mut Value) -> Vec<String> {
 struct Spec<'a> {
     schema: Option<&'a Schema>,
     root: bool,
+    /// Whether this is an item of a list that preserves unknown fields, which it then does too.
+    is_open: bool,
 }
 
 /// How pruning treats a member.
@@ -49,7 +51,11 @@ enum Fate<'a> {
 
 impl<'a> Spec<'a> {
     fn part(schema: Option<&'a Schema>) -> Self {
-        Spec { schema, root: false }
+        Spec { schema, root: false, is_open: false }
+    }
+
+    fn preserves(self) -> bool {
+        self.is_open || self.schema.is_some_and(|schema| schema.preserve_unknown_fields)
     }
 
     fn fate(self, name: &str) -> Fate<'a> {
@@ -74,7 +80,7 @@ impl<'a> Spec<'a> {
         };
         match specified {
             Some(schema) => Fate::Prune(Spec::part(Some(schema))),
-            None if schema.preserve_unknown_fields => Fate::Keep,
+            None if self.preserves() => Fate::Keep,
             None => Fate::Remove,
         }
     }
@@ -82,8 +88,10 @@ impl<'a> Spec<'a> {
     /// Returns the spec for list items, or `None` if they are kept unchanged.
     fn items(self) -> Option<Spec<'a>> {
         match self.schema {
-            Some(Schema { shape: Shape::List(items), .. }) => Some(Spec::part(Some(items))),
-            Some(schema) if schema.preserve_unknown_fields => None,
+            Some(Schema { shape: Shape::List(items), .. }) => {
+                Some(Spec { is_open: self.preserves(), ..Spec::part(Some(items)) })
+            }
+            _ if self.preserves() => None,
             _ => Some(Spec::part(None)),
         }
     }
@@ -149,6 +157,8 @@ mod tests {
         "list":{"type":"array","items":{"type":"object","properties":{"a":{"type":"string"}}}},
         "map":{"type":"object","additionalProperties":{"type":"object","properties":{"a":{"type":"string"}}}},
         "any":{"type":"object","additionalProperties":true},
+        "rows":{"type":"array","x-kubernetes-preserve-unknown-fields":true,"items":{"type":"array",
+                "items":{"type":"object","properties":{"strict":{"type":"object"}}}}},
         "free":{"x-kubernetes-preserve-unknown-fields":true},
         "mixed":{"type":"object","x-kubernetes-preserve-unknown-fields":true,
                  "properties":{"strict":{"type":"object","properties":{"a":{"type":"string"}}}}},
@@ -170,6 +180,11 @@ mod tests {
             &["spec.list[1].m", "spec.map.k.b"],
         );
         check(r#"{"any":{"a":1,"b":{"c":1}}}"#, r#"{"any":{"a":1,"b":{}}}"#, &["spec.any.b.c"]);
+        check(
+            r#"{"rows":[[{"more":{"b":1},"strict":{"b":1}}]]}"#,
+            r#"{"rows":[[{"more":{"b":1},"strict":{}}]]}"#,
+            &["spec.rows[0][0].strict.b"],
+        );
         check(r#"{"free":[1,{"x":{"y":null}}]}"#, r#"{"free":[1,{"x":{"y":null}}]}"#, &[]);
         check(
             r#"{"mixed":{"strict":{"b":1},"more":{"strict":{"b":1}}}}"#,
