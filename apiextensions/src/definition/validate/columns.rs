@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use apimachinery::{
-    Map, Value,
+    Value,
     meta::field_error::{FieldError, collect, is_full},
     schema::structural,
     value::{Path, Segment},
@@ -88,7 +88,7 @@ const MAX_FIELDS: usize = 8;
 
 /// Validates selectableFields.
 pub(super) fn selectable_fields(fields: &Value, props: &Value, at: &Path<'_>) -> Vec<FieldError> {
-    let (schema, mut errors) = (structural::parse(&outline(props)), Vec::new());
+    let (schema, mut errors) = (structural::outline(props), Vec::new());
     let mut seen: HashSet<Vec<Segment>> = HashSet::new();
     for (i, field) in fields.as_array().unwrap_or_default().iter().enumerate() {
         if is_full(&errors) {
@@ -124,19 +124,6 @@ pub(super) fn selectable_fields(fields: &Value, props: &Value, at: &Path<'_>) ->
         errors.push(FieldError::too_many(at, seen.len(), MAX_FIELDS));
     }
     errors
-}
-
-/// Reduces a schema to its members. Upstream follows them whatever type their parent declares.
-fn outline(props: &Value) -> Value {
-    let mut members = Map::new();
-    if let Some(properties) = props.get("properties").and_then(Value::as_object) {
-        let outlined = properties.iter().map(|(name, schema)| (name.clone(), outline(schema)));
-        members.insert("properties", outlined.collect::<Map>());
-    }
-    if let Some(additional) = props.get("additionalProperties") {
-        members.insert("additionalProperties", outline(additional));
-    }
-    members.into()
 }
 
 /// Returns the type of a field as it is written, which an int-or-string may have too.

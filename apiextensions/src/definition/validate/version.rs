@@ -116,7 +116,10 @@ fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_
     };
     let Checked { mut errors, faulty, sound } = structural::check(props, &at, options);
     if sound {
-        errors.extend(cel_rules::definition_errors(&structural::parse(props), judged.kept, &faulty, &at));
+        errors.extend(match judged.kept {
+            true => cel_rules::definition_errors(&structural::parse(props), true, &faulty, &at),
+            false => cel_rules::declared_errors(props, &faulty, &at),
+        });
     }
     errors
 }

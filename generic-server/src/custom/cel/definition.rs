@@ -5,7 +5,10 @@ use std::sync::Arc;
 use apimachinery::{
     Value,
     meta::field_error::{BadValue, FieldError, is_full},
-    schema::{ListType, Schema, Shape, structural, structural::Faulty},
+    schema::{
+        ListType, Schema, Shape, structural,
+        structural::{Faulty, Keyword},
+    },
     value::Path,
 };
 use cel::Decl;
@@ -26,8 +29,18 @@ const MAX_REQUEST: u64 = 3 * 1024 * 1024;
 /// Validates the rule expressions of a well-formed schema at `at`. `kept` means the schema is unchanged, which skips
 /// cost checks. `faulty` holds the nodes with an invalid schema; rules at and above them are skipped.
 pub fn errors(schema: &Schema, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
+    check(schema, &Value::Null, kept, faulty, at)
+}
+
+/// Like `definition_errors`, for a new schema as it is written, and as strict as upstream: rules cannot refer to a node
+/// without a `type`, and those below a keyword that the node's type has no use for are checked too.
+pub fn declared_errors(props: &Value, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
+    check(&structural::parse_declared(props), props, false, faulty, at)
+}
+
+fn check(schema: &Schema, props: &Value, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
     let mut check = Check { kept, faulty, errors: Vec::new(), total: 0, dearest: Vec::new() };
-    check.node(schema, true, Scope { count: Some(1), uncorrelatable: None }, at);
+    check.node(schema, props, true, Scope { count: Some(1), uncorrelatable: None, typing: Typing::Unused }, at);
     check.sum(at);
     check.errors
 }
@@ -48,6 +61,31 @@ struct Scope<'a> {
     count: Option<u64>,
     /// The enclosing list whose items cannot be correlated with the old object's.
     uncorrelatable: Option<&'a Path<'a>>,
+    typing: Typing,
+}
+
+/// Whether a node has a CEL type. From the first node with rules down, upstream takes it from the parent's type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Typing {
+    /// There are no rules this far down.
+    Unused,
+    Known,
+    /// There is none, for the reason that the error gives.
+    Failed(&'static str),
+}
+
+const NO_TYPE: &str = "internal error: failed to construct type information for x-kubernetes-validations rules: \
+                       unable to convert structural schema to CEL declarations";
+const NO_ELEMENT_TYPE: &str = "failed to convert to declType for CEL validation rules";
+
+/// Returns whether [`Decl::of_schema`] converts a node below the root, without the work of converting it.
+fn has_type(schema: &Schema) -> bool {
+    match &schema.shape {
+        Shape::List(items) => has_type(items),
+        // `additionalProperties: true` makes an object without fields.
+        Shape::Map(values) => has_type(values) || matches!(values.shape, Shape::Any) && !values.preserve_unknown_fields,
+        shape => !matches!(shape, Shape::Any),
+    }
 }
 
 impl Scope<'_> {
@@ -58,49 +96,59 @@ impl Scope<'_> {
 }
 
 impl Check<'_> {
-    fn node(&mut self, schema: &Schema, root: bool, scope: Scope<'_>, at: &Path<'_>) {
+    fn node(&mut self, schema: &Schema, props: &Value, root: bool, scope: Scope<'_>, at: &Path<'_>) {
+        let rules = schema.validation.as_deref().map_or(&[][..], |v| &v.rules);
+        let typing = match scope.typing {
+            Typing::Unused if rules.is_empty() => Typing::Unused,
+            Typing::Unused | Typing::Known if root || has_type(schema) => Typing::Known,
+            Typing::Unused | Typing::Known => Typing::Failed(NO_TYPE),
+            failed => failed,
+        };
+        let scope = Scope { typing, ..scope };
+        self.children(schema, props, scope, at);
+        if !rules.is_empty() && !self.faulty.within(at) {
+            self.rules(schema, rules, root, scope, &at.field("x-kubernetes-validations"));
+        }
+    }
+
+    fn children(&mut self, schema: &Schema, props: &Value, scope: Scope<'_>, at: &Path<'_>) {
         let limits = schema.validation.as_deref();
-        let values_scope = scope.times(limits.and_then(|v| v.max_properties));
-        match &schema.shape {
-            Shape::Object(object) => {
-                if let Some(values) = &object.additional {
-                    self.node(values, values.embedded_resource, values_scope, &at.field("additionalProperties"));
-                }
-                let mut scope = scope;
-                if self.faulty.is_unknown_map(at) {
-                    scope.uncorrelatable = Some(scope.uncorrelatable.unwrap_or(at));
-                }
-                for field in &object.fields {
-                    self.node(
-                        &field.schema,
-                        field.schema.embedded_resource,
-                        scope,
-                        &at.field("properties").key(&field.name),
-                    );
-                }
+        let (scope, has_elements) = match &schema.shape {
+            Shape::List(_) => (scope.times(limits.and_then(|v| v.max_items)), true),
+            Shape::Map(_) => (scope.times(limits.and_then(|v| v.max_properties)), true),
+            // Upstream counts the named members of an open object as it counts the values of a map.
+            Shape::Object(_) if props.get("additionalProperties").is_some() => {
+                (scope.times(limits.and_then(|v| v.max_properties)), true)
             }
-            Shape::Map(values) => {
-                self.node(values, values.embedded_resource, values_scope, &at.field("additionalProperties"))
+            _ => (scope, false),
+        };
+        let is_unknown_map = self.faulty.is_unknown_map(at);
+        for child in structural::children(schema, props, structural::parse_declared) {
+            let mut scope = scope;
+            let (is_element, is_uncorrelatable) = match child.keyword {
+                Keyword::Values => (true, false),
+                Keyword::Property(_) => (false, is_unknown_map),
+                Keyword::Items => (true, !matches!(schema.list_type, ListType::Map(_))),
+            };
+            if is_uncorrelatable {
+                scope.uncorrelatable = Some(scope.uncorrelatable.unwrap_or(at));
             }
-            Shape::List(items) => {
-                let mut scope = scope.times(limits.and_then(|v| v.max_items));
-                if !matches!(schema.list_type, ListType::Map(_)) {
-                    scope.uncorrelatable = Some(scope.uncorrelatable.unwrap_or(at));
-                }
-                self.node(items, items.embedded_resource, scope, &at.field("items"));
+            if is_element && !has_elements && scope.typing == Typing::Known {
+                scope.typing = Typing::Failed(NO_ELEMENT_TYPE);
             }
-            _ => {}
+            let root = child.schema.embedded_resource;
+            child.keyword.below(at, |at| self.node(&child.schema, child.props, root, scope, at));
         }
-        let rules = limits.map_or(&[][..], |v| &v.rules);
-        if rules.is_empty() || self.faulty.within(at) {
-            return;
-        }
-        let at = at.field("x-kubernetes-validations");
-        let Some(decl) = Decl::of_schema(schema, root, "self").map(Arc::new) else {
-            let why = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to convert \
-                       structural schema to CEL declarations";
-            self.errors.push(FieldError::internal(at, why));
-            return;
+    }
+
+    fn rules(&mut self, schema: &Schema, rules: &[Value], root: bool, scope: Scope<'_>, at: &Path<'_>) {
+        let decl = match scope.typing {
+            Typing::Failed(why) => Err(why),
+            _ => Decl::of_schema(schema, root, "self").map(Arc::new).ok_or(NO_TYPE),
+        };
+        let decl = match decl {
+            Ok(decl) => decl,
+            Err(why) => return self.errors.push(FieldError::internal(at, why)),
         };
         for (i, rule) in rules.iter().enumerate() {
             if is_full(&self.errors) {

@@ -20,7 +20,7 @@ use apimachinery::{
     value::Segment,
 };
 use cel::{Decl, Env, Program, Type};
-pub use definition::errors as definition_errors;
+pub use definition::{declared_errors, errors as definition_errors};
 pub(super) use metrics::compared;
 pub use metrics::register as register_metrics;
 pub use run::run;
@@ -129,8 +129,8 @@ impl Rule {
         if text("rule").is_empty() {
             return None;
         }
-        let path = text("fieldPath");
-        let field_path = structural::resolve_path(schema, &path, true).map(|(steps, _)| steps);
+        let path = rule.str_at(&["fieldPath"]).unwrap_or_default();
+        let field_path = structural::resolve_path(schema, path, true).map(|(steps, _)| steps);
         Some(Rule {
             text: text("rule"),
             message: text("message"),

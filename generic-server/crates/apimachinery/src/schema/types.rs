@@ -5,6 +5,9 @@ use std::sync::Arc;
 use super::Pattern;
 use crate::{Map, Str, Value, value::order};
 
+/// The values of `type` that a structural schema allows.
+pub(super) const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
+
 /// The ID of a definition in the built-in facts table, resolved by [`super::builtin`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TypeId(pub u16);

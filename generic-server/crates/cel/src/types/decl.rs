@@ -212,7 +212,7 @@ impl Decl {
             Shape::IntOrString => Decl::new(DeclKind::IntOrString, MIN_NUMBER, max_text(schema, MAX_REQUEST - 2)),
             Shape::List(items) => list(schema, items, name)?,
             Shape::Map(values) if !matches!(values.shape, Shape::Any) || values.preserve_unknown_fields => {
-                let values = Decl::of_schema(values, values.embedded_resource, &format!("{name}.@values"))?;
+                let values = Decl::of_schema(values, values.embedded_resource, &format!("{name}.@elem"))?;
                 let most = limits
                     .and_then(|v| v.max_properties)
                     .map_or((MAX_REQUEST - 2) / (values.min_size + 6), not_negative);
@@ -335,7 +335,7 @@ fn max_text(schema: &Schema, otherwise: u64) -> u64 {
 }
 
 fn list(schema: &Schema, items: &Schema, name: &str) -> Option<Decl> {
-    let items = Decl::of_schema(items, items.embedded_resource, &format!("{name}.@items"))?;
+    let items = Decl::of_schema(items, items.embedded_resource, &format!("{name}.@idx"))?;
     let max = schema.validation.as_deref().and_then(|v| v.max_items);
     let most = max.map_or((MAX_REQUEST - 2) / (items.min_size + 1), not_negative);
     Some(Decl::new(DeclKind::List(Arc::new(items)), MIN_CONTAINER, most))

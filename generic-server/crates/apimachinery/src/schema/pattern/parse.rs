@@ -133,7 +133,7 @@ impl<'a> Parser<'a> {
         if operator.starts_with('{') {
             repeats = repeats.saturating_mul(max.unwrap_or(min).max(1));
             if repeats > MAX_REPEAT {
-                return error("invalid repeat count", operator.trim_end_matches('?'));
+                return error("invalid repeat count", operator);
             }
         }
         let greedy = lazy == self.flags.ungreedy;

@@ -1,7 +1,7 @@
 //! Validates schemas of CRDs.
 
 pub use super::defaults::RuleCheck;
-use super::{Tolerance, defaults, internal, invariants, keys::Keys, parse, rules};
+use super::{Tolerance, defaults, internal, invariants, keys::Keys, rules};
 use crate::{
     Value,
     meta::{BadValue, FieldError},
@@ -47,7 +47,7 @@ pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked
         let mut found = invariants::errors(props, at);
         if found.is_empty() && has_default(props) {
             let pruned = !options.tolerance.pruned_defaults;
-            found = defaults::errors(&parse(props), at, options.default_rules, pruned);
+            found = defaults::errors(props, at, options.default_rules, pruned);
         }
         sound = found.is_empty();
         errors.extend(found);

@@ -1,5 +1,6 @@
 //! Validates defaults against their schema.
 
+use super::{Keyword, children, parse};
 use crate::{
     Value, array,
     meta::{
@@ -8,7 +9,7 @@ use crate::{
     },
     object,
     schema::{
-        Schema, Shape,
+        Schema,
         embedded::{check_resource, coerce, own_metadata},
         prune_part,
         validate::validate_default,
@@ -21,16 +22,16 @@ use crate::{
 pub type RuleCheck<'a> = &'a dyn Fn(&Schema, &Value, &Path<'_>) -> Vec<FieldError>;
 
 /// Validates the defaults of a structural schema. If `pruned`, they must not have unknown fields.
-pub(super) fn errors(schema: &Schema, at: &Path<'_>, rules: Option<RuleCheck<'_>>, pruned: bool) -> Vec<FieldError> {
+pub(super) fn errors(props: &Value, at: &Path<'_>, rules: Option<RuleCheck<'_>>, pruned: bool) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let walk = Walk { rules, pruned };
-    walk.node(schema, &Surroundings { steps: Vec::new(), in_metadata: false }, true, at, &mut errors);
+    walk.node(&parse(props), props, &Surroundings { steps: Vec::new(), in_metadata: false }, true, at, &mut errors);
     errors
 }
 
 /// Returns whether any default of a structural schema has unknown fields.
-pub(super) fn any_unpruned(schema: &Schema) -> bool {
-    errors(schema, &Path::ROOT, None, true).iter().any(|error| error.detail == UNKNOWN)
+pub(super) fn any_unpruned(props: &Value) -> bool {
+    errors(props, &Path::ROOT, None, true).iter().any(|error| error.detail == UNKNOWN)
 }
 
 const UNKNOWN: &str = "must not have unknown fields";
@@ -72,6 +73,7 @@ impl Walk<'_> {
     fn node(
         &self,
         schema: &Schema,
+        props: &Value,
         surroundings: &Surroundings,
         root: bool,
         at: &Path<'_>,
@@ -95,18 +97,17 @@ impl Walk<'_> {
                 self.plain(schema, default, embedded, &path, errors);
             }
         }
-        match &schema.shape {
-            Shape::List(items) => {
-                self.node(items, &surroundings.step(Segment::Index(0), false), false, &at.field("items"), errors);
-            }
-            Shape::Object(object) => {
-                for field in &object.fields {
-                    let own = embedded && matches!(field.name.as_str(), "metadata" | "apiVersion" | "kind");
-                    let inner = surroundings.step(Segment::Field(field.name.clone()), own);
-                    self.node(&field.schema, &inner, false, &at.field("properties").key(&field.name), errors);
+        for child in children(schema, props, parse) {
+            let inner = match child.keyword {
+                // Upstream does not look at these defaults.
+                Keyword::Values => continue,
+                Keyword::Property(name) => {
+                    let own = embedded && matches!(name, "metadata" | "apiVersion" | "kind");
+                    surroundings.step(Segment::Field(name.into()), own)
                 }
-            }
-            _ => {}
+                Keyword::Items => surroundings.step(Segment::Index(0), false),
+            };
+            child.keyword.below(at, |at| self.node(&child.schema, child.props, &inner, false, at, errors));
         }
     }
 
@@ -127,7 +128,7 @@ impl Walk<'_> {
         if found.is_empty()
             && let Some(rules) = self.rules
         {
-            found = rules(schema, default, at);
+            found = rules(&resource, default, at);
         }
         errors.extend(found);
     }

@@ -1,7 +1,11 @@
 //! Resolves paths like `.spec.map['key']` against a schema.
 
+use std::sync::Arc;
+
+use super::invariants;
 use crate::{
-    schema::{Schema, Shape},
+    Value,
+    schema::{Field, Object, Schema, Shape},
     value::Segment,
 };
 
@@ -66,6 +70,16 @@ pub fn resolve_path<'s>(
         }
     }
     Ok((steps, at))
+}
+
+/// Reduces a schema as written to its members, which upstream's paths follow whatever type their parent declares.
+pub fn outline(props: &Value) -> Schema {
+    let field = |(name, props): (&str, &Value)| Field { name: name.into(), schema: outline(props), ..Field::default() };
+    let fields: Vec<Field> = invariants::properties(props).map(field).collect();
+    Schema::of(match props.get("additionalProperties") {
+        Some(values) if fields.is_empty() => Shape::Map(Arc::new(outline(values))),
+        _ => Shape::Object(Arc::new(Object { fields, ..Object::default() })),
+    })
 }
 
 fn child<'s>(schema: &'s Schema, name: &str) -> Option<(&'s Schema, Segment)> {

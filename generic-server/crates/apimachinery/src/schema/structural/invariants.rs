@@ -226,7 +226,7 @@ fn nested(props: &Value, skip_any: bool, at: &Path<'_>, errors: &mut Vec<FieldEr
     for (key, wanted) in FORBIDDEN.iter().chain([&("x-kubernetes-validations", "empty")]) {
         let written = match props.get(key) {
             None | Some(Value::Null) => false,
-            Some(Value::Bool(b)) if *wanted == "false" => *b,
+            Some(Value::Bool(b)) if *wanted == "false" || *key == "additionalProperties" => *b,
             Some(Value::Array(items)) if *wanted == "empty" => !items.is_empty(),
             Some(_) => true,
         };

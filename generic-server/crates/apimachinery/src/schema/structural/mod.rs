@@ -1,6 +1,7 @@
 //! Structural schemas: a CRD version's `openAPIV3Schema` as a [`Schema`].
 
 mod check;
+mod children;
 mod defaults;
 mod field_path;
 mod internal;
@@ -14,7 +15,8 @@ use std::sync::Arc;
 use self::keys::Keys;
 pub use self::{
     check::{CheckOptions, Checked, Faulty, RuleCheck, check, has_default, violations},
-    field_path::{PathError, resolve_path},
+    children::{Child, Keyword, children},
+    field_path::{PathError, outline, resolve_path},
     internal::{internal_text, rule_text},
     tolerance::{Tolerance, needs_structure},
 };
@@ -24,23 +26,40 @@ use crate::{Str, Value, object, value::Seen};
 /// Parses an `openAPIV3Schema` (decoded as JSONSchemaProps). Non-structural parts are parsed on a best-effort basis;
 /// titles, descriptions and the like stay in the source document.
 pub fn parse(props: &Value) -> Schema {
-    node(props, false)
+    node(props, Mode::Implied)
 }
 
-/// Parses a node. `nested` nodes (in `allOf`, `anyOf`, `oneOf`, `not`) only validate and have no type of their own.
-fn node(props: &Value, nested: bool) -> Schema {
+/// Like [`parse`], but a node without a known `type` has no members or items. This is how CEL rules are type-checked.
+pub fn parse_declared(props: &Value) -> Schema {
+    node(props, Mode::Declared)
+}
+
+/// How a node without a known `type` is parsed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// It has no shape.
+    Declared,
+    /// It has the shape that its `properties`, `additionalProperties` or `items` imply.
+    Implied,
+    /// The same, inside `allOf`, `anyOf`, `oneOf` or `not`, where nodes only validate.
+    Branch,
+}
+
+fn node(props: &Value, mode: Mode) -> Schema {
     let type_name = props.str_at(&["type"]).unwrap_or_default();
     let keys = Keys::of(props);
     let flag = |kind: Keys, key: &str| keys.any(kind) && props.get(key).and_then(Value::as_bool).unwrap_or(false);
     let extension = |key: &str| flag(Keys::EXTENSION, key);
     let int_or_string = extension("x-kubernetes-int-or-string");
-    let shape = if int_or_string { Shape::IntOrString } else { shape(props, type_name, nested) };
+    let shape = if int_or_string { Shape::IntOrString } else { shape(props, type_name, mode) };
     let of_type = |key: &str| if keys.any(Keys::EXTENSION) { props.str_at(&[key]) } else { None };
     let listed = of_type("x-kubernetes-list-type");
     // A shape implied by `properties` or `items` does not restrict the type, which only the validation part records.
     let is_implied = type_name.is_empty() && !matches!(shape, Shape::Any | Shape::IntOrString);
     // An empty branch takes three bytes to write and restricts nothing.
     let is_empty = props.as_object().is_some_and(crate::Map::is_empty);
+    // The default of an int-or-string must have the type that it declares besides.
+    let is_overridden = int_or_string && !type_name.is_empty();
     let schema = Schema {
         nullable: flag(Keys::NULLABLE, "nullable"),
         default: props.get("default").filter(|d| !d.is_null()).cloned(),
@@ -53,7 +72,7 @@ fn node(props: &Value, nested: bool) -> Schema {
         atomic: listed == Some("atomic") || of_type("x-kubernetes-map-type") == Some("atomic"),
         preserve_unknown_fields: extension("x-kubernetes-preserve-unknown-fields"),
         embedded_resource: extension("x-kubernetes-embedded-resource"),
-        validation: ((nested && !is_empty) || is_implied || keys.any(Keys::RESTRICTING))
+        validation: ((mode == Mode::Branch && !is_empty) || is_implied || is_overridden || keys.any(Keys::RESTRICTING))
             .then(|| validation(props, type_name)),
         ..Schema::of(shape)
     };
@@ -82,25 +101,26 @@ fn strings(props: &Value, key: &str) -> Vec<Str> {
     list(props, key).iter().filter_map(|s| s.as_shared_str().cloned()).collect()
 }
 
-fn shape(props: &Value, type_name: &str, nested: bool) -> Shape {
+fn shape(props: &Value, type_name: &str, mode: Mode) -> Shape {
     let properties = props.get("properties").and_then(Value::as_object).filter(|p| !p.is_empty());
     let additional = match props.get("additionalProperties") {
         Some(Value::Bool(true)) => Some(Schema::default()),
         // The members are not pruned, so that validation rejects them.
-        Some(Value::Bool(false)) => Some(node(&object! { "not" => Value::object() }, true)),
-        Some(schema @ Value::Object(_)) => Some(node(schema, nested)),
+        Some(Value::Bool(false)) => Some(node(&object! { "not" => Value::object() }, Mode::Branch)),
+        Some(schema @ Value::Object(_)) => Some(node(schema, mode)),
         _ => None,
     };
     let items = props.get("items").filter(|i| i.as_object().is_some());
     match type_name {
         "object" => {}
-        "array" => return Shape::List(Arc::new(items.map_or_else(Schema::default, |i| node(i, nested)))),
+        "array" => return Shape::List(Arc::new(items.map_or_else(Schema::default, |i| node(i, mode)))),
         "string" => return Shape::String(StringFormat::Plain),
         "integer" => return Shape::Integer(IntFormat::Int64),
         "number" => return Shape::Number,
         "boolean" => return Shape::Boolean,
+        _ if mode == Mode::Declared => return Shape::Any,
         _ if properties.is_some() || additional.is_some() => {}
-        _ => return items.map_or(Shape::Any, |i| Shape::List(Arc::new(node(i, nested)))),
+        _ => return items.map_or(Shape::Any, |i| Shape::List(Arc::new(node(i, mode)))),
     }
     let Some(properties) = properties else {
         return additional.map_or_else(|| Shape::Object(Arc::default()), |s| Shape::Map(Arc::new(s)));
@@ -108,7 +128,7 @@ fn shape(props: &Value, type_name: &str, nested: bool) -> Shape {
     let required: Seen<&str> = list(props, "required").iter().filter_map(Value::as_str).collect();
     let fields = properties.iter().map(|(name, schema)| Field {
         name: name.clone(),
-        schema: node(schema, nested),
+        schema: node(schema, mode),
         required: required.contains(name),
         ..Field::default()
     });
@@ -124,7 +144,7 @@ fn validation(props: &Value, type_name: &str) -> Box<Validation> {
     let number = |key: &str| props.get(key).and_then(Value::as_f64);
     let count = |key: &str| props.get(key).and_then(Value::as_i64);
     let flag = |key: &str| props.get(key).and_then(Value::as_bool).unwrap_or(false);
-    let nodes = |key: &str| list(props, key).iter().map(|s| node(s, true)).collect();
+    let nodes = |key: &str| list(props, key).iter().map(|s| node(s, Mode::Branch)).collect();
     Box::new(Validation {
         type_name: type_name.into(),
         format: props.get("format").and_then(Value::as_shared_str).filter(|f| !f.is_empty()).cloned(),
@@ -150,7 +170,7 @@ fn validation(props: &Value, type_name: &str) -> Box<Validation> {
         all_of: nodes("allOf"),
         one_of: nodes("oneOf"),
         any_of: nodes("anyOf"),
-        not: props.get("not").filter(|n| n.as_object().is_some()).map(|n| Box::new(node(n, true))),
+        not: props.get("not").filter(|n| n.as_object().is_some()).map(|n| Box::new(node(n, Mode::Branch))),
         rules: list(props, "x-kubernetes-validations").to_vec(),
         ..Validation::default()
     })

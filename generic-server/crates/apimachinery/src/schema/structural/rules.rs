@@ -8,11 +8,11 @@ use super::{
     field_path, internal,
     invariants::{flag, list, properties, schema, type_of},
     keys::Keys,
-    parse,
 };
 use crate::{
     Value,
     meta::{BadValue, FieldError, field_error::is_full},
+    schema::types::TYPES,
     value::{Content, Path, Seen, clipped},
 };
 
@@ -47,8 +47,6 @@ struct Walk {
     faulty: Vec<String>,
     unknown_maps: Vec<String>,
 }
-
-pub(super) const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
 
 const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
 
@@ -158,7 +156,7 @@ fn extensions(props: &Value, scope: Scope, at: &Path<'_>, errors: &mut Vec<Field
     }
     let parsed = OnceCell::new();
     // Any path into an unsupported schema is accepted.
-    let schema = || parsed.get_or_init(|| unsupported(props).is_none().then(|| parse(props)));
+    let schema = || parsed.get_or_init(|| unsupported(props).is_none().then(|| field_path::outline(props)));
     let path_holds = |path: &str| schema().as_ref().is_none_or(|s| field_path::resolve_path(s, path, true).is_ok());
     for (i, rule) in list(props, "x-kubernetes-validations").iter().enumerate() {
         if is_full(errors) {

@@ -5,9 +5,9 @@ use super::{
     check::any_node,
     defaults,
     invariants::{self, list, schema, type_of},
-    parse, rules,
+    rules,
 };
-use crate::{Value, value::Path};
+use crate::{Value, schema::types::TYPES, value::Path};
 
 /// The validation rules that a schema is exempt from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,9 +29,9 @@ impl Tolerance {
     pub fn of(props: &Value) -> Self {
         let structural = invariants::errors(props, &Path::ROOT).is_empty();
         Tolerance {
-            types: any_node(props, &|p| !type_of(p).is_empty() && !rules::TYPES.contains(&type_of(p))),
+            types: any_node(props, &|p| !type_of(p).is_empty() && !TYPES.contains(&type_of(p))),
             structure: !structural,
-            pruned_defaults: structural && defaults::any_unpruned(&parse(props)),
+            pruned_defaults: structural && defaults::any_unpruned(props),
             atomic_sets: any_node(props, &|p| {
                 p.str_at(&["x-kubernetes-list-type"]) == Some("set")
                     && schema(p, "items").is_some_and(|items| rules::splits(items).is_some())

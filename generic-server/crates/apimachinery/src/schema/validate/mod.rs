@@ -20,7 +20,7 @@ use self::{
     ratchet::Old,
     result::{Fault, Outcome},
 };
-use super::{Object, Schema, Shape, Validation};
+use super::{Object, Schema, Shape, Validation, types::TYPES};
 use crate::{
     Map, Value,
     meta::{FieldError, FieldErrorKind},
@@ -85,7 +85,10 @@ impl Walk<'_> {
     /// Returns the types that a node allows, as written.
     fn allowed(&self, schema: &Schema) -> &'static [&'static str] {
         let implied: &[&str] = match &schema.shape {
-            Shape::IntOrString if self.of_default => return &[],
+            Shape::IntOrString if self.of_default => {
+                let declared = schema.validation.as_deref().map_or("", |v| v.type_name.as_str());
+                return TYPES.iter().find(|name| **name == declared).map_or(&[][..], std::slice::from_ref);
+            }
             Shape::IntOrString => return &["integer", "string"],
             Shape::Any | Shape::Ref(_) | Shape::Quantity | Shape::SchemaOr(_) => &[],
             Shape::Object(_) | Shape::Map(_) => &["object"],
