@@ -65,6 +65,11 @@ impl Strategy for DefinitionStrategy {
         if definition.at(&["spec", "conversion"]).is_none_or(Value::is_null) {
             definition.set(&["spec", "conversion"], object! { "strategy" => "None" });
         }
+        // Upstream's internal type has no place for a webhook without members.
+        let webhook = definition.at(&["spec", "conversion", "webhook"]).and_then(Value::as_object);
+        if webhook.is_some_and(|members| members.iter().all(|(_, member)| member.is_null())) {
+            definition.at_mut(&["spec", "conversion"]).make_object().remove("webhook");
+        }
         let service = ["spec", "conversion", "webhook", "clientConfig", "service"];
         if let Some(service) = definition.at(&service).filter(|s| s.as_object().is_some())
             && service.get("port").is_none()

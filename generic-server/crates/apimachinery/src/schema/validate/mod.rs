@@ -104,11 +104,12 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns a node's format, unless upstream drops it. For a default, it keeps those that belong to other types.
+    /// Returns a node's format, unless upstream drops it. For a default, it keeps unknown ones and those of other types.
     fn format_of<'s>(&self, schema: &'s Schema) -> Option<&'s str> {
         let format = schema.validation.as_deref()?.format.as_deref()?;
         let applies = match self.allowed(schema) {
-            _ if self.of_default => is_known_format(format),
+            [] if self.of_default => is_known_format(format),
+            _ if self.of_default => true,
             [one] => is_format_of(format, one),
             _ => is_format_of(format, ""),
         };
