@@ -116,7 +116,13 @@ impl Lexer {
 
     fn next(&mut self) -> Option<(TokenKind, Str)> {
         if let Some(prefix) = self.string_prefix() {
-            return self.string(prefix);
+            let from = self.at;
+            let string = self.string(prefix);
+            if string.is_some() || prefix == 0 {
+                return string;
+            }
+            // The prefix of a broken string is an identifier.
+            self.at = from;
         }
         let c = self.peek(0);
         if c.is_ascii_alphabetic() || c == '_' {
