@@ -286,16 +286,11 @@ fn reported_at(rule: &Rule, at: &Path<'_>) -> String {
     }
 }
 
-/// Returns the path of a rule's offending field. Upstream appends it as one name, so a leading key follows a dot.
 fn below(at: &Path<'_>, steps: &[Segment]) -> String {
-    if steps.is_empty() { at.to_string() } else { at.field(&joined(&Path::ROOT, steps)).to_string() }
-}
-
-fn joined(at: &Path<'_>, steps: &[Segment]) -> String {
     match steps.split_first() {
         None => at.to_string(),
-        Some((Segment::Field(name), rest)) => joined(&at.field(name), rest),
-        Some((Segment::Key(key), rest)) => joined(&at.key(key), rest),
-        Some((Segment::Index(i), rest)) => joined(&at.index(*i), rest),
+        Some((Segment::Field(name), rest)) => below(&at.field(name), rest),
+        Some((Segment::Key(key), rest)) => below(&at.key(key), rest),
+        Some((Segment::Index(i), rest)) => below(&at.index(*i), rest),
     }
 }
