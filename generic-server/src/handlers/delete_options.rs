@@ -69,7 +69,11 @@ fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
     let text = matches!(media, Media::Json).then_some(&**bytes);
     let api_version = registry::decode::type_text(&value, "apiVersion", text).map_err(|e| e.to_string())?;
     let kind = registry::decode::type_text(&value, "kind", text).map_err(|e| e.to_string())?;
-    check_kind(&GroupVersion::parse(&api_version).map_err(|e| e.to_string())?, &kind)?;
+    let version = GroupVersion::parse(&api_version).map_err(|e| e.to_string())?;
+    if version.version.is_empty() && !matches!(version.group.as_str(), "" | "meta.k8s.io") {
+        return Err(format!("Object 'apiVersion' is missing in '{}'", String::from_utf8_lossy(bytes)));
+    }
+    check_kind(&version, &kind)?;
     schema::decode_text(options_schema(), value, text).map(|(value, _)| value).map_err(|e| e.to_string())
 }
 

@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use registry::{
     Change, Registry, Write,
-    decode::{check_name, check_namespace, refusal},
+    decode::{check_name, check_namespace, refusal, type_text},
     options::{FieldValidation, WriteKind},
     resource::Resource,
 };
@@ -202,7 +202,35 @@ impl Document {
         Ok(())
     }
 
-    /// Checks that a patch does not change a built-in document's kind.
+    /// Checks that a built-in object still decodes as its kind after its JSON is patched. A missing kind defaults to
+    /// the original; without an apiVersion, only those two members are recognized.
+    pub(super) fn check_built_in(
+        &self,
+        wanted: GvkRef<'_>,
+        name: &str,
+        patched: &Value,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Status> {
+        if self.kind == PatchType::Strategic {
+            return Ok(());
+        }
+        let text = |key| type_text(patched, key, None).map_err(|why| self.invalid(patched, why.to_string()));
+        let (api_version, kind) = (text("apiVersion")?, text("kind")?);
+        if api_version.is_empty() {
+            self.judge(patched, unknown_members(patched, &["apiVersion", "kind"]), warnings)?;
+            return Err(Status::bad_request(format!(
+                "the name of the object ({name} based on URL) was undeterminable: name must be provided"
+            )));
+        }
+        let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
+        if version.contains('/') {
+            return Err(self.invalid(patched, format!("unexpected GroupVersion string: {api_version}")));
+        }
+        let found = GvkRef::new(group, version, if kind.is_empty() { wanted.kind } else { kind.as_str() });
+        if found == wanted { Ok(()) } else { Err(self.other_kind(wanted, found, patched)) }
+    }
+
+    /// Checks that a patch does not change the kind of a custom resource's Scale.
     pub(super) fn check_kind(&self, wanted: GvkRef<'_>, patched: &Value) -> Result<(), Status> {
         let text = |key: &str| patched.str_at(&[key]).unwrap_or_default();
         let (version, kind) = (text("apiVersion"), text("kind"));
@@ -250,48 +278,14 @@ impl Patch<'_> {
         document.applied_to(switched.as_ref().unwrap_or(current), schema)
     }
 
-    /// Checks that a built-in object still decodes as its kind after its JSON is patched. A missing kind defaults to
-    /// the original; without an apiVersion, only those two members are recognized.
-    fn of_built_in_kind(&self, mut patched: Value) -> Result<Value, Status> {
+    /// Checks that a patch does not change the object's kind.
+    fn of_its_kind(&self, mut patched: Value, warnings: &mut Vec<String>) -> Result<Value, Status> {
         let row = self.row;
-        if self.document.kind == PatchType::Strategic {
+        if row.built_in {
+            self.document.check_built_in(row.gvk(), self.name, &patched, warnings)?;
             patched.set(&["kind"], row.kind.clone());
             patched.set(&["apiVersion"], row.api_version());
             return Ok(patched);
-        }
-        let invalid = |why: String| Err(self.document.invalid(&patched, why));
-        if let Some(why) = registry::decode::no_text_in(&patched) {
-            return invalid(why);
-        }
-        let text = |key: &str| patched.str_at(&[key]).unwrap_or_default();
-        let (own, kind) = (row.api_version(), if text("kind").is_empty() { &row.kind } else { text("kind") });
-        match text("apiVersion") {
-            "" => {
-                let why = format!(
-                    "the name of the object ({} based on URL) was undeterminable: name must be provided",
-                    self.name
-                );
-                return Err(Status::bad_request(why));
-            }
-            version if version.matches('/').count() > 1 => {
-                return invalid(format!("unexpected GroupVersion string: {version}"));
-            }
-            version if *version != *own || *kind != *row.kind => {
-                let (group, version) = version.split_once('/').unwrap_or(("", version));
-                return Err(self.document.other_kind(row.gvk(), GvkRef::new(group, version, kind), &patched));
-            }
-            _ => {}
-        }
-        patched.set(&["kind"], row.kind.clone());
-        patched.set(&["apiVersion"], own);
-        Ok(patched)
-    }
-
-    /// Checks that a patch does not change the object's kind.
-    fn of_its_kind(&self, patched: Value) -> Result<Value, Status> {
-        let row = self.row;
-        if row.built_in {
-            return self.of_built_in_kind(patched);
         }
         if let Some(why) = registry::decode::no_text_in(&patched) {
             return Err(self.document.invalid(&patched, why));
@@ -329,24 +323,12 @@ impl Patch<'_> {
     fn unknown_elsewhere(&self, patched: &Value) -> Vec<String> {
         let row = self.row;
         let version = patched.str_at(&["apiVersion"]).unwrap_or("");
-        let unknown = |known: &[&str]| -> Vec<String> {
-            let members = patched.as_object().into_iter().flat_map(|members| members.keys());
-            let unknown = members.filter(|key| !known.contains(&key.as_str()));
-            unknown.map(|key| format!("unknown field {}", quote(key))).collect()
-        };
-        if row.built_in
-            && version.is_empty()
-            && self.document.kind != PatchType::Strategic
-            && registry::decode::no_text_in(patched).is_none()
-        {
-            return unknown(&["apiVersion", "kind"]);
-        }
         let is_known = version == row.api_version() || self.versions.iter().any(|row| row.api_version() == version);
         let of_group = version.split_once('/').is_some_and(|(group, _)| group == row.group);
         if row.built_in || is_known || !of_group || patched.str_at(&["kind"]) != Some(row.kind.as_str()) {
             return Vec::new();
         }
-        unknown(&["apiVersion", "kind", "metadata"])
+        unknown_members(patched, &["apiVersion", "kind", "metadata"])
     }
 }
 
@@ -357,13 +339,19 @@ impl Change for Patch<'_> {
         let row = self.row;
         let patched = self.patched(current)?;
         self.document.judge(&patched, self.unknown_elsewhere(&patched), warnings)?;
-        let patched = self.of_its_kind(patched)?;
+        let patched = self.of_its_kind(patched, warnings)?;
         let kind = row.gvk();
         let object = self.document.decode(row, kind, patched, warnings)?;
         check_namespace(&object, self.namespace, row.namespaced)?;
         check_name(&object, self.name)?;
         Ok(Some(object))
     }
+}
+
+fn unknown_members(object: &Value, known: &[&str]) -> Vec<String> {
+    let members = object.as_object().into_iter().flat_map(|members| members.keys());
+    let unknown = members.filter(|key| !known.contains(&key.as_str()));
+    unknown.map(|key| format!("unknown field {}", quote(key))).collect()
 }
 
 fn invalid_patch(shown: &str, why: String) -> Status {

@@ -316,7 +316,10 @@ impl SetReplicas<'_> {
     fn patched(&self, scale: &Value, patch: &Document, warnings: &mut Vec<String>) -> Result<Value, Status> {
         let schema = builtin::schema_of(SCALE).expect("the table has Scale");
         let patched = patch.applied_to(scale, schema)?;
-        patch.check_kind(SCALE, &patched)?;
+        match self.row.built_in {
+            true => patch.check_built_in(SCALE, self.name, &patched, warnings)?,
+            false => patch.check_kind(SCALE, &patched)?,
+        }
         let scale = patch.decode(self.row, SCALE, patched, warnings)?;
         Ok(without_zero(scale))
     }

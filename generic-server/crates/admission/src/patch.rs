@@ -106,7 +106,12 @@ fn keep_type(row: &Resource, kind: &GroupVersionKind, patched: &mut Value) -> Re
     let found = GvkRef::new(group, version, if found_kind.is_empty() { kind.kind.as_str() } else { found_kind });
     if found != kind.as_ref() {
         let why = decode::other_kind(kind.as_ref(), found, || decode::check_readable(found, patched));
-        return Err(Status::internal_error(why.unwrap_or_else(|| decode::unconverted(kind.as_ref(), found))));
+        // Upstream's conversion fails later than its decoding, and with a plain error.
+        let unconverted = decode::unconverted(kind.as_ref(), found);
+        return Err(match why {
+            Some(why) if why == unconverted => Status::unknown_error(why),
+            why => Status::internal_error(why.unwrap_or(unconverted)),
+        });
     }
     patched.set(&["apiVersion"], own_version);
     patched.set(&["kind"], kind.kind.clone());

@@ -1,6 +1,7 @@
 //! Decodes request bodies as a row's type, checks for unknown fields, and applies defaults.
 
 mod cbor;
+mod other_version;
 mod type_meta;
 
 use std::fmt;
@@ -62,6 +63,7 @@ pub fn decode_with_warnings(
         Media::Protobuf if is_replaced => warnings.push(text::REPLACED.to_owned()),
         _ => {}
     }
+    expected.report_other_version(&value, matches!(media, Media::Json).then_some(&**bytes), validation, warnings)?;
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
     let mut value =

@@ -24,7 +24,11 @@ fn convert(value: &mut Value, before: Option<&Value>, schema: &Schema, name: Typ
     match (&schema.shape, &mut *value) {
         (_, Value::Null) => Ok(()),
         (Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_), _) => Ok(()),
-        // These types read their own JSON.
+        // These types read their own JSON, in which Go writes a whole float as an integer.
+        (Shape::IntOrString, Value::Float(f)) if f.trunc() == *f && f.abs() < i64::MAX as f64 => {
+            *value = Value::Int(*f as i64);
+            convert(value, None, schema, name)
+        }
         (Shape::Quantity | Shape::IntOrString | Shape::String(StringFormat::Time | StringFormat::MicroTime), own) => {
             crate::schema::decode(schema, own.clone()).map(drop).map_err(|error| error.0)
         }

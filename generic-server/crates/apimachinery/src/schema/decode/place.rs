@@ -144,8 +144,8 @@ pub(crate) fn go_type(schema: &Schema) -> String {
             None => object.go_type.as_deref().unwrap_or("map[string]interface {}").into(),
         },
         Shape::Ref(id) => format!("{}.{}", builtin::package(*id), builtin::type_name(*id)),
-        Shape::Map(values) => format!("map[string]{}", go_type(values)),
-        Shape::List(items) => format!("[]{}", go_type(items)),
+        Shape::Map(values) => format!("map[string]{}", element_type(values)),
+        Shape::List(items) => format!("[]{}", element_type(items)),
         Shape::String(StringFormat::Byte) => "[]uint8".into(),
         Shape::String(StringFormat::Plain | StringFormat::Time | StringFormat::MicroTime | StringFormat::Duration) => {
             "string".into()
@@ -160,5 +160,13 @@ pub(crate) fn go_type(schema: &Schema) -> String {
         Shape::SchemaOr(ShortForm::List) => "v1.JSONSchemaPropsOrArray".into(),
         Shape::SchemaOr(ShortForm::Bool) => "v1.JSONSchemaPropsOrBool".into(),
         Shape::SchemaOr(ShortForm::Strings) => "v1.JSONSchemaPropsOrStringArray".into(),
+    }
+}
+
+/// A time reads its own JSON as a string, but keeps its name in the type of a collection.
+fn element_type(schema: &Schema) -> String {
+    match schema.shape {
+        Shape::String(StringFormat::Time) => "v1.Time".into(),
+        _ => go_type(schema),
     }
 }
