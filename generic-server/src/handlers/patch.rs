@@ -216,7 +216,7 @@ impl Document {
         }
         let text = |key| type_text(patched, key, None).map_err(|why| self.invalid(patched, why.to_string()));
         let (api_version, kind) = (text("apiVersion")?, text("kind")?);
-        if api_version.is_empty() {
+        if matches!(api_version.as_str(), "" | "/") {
             self.judge(patched, unknown_members(patched, &["apiVersion", "kind"]), warnings)?;
             return Err(Status::bad_request(format!(
                 "the name of the object ({name} based on URL) was undeterminable: name must be provided"
