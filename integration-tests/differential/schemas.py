@@ -1,6 +1,8 @@
 """Generates the schemas of custom resources, and values that mostly fit them."""
 
+import json
 import random
+import re
 from typing import Any
 
 from chaos.client import Json
@@ -75,6 +77,11 @@ SCALARS: dict[str, list[Any]] = {
     "integer": [0, 1, 2, 4, 10],
     "number": [0.5, 1, 1.5, 2.5],
     "boolean": [True, False],
+}
+MARKS = {
+    "branches on a fraction": r'("not": |"(all|any|one)Of": \[(\{[^{}]*\}, )*)\{"multipleOf": 0\.',
+    "formats a name": r'"format": "k8s-(long|short)-name"',
+    "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
 }
 STRUCTURE = [
     "type",
@@ -168,6 +175,13 @@ def rule(rng: random.Random, node: Json, sort: str, *, has_old_self: bool = True
     if ("a" in node.get("properties", ()) or "additionalProperties" in node) and rng.random() < 0.3:
         chosen["fieldPath"] = rng.choice([".a", "['a']"])
     return chosen | {name: rng.choice(choices) for name, choices in RULE_OPTIONS.items() if rng.random() < 0.25}
+
+
+def marks(stored: list[Any]) -> str:
+    """Names what the last CRD among these responses has that changes the errors of its objects."""
+    definitions = [it for it in stored if isinstance(it, dict) and it.get("kind") == "CustomResourceDefinition"]
+    text = json.dumps(definitions[-1].get("spec")) if definitions else ""
+    return "".join(f" ({mark})" for mark, pattern in MARKS.items() if re.search(pattern, text))
 
 
 def loosened(rng: random.Random, node: Json) -> Json:

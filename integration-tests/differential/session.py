@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
-from . import comparison
+from . import comparison, schemas
 from .accepted import Accepted
 from .answers import Answer, Variables
 from .comparison import Difference, differences
@@ -145,6 +145,7 @@ class Session:
         mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
         stored = [it.go.body for it in self.exchanges if it.step.is_stored and it.go.ok]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
+        mark = (schemas.marks(stored) if "/things" in exchange.step.path else "") + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
     def _judge(self, exchange: Exchange) -> None:
