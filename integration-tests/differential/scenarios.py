@@ -66,7 +66,9 @@ def write(title: str, exchanges: list[Exchange]) -> str:
             expected = _expectation(exchange.ours, exchange.go) or expected
         answer = f" {json.dumps(expected, ensure_ascii=False)}" if expected else ""
         lines += [str(exchange.step), f"=> {exchange.go.status}{answer}", ""]
-    return "\n".join(lines).replace("$name", "one").encode(errors="backslashreplace").decode()
+    # A CRD needs a group of its own, because the Go server may still be deleting that of the previous scenario.
+    text = "\n".join(lines).replace("$name.example.com", "$ns.example.com")
+    return text.replace("$name", "one").encode(errors="backslashreplace").decode()
 
 
 def _line(text: str) -> str:
