@@ -57,6 +57,7 @@ mod monitoring;
 mod object_controllers;
 mod outbound;
 mod peers;
+mod profiling;
 mod protobuf;
 mod proxies;
 mod races;
