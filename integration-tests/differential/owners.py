@@ -20,7 +20,8 @@ def empties_object(step: Step, earlier: list[Any]) -> bool:
         text = step.body_text()
         applied = json.loads(text) if text.startswith("{") else yaml.load(text, yaml.CSafeLoader)
         states = (it.get("metadata") for it in reversed(earlier) if isinstance(it, dict))
-        entries = [it["managedFields"] for it in states if it and "managedFields" in it and _is_at(it, step)][0]
+        tracked = (it["managedFields"] for it in states if it and "managedFields" in it and _is_at(it, step))
+        entries: list[Any] = next(tracked, [])
         own = (it for it in entries if (it.get("manager"), it["operation"]) == (manager, "Apply"))
         return any(_empties(applied, it["fieldsV1"]) for it in own)
     return False
