@@ -57,7 +57,7 @@ through_haproxy() {
     haproxy -D -p haproxy.pid -f haproxy.cfg
     retry is_asleep 7001
     retry is_asleep 7002
-    by_name red localhost get configmaps 2>/dev/null && return 1
+    by_name red localhost get --raw /version 2>/dev/null && return 1
     by_name red red.example.com get configmap kept
     is_asleep 7002
     [ -z "$(by_name blue blue.example.com get configmap kept --ignore-not-found)" ]
