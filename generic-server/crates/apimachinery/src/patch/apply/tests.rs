@@ -442,7 +442,7 @@ fn kubectl_takes_over_from_client_side_apply() {
             &["metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration"],
             r#""{\"apiVersion\":\"v1\",\"data\":{\"x\":\"2\"},\"kind\":\"ConfigMap\",\"metadata\":{\"name\":\"c\"}}\n""#,
         )
-        .apply("kubectl", &format!(r#"{{"metadata":{{"name":"c",{annotation}}}}}"#))
+        .force("kubectl", &format!(r#"{{"metadata":{{"name":"c",{annotation}}}}}"#))
         .holds(
             &["metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration"],
             r#""{\"apiVersion\":\"v1\",\"kind\":\"ConfigMap\",\"metadata\":{\"annotations\":{},\"name\":\"c\"}}\n""#,
