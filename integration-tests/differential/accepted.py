@@ -1,5 +1,6 @@
 """The tables of accepted differences, in `accepted/*.tsv`."""
 
+import functools
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -45,6 +46,17 @@ def parse(name: str, text: str) -> list[Line]:
     return lines
 
 
+def applies_to(request: Callable[[], str], our_causes: Sequence[str] = ()) -> Callable[[Line], bool]:
+    """Returns whether a line is about this exchange. It looks once, as there may be thousands of differences."""
+    text = functools.cache(request)
+
+    @functools.cache
+    def applies(line: Line) -> bool:
+        return (not line.beside or any(map(line.beside.search, our_causes))) and bool(line.request.search(text()))
+
+    return applies
+
+
 class Accepted:
     """All lines, and how often each was used."""
 
@@ -57,7 +69,7 @@ class Accepted:
         """Reads every table."""
         return cls([line for file in sorted(DIRECTORY.glob("*.tsv")) for line in parse(file.name, file.read_text())])
 
-    def find(self, difference: Difference, request: Callable[[], str], our_causes: Sequence[str] = ()) -> Line | None:
+    def find(self, difference: Difference, applies: Callable[[Line], bool]) -> Line | None:
         """Returns the first line that covers a difference, or the last of the masks that cover it together."""
         ours, go, masks = list(difference.ours), list(difference.go), []
         for line in self.lines:
@@ -65,8 +77,7 @@ class Accepted:
                 line.place.fullmatch(difference.place)
                 and line.ours.search(difference.ours)
                 and line.go.search(difference.go)
-                and (not line.beside or any(map(line.beside.search, our_causes)))
-                and line.request.search(request())
+                and applies(line)
             ):
                 if not line.is_mask:
                     self.uses[line.origin] += 1

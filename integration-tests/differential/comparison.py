@@ -3,7 +3,7 @@
 import json
 import re
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -105,17 +105,21 @@ def outcome(answer: Answer) -> str:
 
 def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Difference]:
     """Compares texts in any order, as Go finds many by walking a map. Two about the same field make one difference."""
-    only_go = list((Counter(go) - Counter(ours)).elements())
-    for text in (Counter(ours) - Counter(go)).elements():
-        subject = text.partition(": ")[0]
-        rivals = [other for other in only_go if other.partition(": ")[0] == subject and other not in ours]
+    in_ours, in_go = Counter(ours), Counter(go)
+    only_go = in_go - in_ours
+    by_subject = defaultdict[str, list[str]](list)
+    for text in only_go.elements():
+        if text not in in_ours:
+            by_subject[text.partition(": ")[0]].append(text)
+    for text in (in_ours - in_go).elements():
+        rivals = by_subject[text.partition(": ")[0]]
         other = max(rivals, key=lambda it: len(set(_words(it)) & set(_words(text))), default=ABSENT)
         if rivals:
-            only_go.remove(other)
+            rivals.remove(other)
+            only_go[other] -= 1
         yield Difference(place, text, other)
-    for text in only_go:
-        is_repeated = go.count(text) > only_go.count(text)
-        yield Difference(f"repeated {place}" if is_repeated else place, ABSENT, text)
+    for text in only_go.elements():
+        yield Difference(f"repeated {place}" if in_go[text] > only_go[text] else place, ABSENT, text)
 
 
 def walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:

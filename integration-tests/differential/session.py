@@ -1,6 +1,5 @@
 """Runs the steps of one case on both servers, compares the answers, and removes what the case made."""
 
-import functools
 import itertools
 import json
 import re
@@ -10,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
 from . import comparison, schemas
-from .accepted import Accepted
+from .accepted import Accepted, applies_to
 from .answers import Answer, Variables
 from .comparison import Difference, differences
 from .owners import empties_object
@@ -150,9 +149,9 @@ class Session:
 
     def _judge(self, exchange: Exchange) -> None:
         ours, go, step = exchange.ours, exchange.go, exchange.step
-        context, ends = functools.cache(lambda: self._context(exchange)), False
+        applies, ends = applies_to(lambda: self._context(exchange), comparison.causes(ours)), False
         for difference in differences(ours, go):
-            line = self._pair.accepted.find(_with_new_version(difference, step), context, comparison.causes(ours))
+            line = self._pair.accepted.find(_with_new_version(difference, step), applies)
             if line is None:
                 exchange.unexplained.append(difference)
             ends |= bool(line and line.ends_case)

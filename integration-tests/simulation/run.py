@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 
 from chaos.processes import write_server_files
-from differential.accepted import Accepted
+from differential.accepted import Accepted, applies_to
 from differential.comparison import Difference
 
 from .clusters import Cluster
@@ -146,8 +146,9 @@ class Run:
         return REST_APART
 
     def _new_differences(self, trial: Trial, views: list[View]) -> dict[Difference, str]:
+        applies = applies_to(lambda: "\n".join(trial.history))
         return {
             difference: name
             for difference, name in differences(*views).items()
-            if difference not in trial.found and not self._accepted.find(difference, lambda: "\n".join(trial.history))
+            if difference not in trial.found and not self._accepted.find(difference, applies)
         }

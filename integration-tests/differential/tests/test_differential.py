@@ -92,19 +92,19 @@ class Tables(unittest.TestCase):
     def test_line_covers_one_difference(self):
         table = accepted.Accepted(accepted.parse("t", "POST /a\tcause\t^a: x\t-\tcontinue\tnewer"))
         found = differences(invalid(("a", "x"), ("b", "y")), Answer(201))
-        self.assertEqual([bool(table.find(it, lambda: "POST /a")) for it in found], [True, False])
-        self.assertIsNone(table.find(found[0], lambda: "POST /b"))
-        self.assertIsNone(table.find(Difference("cause", "a: x", "a: z"), lambda: "POST /a"))
+        self.assertEqual([bool(table.find(it, accepted.applies_to(lambda: "POST /a"))) for it in found], [True, False])
+        self.assertIsNone(table.find(found[0], accepted.applies_to(lambda: "POST /b")))
+        self.assertIsNone(table.find(Difference("cause", "a: x", "a: z"), accepted.applies_to(lambda: "POST /a")))
 
     def test_masks_leave_the_rest_compared(self):
         table = accepted.Accepted(accepted.parse("t", "*\t*\tx\ty\tmask\tnewer\n*\t*\t1\t2\tmask\tnewer"))
         pairs = [("a x", "a y"), ("x 1", "y 2"), ("a x", "b y"), ("a y", "a x")]
-        found = [bool(table.find(Difference("cause", *pair), str)) for pair in pairs]
+        found = [bool(table.find(Difference("cause", *pair), accepted.applies_to(str))) for pair in pairs]
         self.assertEqual(found, [True, True, False, False])
 
     def test_masks_may_overlap(self):
         table = accepted.Accepted(accepted.parse("t", "*\t*\t1\t1\tmask\tnewer\n*\t*\tb1\t^\tmask\tnewer"))
-        self.assertTrue(table.find(Difference("cause", "a1b1", "a1"), str))
+        self.assertTrue(table.find(Difference("cause", "a1b1", "a1"), accepted.applies_to(str)))
 
     def test_line_says_who_wrote(self):
         line = "*\tbody.metadata.resourceVersion\t^\\$rv\t^\\$new\tend\tnewer"
