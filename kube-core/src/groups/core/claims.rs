@@ -119,7 +119,9 @@ fn join_sources(spec: &mut Value) {
     match (old.filter(|v| !v.is_null()), new.filter(|v| !v.is_null())) {
         (Some(old), None) => spec.set(&["dataSourceRef"], old.clone()),
         (None, Some(new)) if new.str_at(&["namespace"]).is_none_or(str::is_empty) => {
-            spec.set(&["dataSource"], new.clone());
+            let mut local = new.clone();
+            local.remove_at(&["namespace"]);
+            spec.set(&["dataSource"], local);
         }
         _ => {}
     }

@@ -96,14 +96,11 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, s
     if containers != "ephemeralContainers" && has_rules && restarts_all && all_restart(spec) {
         return;
     }
-    let mut now: HashMap<&str, &Value> = HashMap::new();
-    for status in new.items() {
-        now.entry(name(status)).or_insert(status);
-    }
+    let unended: HashSet<&str> = new.items().iter().filter(|status| ended(status).is_none()).map(name).collect();
     let by_name = by_name(list(spec, containers));
     for (i, before) in old.iter().enumerate() {
         let Some(terminated) = ended(before) else { continue };
-        if now.get(name(before)).is_none_or(|status| ended(status).is_some()) {
+        if !unended.contains(name(before)) {
             continue;
         }
         let code = terminated.get("exitCode").and_then(Value::as_i64).unwrap_or_default();
