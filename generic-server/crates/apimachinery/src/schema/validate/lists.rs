@@ -63,7 +63,7 @@ pub fn list_errors(list_type: &ListType, array: &[Value], at: &Path<'_>) -> Vec<
                 _ => Some(Identity::Json(json::encode(&key_map(item, keys)))),
             };
             let repeated = second_occurrences(array.iter().map(identity));
-            collect(repeated.map(|i| FieldError::duplicate(at.index(i), &key_map(&array[i], keys))))
+            collect(repeated.map(|i| FieldError::duplicate(at.index(i), key_map(&array[i], keys))))
         }
     }
 }
