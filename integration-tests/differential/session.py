@@ -117,7 +117,8 @@ class Session:
         self.has_stalled |= time.monotonic() - self._last_answer > STALL_SECONDS
         self._last_answer = time.monotonic()
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
-        if not step.is_setup:
+        # If only one server takes an update of the setup, what follows would differ for no reason of its own.
+        if not step.is_setup or (step.method in ("PUT", "PATCH") and exchange.ours.ok != exchange.go.ok):
             self._judge(exchange)
         self.exchanges.append(exchange)
         return exchange
