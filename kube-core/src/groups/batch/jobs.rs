@@ -21,7 +21,6 @@ pub(super) const JOBS: Rules = Rules {
 .defaults(job)
 .features(&[pods::image_volumes::OF_CONTROLLERS, MANAGED_BY, REPLACEMENT])
 .create(create_job)
-.update(|_, job, _| pods::drop_empty_overhead(job, &["spec", "template", "spec", "overhead"]))
 .validate(validation::job)
 .revalidate(validation::job_again)
 .validate_update(validation::job_update)

@@ -1,6 +1,6 @@
 //! Defaults of pods and of pod templates.
 
-use apimachinery::{Value, array, object};
+use apimachinery::{Value, array, meta::MetaMut, object};
 
 use super::{image, volumes};
 use crate::defaults::{each, each_written, fill, is_empty, number, part, pointer, round, text, within};
@@ -50,7 +50,17 @@ fn allocated(status: &mut Value) {
 /// Applies defaults to the pod template of any kind.
 pub(crate) fn template(template: &mut Value) {
     drop_forgotten_annotations(template);
-    within(template, "spec", pod_spec);
+    within(template, "spec", |spec| {
+        pod_spec(spec);
+        drop_empty_overhead(spec);
+    });
+}
+
+/// Drops an empty overhead, so that it is no change to a spec. Only the admission of a new pod tells it from none.
+pub(super) fn drop_empty_overhead(spec: &mut Value) {
+    if spec.get("overhead").is_some_and(|overhead| is_empty(Some(overhead))) {
+        spec.remove_at(&["overhead"]);
+    }
 }
 
 /// Legacy init container annotations, which old kubelets would act on.
@@ -62,16 +72,12 @@ const FORGOTTEN: [&str; 4] = [
 ];
 
 fn drop_forgotten_annotations(object: &mut Value) {
-    let path = ["metadata", "annotations"];
-    let Some(annotations) = object.at(&path).and_then(Value::as_object) else { return };
+    let Some(annotations) = object.at(&["metadata", "annotations"]).and_then(Value::as_object) else { return };
     if !FORGOTTEN.iter().any(|name| annotations.contains_key(name)) {
         return;
     }
     for name in FORGOTTEN {
-        object.remove_at(&["metadata", "annotations", name]);
-    }
-    if is_empty(object.at(&path)) {
-        object.remove_at(&path);
+        MetaMut::of(object).remove_annotation(name);
     }
 }
 

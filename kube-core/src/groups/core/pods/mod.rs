@@ -27,5 +27,5 @@ pub(crate) use resources::{
     Amounts, add, amounts_in, container_requests as requests, is_pod_level, pod_amounts, pod_limits, pod_requests,
     qos_class, raise,
 };
-pub(crate) use strategy::{RULES, drop_empty_overhead};
+pub(crate) use strategy::RULES;
 pub(crate) use validation::validate_template;

@@ -79,14 +79,7 @@ fn gated(pod: &Value) -> Option<Value> {
 fn update(_cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
     if let Some(spec) = new.get_mut("spec") {
         defaults::service_account(spec);
-    }
-    drop_empty_overhead(new, &["spec", "overhead"]);
-}
-
-/// Drops an empty overhead, which decoding keeps for admission, so that it is no change to an immutable spec.
-pub(crate) fn drop_empty_overhead(object: &mut Value, path: &[&str]) {
-    if object.at(path).is_some_and(|overhead| is_empty(Some(overhead))) {
-        object.remove_at(path);
+        defaults::drop_empty_overhead(spec);
     }
 }
 
