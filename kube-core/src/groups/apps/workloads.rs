@@ -4,7 +4,7 @@ use std::num::IntErrorKind;
 
 use apimachinery::{
     Value,
-    meta::{GvkRef, names},
+    meta::{GvkRef, MetaMut, names},
     schema::{align_quantities, builtin},
 };
 use registry::{features::Features, resource::WriteContext};
@@ -118,14 +118,7 @@ fn restore_annotation(new: &mut Value, old: &Value, path: &[&str; 3]) {
     if old.at(path).is_some() {
         restore(new, old, path);
     } else if new.at(path).is_some() {
-        remove_annotation(new, path);
-    }
-}
-
-fn remove_annotation(object: &mut Value, path: &[&str; 3]) {
-    object.remove_at(path);
-    if is_empty(object.at(&path[..2])) {
-        object.remove_at(&path[..2]);
+        MetaMut::of(new).remove_annotation(path[2]);
     }
 }
 
@@ -133,7 +126,7 @@ fn deployment(deployment: &mut Value) {
     match deployment.str_at(&ROLLBACK_TO).map(str::parse::<i64>) {
         Some(Ok(revision)) => deployment.set(&ROLLBACK_TO, revision.to_string()),
         Some(Err(error)) if *error.kind() == IntErrorKind::Empty => {
-            remove_annotation(deployment, &ROLLBACK_TO);
+            MetaMut::of(deployment).remove_annotation(ROLLBACK_TO[2]);
         }
         _ => {}
     }
