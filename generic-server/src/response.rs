@@ -100,33 +100,44 @@ const MAX_CUT_WARNING: usize = 256;
 
 /// Adds deduplicated Warning headers (RFC 7234, code 299). Skips warnings that are empty or contain control characters.
 pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
-    if warnings.is_empty() {
-        return response;
-    }
-    let mut seen = HashSet::new();
-    let fits = |text: &&String| !text.is_empty() && !text.contains(char::is_control);
-    let texts: Vec<&String> = warnings.iter().filter(fits).filter(|text| seen.insert(text.as_str())).collect();
-    let length: usize = texts.iter().map(|text| text.chars().count()).sum();
-    let cut = if length > MAX_WARNINGS { MAX_CUT_WARNING } else { usize::MAX };
-    let mut sent = 0;
-    for text in texts {
-        if sent >= MAX_WARNINGS && cut < usize::MAX {
-            break;
-        }
-        let mut header = String::from("299 - \"");
-        for c in text.chars().take(cut) {
-            if matches!(c, '"' | '\\') {
-                header.push('\\');
-            }
-            header.push(c);
-            sent += 1;
-        }
-        header.push('"');
+    for text in fitting(warnings) {
+        let header = format!("299 - \"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
         if let Ok(value) = HeaderValue::from_bytes(header.as_bytes()) {
             response.headers_mut().append(header::WARNING, value);
         }
     }
     response
+}
+
+/// Returns the texts to send. If one exceeds the total, all are truncated, and those after it fill what room is left.
+fn fitting(warnings: &[String]) -> Vec<&str> {
+    if warnings.is_empty() {
+        return Vec::new();
+    }
+    let mut seen = HashSet::new();
+    let mut texts: Vec<&str> =
+        warnings.iter().map(String::as_str).filter(|text| !text.is_empty() && seen.insert(*text)).collect();
+    let length = |text: &str| (!text.contains(char::is_control)).then(|| text.chars().count());
+    let mut total = 0;
+    let Some(excess) = texts.iter().position(|text| {
+        total += length(text).unwrap_or(0);
+        total > MAX_WARNINGS
+    }) else {
+        texts.retain(|text| length(text).is_some());
+        return texts;
+    };
+    let (mut kept, mut sent) = (Vec::new(), 0);
+    for (i, text) in texts.into_iter().enumerate() {
+        if i > excess && sent >= MAX_WARNINGS {
+            break;
+        }
+        let cut = text.char_indices().nth(MAX_CUT_WARNING).map_or(text, |(end, _)| &text[..end]);
+        if let Some(length) = length(cut) {
+            sent += length;
+            kept.push(cut);
+        }
+    }
+    kept
 }
 
 /// Negotiates the encoding for errors. Errors have no alternate forms, so Accept clauses that request one are skipped.
@@ -250,4 +261,29 @@ pub(crate) fn refusal(status: &Status, wanted: Accepted) -> Response {
         response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_warnings_are_truncated() {
+        let check = |lengths: &[usize], expect: &[usize]| {
+            let texts: Vec<String> = lengths.iter().enumerate().map(|(i, &width)| format!("{i:é<width$}")).collect();
+            assert_eq!(fitting(&texts).iter().map(|text| text.chars().count()).collect::<Vec<_>>(), expect);
+        };
+        check(&[4000, 96], &[4000, 96]);
+        check(&[4000, 97, 300], &[256, 97, 256]);
+        check(&[300; 20], &[256; 16]);
+        // The first that exceeds the total is always sent.
+        check(&[256; 20], &[256; 17]);
+    }
+
+    #[test]
+    fn control_characters_drop_warnings() {
+        let late = format!("{}\n", "a".repeat(256));
+        assert_eq!(fitting(&[late.clone(), "b".to_owned()]), ["b"]);
+        assert_eq!(fitting(&[late, "b".repeat(5000)]), ["a".repeat(256), "b".repeat(256)]);
+    }
 }
