@@ -5,6 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 use apimachinery::{
     Value,
     meta::{go_text::quote, status::Status},
+    schema::{Schema, align_quantities},
 };
 use async_trait::async_trait;
 use registry::{
@@ -26,8 +27,11 @@ impl Admission for DeclaredFeatures {
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
         let Some(old) = a.old.filter(|_| changes && !node.is_empty()) else { return Ok(()) };
         let generation = |pod: &Value| pod.at(&["metadata", "generation"]).and_then(Value::as_i64);
-        let needed = needed(pod, old);
-        if generation(pod) == generation(old) || needed.is_empty() {
+        if generation(pod) == generation(old) {
+            return Ok(());
+        }
+        let needed = needed(&a.row.schema, pod, old);
+        if needed.is_empty() {
             return Ok(());
         }
         let shown = quote(node);
@@ -47,16 +51,18 @@ impl Admission for DeclaredFeatures {
 }
 
 /// Returns the node features that this change requires.
-fn needed(new: &Value, old: &Value) -> Vec<&'static str> {
+fn needed(schema: &Schema, new: &Value, old: &Value) -> Vec<&'static str> {
     let mut needed = Vec::new();
     let resources = |of: &Value| of.get("resources").cloned().unwrap_or_default();
     let spec = |pod: &Value| pod.get("spec").cloned().unwrap_or_default();
-    if !resources(&spec(new)).semantic_eq(&resources(&spec(old))) {
+    let aligned = align_quantities(schema, old, new);
+    if !resources(&spec(new)).semantic_eq(&resources(&spec(aligned.as_ref().unwrap_or(old)))) {
         needed.push("InPlacePodLevelResourcesVerticalScaling");
     }
     let containers =
         |pod: &Value| pod.at(&["spec", "initContainers"]).and_then(Value::as_array).unwrap_or_default().to_vec();
     let (new, old) = (containers(new), containers(old));
+    // Upstream compares these with their notation.
     let resized = |(old, new): (&Value, &Value)| {
         old.str_at(&["restartPolicy"]) != Some("Always") && !resources(old).semantic_eq(&resources(new))
     };
@@ -68,19 +74,21 @@ fn needed(new: &Value, old: &Value) -> Vec<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use apimachinery::codec::json;
+    use apimachinery::{codec::json, meta::GvkRef, schema::builtin};
 
     use super::*;
 
     #[test]
     fn resizing_pods_and_init_containers_needs_nodes_that_can() {
+        let schema = builtin::schema_of(GvkRef::new("", "v1", "Pod")).expect("a kind");
         let check = |new: &str, old: &str, expect: &[&str]| {
             let read = |spec: &str| json::decode(format!(r#"{{"spec":{spec}}}"#).as_bytes()).expect("JSON");
-            assert_eq!(needed(&read(new), &read(old)), expect, "{new} {old}");
+            assert_eq!(needed(schema, &read(new), &read(old)), expect, "{new} {old}");
         };
         let pod = |cpu: u8| format!(r#"{{"resources":{{"requests":{{"cpu":"{cpu}"}}}}}}"#);
         check("{}", "{}", &[]);
         check(&pod(1), &pod(1), &[]);
+        check(&pod(1), r#"{"resources":{"requests":{"cpu":"1000m"}}}"#, &[]);
         check(&pod(1), &pod(2), &["InPlacePodLevelResourcesVerticalScaling"]);
         let init = |cpu: u8, more: &str| {
             format!(r#"{{"initContainers":[{{"resources":{{"requests":{{"cpu":"{cpu}"}}}}{more}}}]}}"#)

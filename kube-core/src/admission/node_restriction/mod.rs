@@ -242,7 +242,7 @@ fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str, recovers: bool) -
         rest
     };
     let (new, old) = (rest(claim), rest(old));
-    if new.semantic_eq(&old) {
+    if a.row.is_same(&new, &old) {
         return Ok(());
     }
     let pretty = |claim| internal::pretty_object("PersistentVolumeClaimSpec", "PersistentVolumeClaimStatus", claim);

@@ -171,6 +171,7 @@ impl Mutating {
         if !rounds.may_call(PLUGIN, &key) {
             return Ok(());
         }
+        let row = matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
         let mut changed = false;
         for mutation in &policy.work.mutations {
             if documents.object.is_null() {
@@ -183,7 +184,7 @@ impl Mutating {
             match result {
                 Ok(object) => {
                     observe(None);
-                    changed |= object != documents.object;
+                    changed |= !row.is_same(&object, &documents.object);
                     documents.object = object;
                 }
                 Err(Failure::Refused(why)) => {

@@ -62,7 +62,9 @@ impl Mutating {
         let place = (usize::from(rounds.is_second()), index);
         let changed = answer.and_then(|answer| changed(&target, found, &answer, place));
         let ignored = self.0.observe(&target, found, &changed, begun);
-        let is_changed = matches!(&changed, Ok(Some(_)));
+        // Another notation of a quantity is kept, but is no reason to call other webhooks again.
+        let row = target.matched.entry.as_ref().map_or(a.row, |entry| &entry.row);
+        let is_changed = matches!(&changed, Ok(Some(object)) if !row.is_same(object, &target.documents.object));
         annotations::mutated(place, a, hook, is_changed);
         if ignored {
             annotations::failed_open("mutation", place, a, &hook.name);

@@ -7,7 +7,7 @@ use apimachinery::{
     go_text::quote,
     meta::gvk::{GroupVersion, GroupVersionKind, GvkRef, GvrRef},
     request::Verbs,
-    schema::LazySchema,
+    schema::{LazySchema, align_quantities},
 };
 
 use super::{Converter, Printer, Strategy};
@@ -267,6 +267,14 @@ impl Resource {
                 format!("field label not supported for {}, Kind={}: {field}", self.api_version(), self.kind)
             }
         })
+    }
+
+    /// Returns whether two of the row's objects mean the same. In a built-in kind, `1Gi` equals `1073741824`.
+    pub fn is_same(&self, a: &Value, b: &Value) -> bool {
+        match self.built_in {
+            true => align_quantities(&self.schema, a, b).as_ref().unwrap_or(a).semantic_eq(b),
+            false => a == b,
+        }
     }
 
     /// Returns the subresource called `name`.
