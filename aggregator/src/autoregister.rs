@@ -160,7 +160,7 @@ impl Local {
             return Ok(false);
         }
         let options = DeleteOptions {
-            uid: scan::text(found.bytes(), &["metadata", "uid"]).map(|uid| Str::from(&*uid)),
+            uid: scan::text(&found.json(), &["metadata", "uid"]).map(|uid| Str::from(&*uid)),
             resource_version: Some(found.revision().to_string().into()),
             ..DeleteOptions::default()
         };
@@ -184,11 +184,11 @@ impl Local {
         }
         let found = self.cached(&name)?;
         // Detect an up-to-date object without decoding it.
-        let as_wanted = |o: &Arc<Object>| scan::field(o.bytes(), &["spec"]) == Some(&json::encode(&spec)[..]);
+        let as_wanted = |o: &Arc<Object>| scan::field(&o.json(), &["spec"]) == Some(&json::encode(&spec)[..]);
         if found.as_ref().is_some_and(|o| o.labels().get(AUTOMANAGED) == Some(label) && as_wanted(o)) {
             return Ok(());
         }
-        let found = found.map(|o| self.registry.decode(o.bytes())).transpose()?;
+        let found = found.map(|o| self.registry.decode(&o.json())).transpose()?;
         let Some(found) = found else {
             return self.make(&name, label, spec).await;
         };

@@ -91,8 +91,8 @@ async fn follow_local(registry: &Arc<Registry>) -> TaskResult {
             Followed::Event(WatchEvent::Bookmark { .. }) => continue,
         };
         let mut outcome = Ok(());
-        for object in objects.iter().filter(|object| lacks_local_condition(object.bytes())) {
-            if let Some(Ok(spec)) = scan::field(object.bytes(), &["spec"]).map(json::decode) {
+        for object in objects.iter().filter(|object| lacks_local_condition(&object.json())) {
+            if let Some(Ok(spec)) = scan::field(&object.json(), &["spec"]).map(json::decode) {
                 outcome = outcome.and(write(registry, object.name(), &spec, &local_condition()).await);
             }
         }

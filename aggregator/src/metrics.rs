@@ -66,7 +66,7 @@ impl Collector for Availability {
         let synced = self.services.synced();
         let entries = synced.iter().flat_map(|services| services.range(self.services.prefix(), None));
         for service in entries.filter_map(|entry| entry.object()) {
-            let unavailable = json::decode(service.bytes()).is_ok_and(|value| is_unavailable(&value));
+            let unavailable = json::decode(&service.json()).is_ok_and(|value| is_unavailable(&value));
             gauges.with_label_values(&[service.name()]).set(unavailable.into());
         }
         let mut all = gauges.collect();

@@ -50,7 +50,7 @@ impl Registration {
         if object.labels().get(AUTOMANAGED).is_some() {
             return Registration::Automanaged; // there may be thousands, so they are not decoded
         }
-        let decoded = json::decode(object.bytes()).unwrap_or_default();
+        let decoded = json::decode(&object.json()).unwrap_or_default();
         let text = |key: &str| decoded.str_at(&["spec", key]).unwrap_or_default();
         match decoded.get("spec").cloned() {
             Some(spec) if GroupVersion::new(text("group"), text("version")) == version_of(entry) => {

@@ -183,8 +183,8 @@ impl Controller {
 
     /// Serves a CRD in this state, and cleans up after it if it is terminating. Returns the status update that it needs.
     fn apply(self: &Arc<Self>, slot: &mut Slot, object: &Object, epoch: Epoch) -> Result<Option<Edit>, Status> {
-        let (name, size) = (object.name(), object.bytes().len());
-        let decoded = offload::once(size, || json::decode(object.bytes())).map_err(|why| unreadable(name, why))?;
+        let (name, size) = (object.name(), object.json_len());
+        let decoded = offload::once(size, || json::decode(&object.json())).map_err(|why| unreadable(name, why))?;
         let definition = Definition(&decoded);
         if !definition.is_well_formed(name) {
             return Err(unreadable(name, "its spec does not match its name or has no storage version"));
@@ -228,7 +228,7 @@ impl Controller {
     }
 
     fn serve(&self, slot: &mut Slot, definition: Definition<'_>, object: &Object) {
-        let (name, text) = (object.name(), object.bytes());
+        let (name, text) = (object.name(), kept_json(object));
         // A restore may bring back the time before its names were accepted.
         if slot.served.as_ref().is_some_and(|served| served.uid() != definition.uid() || !has_names(definition)) {
             self.withdraw(name, slot);
@@ -328,7 +328,7 @@ impl Controller {
         for entry in entries {
             let mut slot = self.slots.lock(name_of(&entry)).await;
             // A store that was restored from a backup reuses revisions.
-            let is_served = slot.served.as_ref().zip(entry.object()).is_some_and(|(s, o)| s.is_of(o.bytes()));
+            let is_served = slot.served.as_ref().zip(entry.object()).is_some_and(|(s, o)| s.is_of(&o.json()));
             if slot.synced != entry.revision() || !is_served {
                 slot.synced = 0;
                 names.push(name_of(&entry).into());
@@ -341,10 +341,10 @@ impl Controller {
         let mut guard = self.slots.lock(object.name()).await;
         let slot = &mut *guard;
         match &slot.served {
-            Some(served) if slot.observed == object.revision() => served.share(object.bytes()),
+            Some(served) if slot.observed == object.revision() => served.share(kept_json(object)),
             // The sync reads a later state, in which the CRD may be gone already.
             Some(served) if slot.observed < object.revision() && cleanup::is_marked(object) => {
-                let decoded = offload::once(object.bytes().len(), || json::decode(object.bytes())).unwrap_or_default();
+                let decoded = offload::once(object.json_len(), || json::decode(&object.json())).unwrap_or_default();
                 slot.terminating |= Definition(&decoded).uid() == served.uid() && Definition(&decoded).awaits_cleanup();
             }
             _ => {}
@@ -368,6 +368,12 @@ impl Controller {
 
 fn name_of(entry: &CacheEntry) -> &str {
     entry.key().rsplit('/').next().unwrap_or_default()
+}
+
+/// Returns a CRD's JSON for what is served, which keeps it. The cache then shares that copy.
+#[expect(clippy::disallowed_methods, reason = "a delta would only add to the copy")]
+fn kept_json(object: &Object) -> &bytes::Bytes {
+    object.bytes()
 }
 
 fn unreadable(name: &str, why: impl std::fmt::Display) -> Status {

@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     config_maps.edit_as("painter", ("default", "colors", ""), color).await?;
 
     let object = lister.get("default", "colors", ReadAt::Latest).await?;
-    println!("{}", String::from_utf8_lossy(object.bytes()));
+    println!("{}", String::from_utf8_lossy(&object.json()));
 
     let missing = lister.get("default", "shapes", ReadAt::Latest).await.expect_err("nobody has made it");
     println!("{} {}: {}", missing.code, missing.reason, missing.message);

@@ -41,6 +41,8 @@ pub(crate) struct Rules {
     pub(crate) traits: KindTraits,
     /// Whether a new object keeps its submitted status.
     pub(crate) keeps_status: bool,
+    /// Whether objects hold credentials.
+    pub(crate) is_confidential: bool,
     /// Applies defaults that depend on other members.
     pub(crate) defaults: fn(&mut Value),
     /// Completes a stored object. Receives the primary family of service addresses.
@@ -94,6 +96,7 @@ impl Rules {
     pub(crate) const PLAIN: Rules = Rules {
         traits: KindTraits::PLAIN,
         keeps_status: false,
+        is_confidential: false,
         defaults: |_| {},
         on_read: |_, _| {},
         features: &[],
@@ -120,6 +123,12 @@ impl Rules {
     /// Adds a status that only the status subresource can write.
     pub(crate) const fn with_status(mut self) -> Self {
         self.traits.has_status = true;
+        self
+    }
+
+    /// Marks the objects as holding credentials.
+    pub(crate) const fn confidential(mut self) -> Self {
+        self.is_confidential = true;
         self
     }
 
@@ -351,6 +360,10 @@ impl Strategy for KindStrategy {
 
     fn default_gates(&self) -> Vec<&'static str> {
         self.rules.features.iter().map(|feature| feature.gate).filter(|gate| self.features.is_on(gate)).collect()
+    }
+
+    fn is_confidential(&self) -> bool {
+        self.rules.is_confidential
     }
 
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {

@@ -180,7 +180,7 @@ impl Model {
             _ => {
                 let found = server.get(NAMESPACE, &name, ReadAt::Latest).await;
                 assert_eq!(code(&found), there, "{step}: get");
-                let found = found.ok().map(|found| parse(found.bytes()));
+                let found = found.ok().map(|found| parse(&found.json()));
                 let shown = found.as_ref().map(|found| {
                     let version = found.str_at(&["metadata", "resourceVersion"]).expect("a version");
                     (found.str_at(&["data", "k"]).unwrap_or_default().to_owned(), Str::from(version))
@@ -238,7 +238,7 @@ async fn changes_of_different_keys_and_puts_without_a_version_all_get_through() 
         while let Some(done) = writers.join_next().await {
             done.expect("it wins its races");
         }
-        let found = parse(servers[0].get(NAMESPACE, "shared", ReadAt::Latest).await.expect("there").bytes());
+        let found = parse(&servers[0].get(NAMESPACE, "shared", ReadAt::Latest).await.expect("there").json());
         for writer in 0..8 {
             assert_eq!(found.str_at(&["data", &format!("k{writer}")]), Some("9"), "no change is lost");
         }
@@ -277,7 +277,7 @@ async fn of_applies_that_race_one_creates_and_the_others_change() {
         let created = tokio::join!(apply(0, "a"), apply(1, "b"), apply(0, "c"), apply(1, "d"));
         let created = <[bool; 4]>::from(created);
         assert_eq!(created.iter().filter(|created| **created).count(), 1, "{created:?}");
-        let found = parse(servers[0].get(NAMESPACE, "new", ReadAt::Latest).await.expect("there").bytes());
+        let found = parse(&servers[0].get(NAMESPACE, "new", ReadAt::Latest).await.expect("there").json());
         assert_eq!(found.get("data").and_then(Value::as_object).map(|data| data.len()), Some(4));
         let managers = found.at(&["metadata", "managedFields"]).and_then(Value::as_array).map(<[_]>::len);
         assert_eq!(managers, Some(4));

@@ -81,7 +81,7 @@ impl Peers {
         let leases = snapshot.range(&self.leases.namespace_prefix(NAMESPACE), None).filter_map(|entry| entry.object());
         let others = leases.filter(|o| o.labels().get(IDENTITY.0) == Some(IDENTITY.1) && o.name() != self.name);
         let holder = |lease: &Value| lease.str_at(&["spec", "holderIdentity"]).map(str::to_owned);
-        let held = others.filter_map(|o| Some((Str::from(o.name()), holder(&self.leases.decode(o.bytes()).ok()?)?)));
+        let held = others.filter_map(|o| Some((Str::from(o.name()), holder(&self.leases.decode(&o.json()).ok()?)?)));
         Some(held.collect())
     }
 

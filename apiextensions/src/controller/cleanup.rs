@@ -233,7 +233,7 @@ impl Cleanup {
 
 /// Returns whether an object is marked for deletion.
 pub(super) fn is_marked(object: &Object) -> bool {
-    scan::text(object.bytes(), &["metadata", "deletionTimestamp"]).is_some()
+    scan::text(&object.json(), &["metadata", "deletionTimestamp"]).is_some()
 }
 
 /// Requests the deletion of these objects. One that fails does not keep the others.
@@ -253,7 +253,8 @@ async fn delete_all(registry: &Registry, entries: Vec<CacheEntry>) -> Result<Nex
 /// Deletes an object. As upstream, admission is skipped: its webhooks are often uninstalled together with the CRD.
 async fn delete(registry: &Registry, entry: CacheEntry) -> Result<Deleted, Status> {
     let object = entry.object().ok_or_else(|| registry.unreadable(&entry))?;
-    let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default();
+    let json = object.json();
+    let uid = scan::text(&json, &["metadata", "uid"]).unwrap_or_default();
     let options = DeleteOptions { uid: Some(Str::from(&*uid)), ..DeleteOptions::default() };
     registry.delete_admitted(object.namespace().unwrap_or(""), object.name(), &options).await
 }

@@ -126,7 +126,8 @@ impl NameClaims {
             let names = match new {
                 Some(CacheEntry::Broken(_)) => return, // unreadable, but not deleted
                 Some(CacheEntry::Object(new)) => {
-                    let names = scan::field(new.bytes(), &["status", "acceptedNames"]);
+                    let json = new.json();
+                    let names = scan::field(&json, &["status", "acceptedNames"]);
                     Some(Names::read(names.and_then(|raw| json::decode(raw).ok()).as_ref()))
                 }
                 None => None,

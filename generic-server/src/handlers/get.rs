@@ -33,7 +33,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     drop(span);
     let object = object.map_err(|status| target.in_own_group(status))?;
     let shown = view.object(StatusCode::OK, &target.registry, &object);
-    if object.bytes().len() <= offload::INLINE {
+    if object.json_len() <= offload::INLINE {
         return shown.await;
     }
     Box::pin(async { offload::run(&target.request.user.name, pin!(shown)).await }).await?

@@ -161,7 +161,7 @@ fn large_stored(request: &Request, entry: &TableEntry) -> Option<Bytes> {
     let registry = entry.registry.as_ref().filter(|_| !info.name.is_empty())?;
     let snapshot = registry.cache().synced().ok()?;
     let object = snapshot.get(&registry.key(&info.namespace, &info.name))?.object()?;
-    (object.bytes().len() > offload::INLINE).then(|| object.bytes().clone())
+    (object.json_len() > offload::INLINE).then(|| object.json())
 }
 
 async fn answer(request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {

@@ -139,7 +139,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     if verb == Verb::Get {
         let info = &target.request.info;
         let object = target.registry.get(&info.namespace, &info.name, ReadAt::Latest).await?;
-        let object = target.registry.decode(object.bytes())?;
+        let object = target.registry.decode(&object.json())?;
         let object = target.registry.value_in_version(&target.entry.row, object).await?;
         let scale = paths.scale_of(&target.entry.row, &object)?;
         return view.answer(&scale);

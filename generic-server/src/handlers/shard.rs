@@ -68,7 +68,7 @@ impl Shard {
     pub(super) fn matches(&self, object: &Object) -> bool {
         match self.key {
             Key::Namespace => self.has(object.namespace().unwrap_or("")),
-            Key::Uid => self.has(&scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default()),
+            Key::Uid => self.has(&scan::text(&object.json(), &["metadata", "uid"]).unwrap_or_default()),
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    codec::{cbor, json},
+    codec::{cbor, json, protobuf},
     object,
 };
 use auth::Mode;
@@ -235,4 +235,58 @@ async fn what_a_row_does_not_serve_is_no_method_of_it() {
     }
     let subresource = served.get("/a/status").await;
     assert_eq!(subresource.code, 404);
+}
+
+/// Returns a config map that is much like the others. Its size and its differences depend on the number.
+fn generated(number: usize) -> Value {
+    let mix = |part: usize| ((number * 64 + part) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    let mut data = Value::object();
+    for part in 0..if number.is_multiple_of(4) { 40 } else { 25 } {
+        let common: String = (0..100).map(|i| format!("{:09} ", i * (part + 1) * 7919)).collect();
+        let text = match mix(part) % 16 {
+            0 => continue,
+            1 => format!("{common}\"é\n<{}>", mix(part)),
+            2 => common[mix(part) as usize % 1000..].to_owned(),
+            _ => common,
+        };
+        data.set(&[&format!("key-{part}")], text);
+    }
+    let metadata = object! { "name" => format!("map-{number:03}"), "namespace" => "default" };
+    object! { "kind" => "ConfigMap", "apiVersion" => "v1", "metadata" => metadata, "data" => data }
+}
+
+#[tokio::test(start_paused = true)]
+async fn compression_changes_no_response() {
+    const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+    let served = Served::with(&[]).await;
+    let registry = served.0.registry.clone().expect("config maps are stored");
+    let mut written = Vec::new();
+    for number in 0..200 {
+        written.push(registry.create_as_server(generated(number)).await.expect("made").bytes);
+    }
+    let encoded = |json: &[u8]| protobuf::encode(&json::decode(json).expect("JSON")).expect("protobuf");
+    let accepting = || {
+        let snapshot = registry.cache().synced().expect("synced");
+        registry.objects(&snapshot, "").flatten().filter(|object| object.accepts_form()).count()
+    };
+    let list = served.get("").await;
+    assert_eq!((list.names().len(), accepting()), (200, 0));
+    let messages = encoded(&list.bytes);
+
+    tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+    assert!(accepting() > 150, "only {} objects are compressed", accepting());
+    // The first round encodes each object, and the second finds its encoding as a delta.
+    for _ in 0..2 {
+        assert!(served.get("").await.bytes == list.bytes);
+        assert!(served.ask(Method::GET, "", PROTOBUF).await.bytes == messages);
+        assert_eq!(accepting(), 0);
+    }
+    let mut frames = Vec::new();
+    for (number, json) in written.iter().enumerate() {
+        let (path, message) = (format!("/map-{number:03}"), encoded(json));
+        assert!(served.get(&path).await.bytes.trim_ascii_end() == &json[..], "{path}");
+        assert!(served.ask(Method::GET, &path, PROTOBUF).await.bytes == message, "{path}");
+        frames.extend(protobuf::watch_frame("ADDED", &message));
+    }
+    assert!(served.ask(Method::GET, "?watch=1&timeoutSeconds=600", PROTOBUF).await.bytes == frames);
 }

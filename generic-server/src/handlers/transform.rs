@@ -153,7 +153,7 @@ impl View {
     pub async fn fetch(&self, lister: &Lister, object: &Arc<Object>) -> Result<Bytes, Status> {
         match &self.version {
             Some(version) => Box::pin(lister.in_version(version, object)).await,
-            None => Ok(object.bytes().clone()),
+            None => Ok(object.json()),
         }
     }
 

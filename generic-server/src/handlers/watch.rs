@@ -262,6 +262,9 @@ struct Frames {
 impl Frames {
     /// Converts the watch's initial objects in bulk rather than per event.
     async fn prepare(&self, start: Start, scope: &Scope) {
+        if matches!((start, scope), (Start::Initial(_), Scope::All)) {
+            self.view.expect_bulk(&self.lister);
+        }
         if !self.view.is_remote() || !matches!(start, Start::Initial(_)) {
             return;
         }
@@ -295,7 +298,7 @@ impl Frames {
     /// Encodes an event for the client. Large objects are re-encoded off the reactor.
     async fn shown(&mut self, event: &WatchEvent) -> Result<Bytes, Status> {
         let size = match event {
-            WatchEvent::Object { object, .. } => object.bytes().len(),
+            WatchEvent::Object { object, .. } => object.json_len(),
             WatchEvent::Bookmark { .. } => 0,
         };
         if size <= offload::INLINE || (self.view.is_raw() && self.view.is_stored()) {
@@ -318,6 +321,11 @@ impl Frames {
             return Ok(event.json_frame(|_, _| Bytes::new()));
         }
         let columns = std::mem::take(&mut self.columns);
+        if let WatchEvent::Object { kind, object, change: None } = event
+            && let Some(kept) = self.view.form_id().and_then(|form| self.lister.cache().kept_form(object, form))
+        {
+            return Ok(self.view.watch_frame(kind.as_str(), &kept));
+        }
         let json = match event {
             WatchEvent::Object { object, .. } => self.view.fetch(&self.lister, object).await?,
             WatchEvent::Bookmark { .. } => Bytes::new(),
@@ -328,10 +336,7 @@ impl Frames {
                 WatchEvent::Object { change: Some(_), .. } => {
                     self.view.encode_changed(&self.lister, object, &json, columns)?
                 }
-                _ => match self.view.form_id().and_then(|form| self.lister.cache().kept_form(object, form)) {
-                    Some(kept) => kept,
-                    None => self.view.encode_cached(object, &json, columns)?,
-                },
+                _ => self.view.encode_cached(object, &json, columns)?,
             };
             Ok(self.view.watch_frame(kind.as_str(), &bytes))
         };

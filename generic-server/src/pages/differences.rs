@@ -219,7 +219,7 @@ fn finish(mut line: Value, found: &Difference) -> Bytes {
 async fn read(lister: &Lister, key: &str, revision: Option<Revision>) -> Result<Option<Bytes>, BodyError> {
     let Some(revision) = revision else { return Ok(None) };
     let found = lister.cache().get(key, ReadAt::Exact(revision)).await?;
-    Ok(found.as_ref().and_then(CacheEntry::object).map(|object| object.bytes().clone()))
+    Ok(found.as_ref().and_then(CacheEntry::object).map(|object| object.json()))
 }
 
 /// Returns the managers that set fields, and when: those whose entry is new, has a different timestamp or gained

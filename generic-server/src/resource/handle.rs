@@ -140,7 +140,7 @@ async fn for_each(
 ) -> Result<(), Status> {
     let Some(external) = registry.external() else {
         let snapshot = registry.current().await?;
-        return registry.objects(&snapshot, namespace).try_for_each(|object| visit(registry.decode(object?.bytes())?));
+        return registry.objects(&snapshot, namespace).try_for_each(|object| visit(registry.decode(&object?.json())?));
     };
     let mut query = ListQuery::default();
     loop {

@@ -48,7 +48,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     };
     let added = queue.clone();
     let user_changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
-        let [before, after] = [old, new].map(|user| user.map(|user| classes_of(user.bytes())).unwrap_or_default());
+        let [before, after] = [old, new].map(|user| user.map(|user| classes_of(&user.json())).unwrap_or_default());
         before.into_iter().filter(|name| !after.contains(name)).for_each(|name| added.add(name));
     };
     let (claim_changed, volume_changed) = (user_changed.clone(), user_changed);
@@ -82,7 +82,7 @@ async fn sync(shared: &ControllerContext, kind: &StoredKind, name: &Str) -> Resu
     for plural in USERS {
         let lister = shared.lister("", plural);
         let users = lister.current().await?;
-        if objects::all(lister, &users, "")?.iter().any(|user| classes_of(user.bytes()).contains(name)) {
+        if objects::all(lister, &users, "")?.iter().any(|user| classes_of(&user.json()).contains(name)) {
             return Ok(Outcome::Done);
         }
     }

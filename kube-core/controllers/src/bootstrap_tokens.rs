@@ -29,7 +29,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn is_token(secret: &Object) -> bool {
-    secret.namespace() == Some(NAMESPACE) && scan::text(secret.bytes(), &["type"]).as_deref() == Some(TYPE)
+    secret.namespace() == Some(NAMESPACE) && scan::text(&secret.json(), &["type"]).as_deref() == Some(TYPE)
 }
 
 async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {

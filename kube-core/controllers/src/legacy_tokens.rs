@@ -103,7 +103,7 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
     let mut failed = None;
     let mut mounted: HashMap<Str, HashSet<Str>> = HashMap::new();
     for object in snapshot.range("", None).filter_map(CacheEntry::object) {
-        let secret = secrets.decode(object.bytes())?;
+        let secret = secrets.decode(&object.json())?;
         let verdict = judge(&secret, now);
         let key = Key::of(object);
         if verdict == Verdict::Keep || !is_generated(shared, &key, &secret).await? {
@@ -156,7 +156,7 @@ async fn secrets_of_pods(shared: &ControllerContext, namespace: &str) -> Result<
     let snapshot = lister.current().await?;
     let mut names = HashSet::new();
     for pod in objects::all(lister, &snapshot, namespace)? {
-        collect(lister.decode(pod.bytes())?.get("spec").unwrap_or(&Value::Null), &mut names);
+        collect(lister.decode(&pod.json())?.get("spec").unwrap_or(&Value::Null), &mut names);
     }
     Ok(names)
 }

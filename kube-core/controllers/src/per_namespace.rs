@@ -60,7 +60,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, wanted: Wa
 }
 
 fn is_active(namespace: &Object) -> bool {
-    scan::text(namespace.bytes(), &["status", "phase"]).as_deref() == Some("Active")
+    scan::text(&namespace.json(), &["status", "phase"]).as_deref() == Some("Active")
 }
 
 async fn sync(shared: Arc<ControllerContext>, wanted: Arc<Wanted>, namespace: Str) -> Result<Outcome, Status> {
@@ -73,7 +73,7 @@ async fn sync(shared: Arc<ControllerContext>, wanted: Arc<Wanted>, namespace: St
     let written = match lister.find(&namespace, wanted.name).await? {
         None => client.create(&collection, &wanted.object).await,
         Some(object) => {
-            let current = lister.decode(object.bytes())?;
+            let current = lister.decode(&object.json())?;
             let Some(mended) = (wanted.mend)(&current, &wanted.object) else { return Ok(Outcome::Done) };
             client.update(&format!("{collection}/{}", wanted.name), &mended).await
         }

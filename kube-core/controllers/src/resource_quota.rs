@@ -100,7 +100,7 @@ impl Controller {
 
     fn quota_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let Some(key) = new.or(old).map(|quota| Key::of(quota)) else { return };
-        let spec = |quota: &Arc<Object>| scan::field(quota.bytes(), &["spec"]).map(<[u8]>::to_vec);
+        let spec = |quota: &Arc<Object>| scan::field(&quota.json(), &["spec"]).map(<[u8]>::to_vec);
         if old.and_then(spec) == new.and_then(spec) && old.is_some() {
             return; // status-only change
         }
@@ -236,7 +236,7 @@ impl Controller {
             for (kind, snapshot) in counted {
                 if is_ruled(&kind) {
                     for object in objects::all(&kind.lister, &snapshot, &namespace)? {
-                        count.add(&kind.group, &kind.plural, &kind.lister.decode(object.bytes())?);
+                        count.add(&kind.group, &kind.plural, &kind.lister.decode(&object.json())?);
                     }
                 } else {
                     // Each counts as one regardless of content, even if it is unreadable.
@@ -259,13 +259,15 @@ fn is_ruled(kind: &StoredKind) -> bool {
 
 /// Returns the resources named in a quota's object counts.
 fn counted_by_name(quota: &Object) -> HashSet<GroupResource> {
-    let hard = scan::field(quota.bytes(), &["spec", "hard"]).map(scan::names).unwrap_or_default();
+    let json = quota.json();
+    let hard = scan::field(&json, &["spec", "hard"]).map(scan::names).unwrap_or_default();
     Recount::counted_by_name(hard.iter().map(|name| &**name)).into_iter().collect()
 }
 
 /// Returns whether a change may free quota: termination or a resize for pods, changed requests for other objects.
 fn may_use_less(kind: &StoredKind, old: &Object, new: &Object) -> bool {
-    let differs = |path: &[&str]| scan::field(old.bytes(), path) != scan::field(new.bytes(), path);
+    let (old, new) = (old.json(), new.json());
+    let differs = |path: &[&str]| scan::field(&old, path) != scan::field(&new, path);
     let paths: &[&[&str]] = match kind.plural.as_str() {
         _ if !is_ruled(kind) => &[],
         "pods" => {

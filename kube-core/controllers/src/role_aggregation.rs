@@ -40,7 +40,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let each = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
         let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
         let name = new.or(old).map(|role| Str::from(role.name())).unwrap_or_default();
-        match new.is_some_and(|role| scan::field(role.bytes(), &["aggregationRule"]).is_some()) {
+        match new.is_some_and(|role| scan::field(&role.json(), &["aggregationRule"]).is_some()) {
             true => known.insert(name),
             false => known.remove(&name),
         };
@@ -62,7 +62,7 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
     let snapshot = lister.current().await?;
     let roles = objects::all(lister, &snapshot, "")?;
     let Some(role) = roles.iter().find(|role| role.name() == name) else { return Ok(Outcome::Done) };
-    let role = lister.decode(role.bytes())?;
+    let role = lister.decode(&role.json())?;
     let Some(selectors) = role.at(&["aggregationRule", "clusterRoleSelectors"]).and_then(Value::as_array) else {
         return Ok(Outcome::Done);
     };
@@ -71,7 +71,7 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
         let selector = LabelSelector::from_value(selector).map_err(Status::internal_error)?;
         let chosen = roles.iter().filter(|role| selector.matches_with(|label| role.labels().get(label)));
         for chosen in chosen.filter(|chosen| chosen.name() != name) {
-            sources.push(lister.decode(chosen.bytes())?);
+            sources.push(lister.decode(&chosen.json())?);
         }
     }
     let rules = distinct_rules(&sources);

@@ -47,10 +47,10 @@ struct Token {
 
 impl Token {
     fn of(secret: &Object) -> Option<Self> {
-        if scan::text(secret.bytes(), &["type"]).as_deref() != Some(TOKEN) {
+        if scan::text(&secret.json(), &["type"]).as_deref() != Some(TOKEN) {
             return None;
         }
-        let annotation = |key| scan::text(secret.bytes(), &["metadata", "annotations", key]).map(|v| Str::from(&*v));
+        let annotation = |key| scan::text(&secret.json(), &["metadata", "annotations", key]).map(|v| Str::from(&*v));
         let name = annotation(ACCOUNT).filter(|name| !name.is_empty())?;
         let secret = Key::of(secret);
         let account = Key { namespace: secret.namespace.clone(), name };
@@ -108,7 +108,7 @@ async fn sync(shared: &ControllerContext, token: &Token) -> Result<Outcome, Stat
     if Token::of(&found).as_ref() != Some(token) {
         return Ok(Outcome::Done); // the change has queued it anew
     }
-    let secret = secrets.decode(found.bytes())?;
+    let secret = secrets.decode(&found.json())?;
     let (client, path) = (shared.client(), token.secret.path(SECRETS.in_version("v1")));
     let Some(account) = account(shared, token).await? else {
         return objects::delete(&client, &path, Deletion::unchanged(&secret)).await;

@@ -27,7 +27,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn may_expire(job: &Object) -> bool {
-    scan::field(job.bytes(), &["spec", "ttlSecondsAfterFinished"]).is_some()
+    scan::field(&job.json(), &["spec", "ttlSecondsAfterFinished"]).is_some()
 }
 
 async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {

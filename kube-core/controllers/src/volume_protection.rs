@@ -36,8 +36,9 @@ pub(crate) async fn volumes(shared: Arc<ControllerContext>, ready: Ready) {
 
 /// Returns whether the object is terminating or lacks its finalizer.
 fn needs_look(object: &Object, finalizer: &str) -> bool {
-    let deleting = scan::metadata(object.bytes()).is_some_and(|meta| meta.deletion_timestamp.is_some());
-    let finalizers = scan::field(object.bytes(), &["metadata", "finalizers"]).unwrap_or_default();
+    let json = object.json();
+    let deleting = scan::metadata(&json).is_some_and(|meta| meta.deletion_timestamp.is_some());
+    let finalizers = scan::field(&json, &["metadata", "finalizers"]).unwrap_or_default();
     deleting || !String::from_utf8_lossy(finalizers).contains(finalizer)
 }
 
@@ -115,7 +116,7 @@ async fn sync_claims(
     let mut used: Option<HashSet<Str>> = None;
     let (mut outcome, mut waits) = (Outcome::Done, false);
     for claim in claims.filter(|claim| needs_look(claim, CLAIM_FINALIZER)) {
-        let (key, value) = (Key::of(claim), lister.decode(claim.bytes())?);
+        let (key, value) = (Key::of(claim), lister.decode(&claim.json())?);
         let path = key.path(CLAIMS.in_version("v1"));
         let written = if objects::waits_for(&value, CLAIM_FINALIZER) {
             // Record this before reading the pods, so that no concurrent pod deletion is missed.
@@ -148,7 +149,7 @@ async fn used_claims(shared: &ControllerContext, namespace: &str) -> Result<Hash
     let snapshot = lister.current().await?;
     let mut used = HashSet::new();
     for pod in objects::all(lister, &snapshot, namespace)? {
-        used.extend(claims_of(&lister.decode(pod.bytes())?));
+        used.extend(claims_of(&lister.decode(&pod.json())?));
     }
     Ok(used)
 }

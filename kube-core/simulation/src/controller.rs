@@ -109,12 +109,12 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Returns an object from the cache. It may be stale, so a write that follows from it needs a precondition.
 pub(crate) async fn cached(lister: &Lister, key: &Key) -> Result<Option<Value>, Status> {
-    lister.find(&key.namespace, &key.name).await?.map(|object| lister.decode(object.bytes())).transpose()
+    lister.find(&key.namespace, &key.name).await?.map(|object| lister.decode(&object.json())).transpose()
 }
 
 /// Decodes one part of a cached object, which is null if it is absent.
 pub(crate) fn part(object: &Object, path: &[&str]) -> Value {
-    scan::field(object.bytes(), path).and_then(|text| json::decode(text).ok()).unwrap_or(Value::Null)
+    scan::field(&object.json(), path).and_then(|text| json::decode(text).ok()).unwrap_or(Value::Null)
 }
 
 /// Returns the key of a cluster-scoped object.

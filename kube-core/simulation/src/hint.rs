@@ -74,7 +74,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 
 /// Returns whether a workload asks for pods, and no controller has seen it.
 fn is_unattended(workload: &Object) -> bool {
-    let field = |part, member| scan::field(workload.bytes(), &[part, member]);
+    let json = workload.json();
+    let field = |part, member| scan::field(&json, &[part, member]);
     let is_idle = field("spec", "replicas") == Some(b"0") || field("spec", "suspend") == Some(b"true");
     let signs = ["observedGeneration", "startTime", "conditions", "lastScheduleTime"];
     !is_idle && signs.into_iter().all(|sign| field("status", sign).is_none())
@@ -85,7 +86,7 @@ impl Hints {
         let (group, plural, kind) = KINDS[kind];
         let lister = self.shared.lister(group, plural);
         if let Some(found) = lister.find(&key.namespace, &key.name).await?.filter(|found| is_unattended(found)) {
-            let (workload, api_version) = (lister.decode(found.bytes())?, format!("{group}/v1"));
+            let (workload, api_version) = (lister.decode(&found.json())?, format!("{group}/v1"));
             let uid = Meta::of(&workload).uid();
             let about = About { api_version: &api_version, kind, namespace: &key.namespace, name: &key.name, uid };
             self.events.make(&about, "Warning", "NoControllerManager", MESSAGE).await;

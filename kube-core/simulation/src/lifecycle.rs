@@ -65,7 +65,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     });
     let sources = Sources::new().follow(&this.nodes, |key, _, new| this.node_changed(key, new));
     let sources = sources.follow(&this.pods, |key, _, new| {
-        let node = new.and_then(|pod| scan::text(pod.bytes(), &["spec", "nodeName"]));
+        let json = new.map(|pod| pod.json());
+        let node = json.as_ref().and_then(|json| scan::text(json, &["spec", "nodeName"]));
         let node = node.filter(|node| node_number(node).is_some());
         if node.is_some_and(|node| lock(&this.evicting).get(&*node).is_none_or(|taints| !taints.is_empty())) {
             this.queue.add(Subject::Pod(key));

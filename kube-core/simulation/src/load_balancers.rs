@@ -40,7 +40,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("simulated_load_balancers", Backoff::default(), &shared.metrics);
     let sources = Sources::new().follow(&this.services, |key, old, new| {
         let mut states = old.into_iter().chain(new);
-        if states.any(|service| scan::text(service.bytes(), &["spec", "type"]).as_deref() == Some("LoadBalancer")) {
+        if states.any(|service| scan::text(&service.json(), &["spec", "type"]).as_deref() == Some("LoadBalancer")) {
             let ingress = new.map(|service| part(service, INGRESS));
             if let Some(address) = ingress.as_ref().and_then(|ingress| ingress.as_array()?.first()?.str_at(&["ip"])) {
                 lock(&this.pool).hold(&key, address);

@@ -80,7 +80,7 @@ impl DefaultClass {
         let snapshot = self.classes.synced().await?;
         let mut defaults = self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
         defaults.update(&self.classes, &snapshot, |object, _| {
-            let class = self.classes.decode(object.bytes())?;
+            let class = self.classes.decode(&object.json())?;
             let is_marked = |mark: &&str| class.str_at(&["metadata", "annotations", mark]) == Some("true");
             let made = class.str_at(&["metadata", "creationTimestamp"]).unwrap_or_default();
             Ok(self.kind.marks.iter().any(is_marked).then(|| (made.into(), object.name().into())))

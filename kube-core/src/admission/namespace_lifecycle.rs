@@ -68,7 +68,7 @@ impl NamespaceLifecycle {
 }
 
 fn is_terminating(namespace: &Object) -> bool {
-    scan::field(namespace.bytes(), &["status", "phase"]).is_some_and(|raw| raw == b"\"Terminating\"")
+    scan::field(&namespace.json(), &["status", "phase"]).is_some_and(|raw| raw == b"\"Terminating\"")
 }
 
 #[async_trait]

@@ -99,7 +99,7 @@ impl<T> Parsed<T> {
         {
             return Ok(parsed.clone());
         }
-        let parsed = Arc::new((self.read)(&self.lister.decode(object.bytes())?));
+        let parsed = Arc::new((self.read)(&self.lister.decode(&object.json())?));
         if kept.len() > 2 * snapshot.len() + 16 {
             kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
         }

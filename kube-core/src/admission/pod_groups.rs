@@ -114,7 +114,7 @@ impl Jobs {
             |group: &Value| Meta::of(group).owner_references().any(|o| o.is_controller() && o.uid() == uid);
         let snapshot = self.0.synced().await?;
         for group in self.0.objects(&snapshot, namespace) {
-            let group = self.0.decode(group?.bytes())?;
+            let group = self.0.decode(&group?.json())?;
             if controlled(&group) && is_gang(&group) {
                 return Ok(Some(Meta::of(&group).name().to_owned()));
             }

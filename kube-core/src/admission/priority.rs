@@ -149,7 +149,7 @@ impl Priority {
 
     async fn class(&self, name: &str) -> Result<Option<Value>, Status> {
         let found = self.classes.find("", name).await?;
-        found.map(|class| self.classes.decode(class.bytes())).transpose()
+        found.map(|class| self.classes.decode(&class.json())).transpose()
     }
 
     /// Returns the default class. If there are several, the lowest value wins.
@@ -157,7 +157,7 @@ impl Priority {
         let snapshot = self.classes.synced().await?;
         let mut defaults = self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
         defaults.update(&self.classes, &snapshot, |class, _| {
-            Ok(Some(self.classes.decode(class.bytes())?).filter(is_default))
+            Ok(Some(self.classes.decode(&class.json())?).filter(is_default))
         });
         let defaults: Vec<&Value> = defaults.values().collect::<Result<_, _>>()?;
         Ok(defaults.into_iter().min_by_key(|class| class.get("value").and_then(Value::as_i64).unwrap_or(0)).cloned())

@@ -72,7 +72,7 @@ impl RuntimeClass {
             let shown = apimachinery::meta::go_text::quote(name);
             return Err(a.forbidden(pod, format!("pod rejected: RuntimeClass {shown} not found")));
         };
-        self.classes.decode(class.bytes()).map(Some)
+        self.classes.decode(&class.json()).map(Some)
     }
 }
 

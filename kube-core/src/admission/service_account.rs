@@ -109,7 +109,7 @@ impl ServiceAccount {
                 tokio::time::sleep(DEFAULT_INTERVAL).await;
             }
             if let Some(account) = self.accounts.find(a.namespace, name).await? {
-                return self.accounts.decode(account.bytes());
+                return self.accounts.decode(&account.json());
             }
         }
         Err(a.forbidden(pod, looking_up(a, name, &format!("serviceaccount {} not found", quote(name)))))

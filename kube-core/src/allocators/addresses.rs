@@ -167,7 +167,7 @@ impl Addresses {
 
     fn ranges_in(&self, snapshot: &Snapshot, wanted: Family) -> Vec<Cidr> {
         let objects = self.ranges.objects(snapshot, "").flatten();
-        let ready = objects.filter_map(|o| self.ranges.decode(o.bytes()).ok()).filter(is_ready);
+        let ready = objects.filter_map(|o| self.ranges.decode(&o.json()).ok()).filter(is_ready);
         let mut cidrs = Vec::new();
         for range in ready {
             let texts = range.at(&["spec", "cidrs"]).and_then(Value::as_array).unwrap_or_default();

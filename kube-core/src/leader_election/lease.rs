@@ -21,7 +21,7 @@ pub(super) struct Lease {
 
 impl Lease {
     pub(super) fn read(object: &Object) -> Option<Self> {
-        Some(Lease { value: json::decode(object.bytes()).ok()?, revision: object.revision() })
+        Some(Lease { value: json::decode(&object.json()).ok()?, revision: object.revision() })
     }
 
     fn holder(&self) -> &str {

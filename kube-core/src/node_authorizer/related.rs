@@ -117,7 +117,7 @@ impl Sources {
         let says_node = async |lister: &Option<Arc<Lister>>, namespace: &str| {
             let Some(lister) = lister else { return Ok(false) };
             let Some(object) = freshness.get(lister, namespace, name).await? else { return Ok(false) };
-            Ok(lister.decode(object.bytes())?.str_at(&["spec", "nodeName"]) == Some(node))
+            Ok(lister.decode(&object.json())?.str_at(&["spec", "nodeName"]) == Some(node))
         };
         let holds: fn(&Names, &str) -> bool = match kind {
             Kind::Pod => {
@@ -186,7 +186,7 @@ impl Sources {
         if let Some((_, names)) = kept().get(pod.key()).filter(|(serial, _)| *serial == pod.serial()) {
             return names.clone();
         }
-        let names = Arc::new(self.pods.decode(pod.bytes()).map(|pod| names_in(&pod)).unwrap_or_default());
+        let names = Arc::new(self.pods.decode(&pod.json()).map(|pod| names_in(&pod)).unwrap_or_default());
         let mut kept = kept();
         if kept.len() > 2 * snapshot.len() + 16 {
             kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again

@@ -30,7 +30,7 @@ impl BoundVolumes {
         snapshot.changes_since(before.as_ref(), |old, new| {
             old.into_iter().for_each(|old| self.remove(old.key()));
             let Some(new) = new else { return };
-            match lister.readable(new).and_then(|object| lister.decode(object.bytes())) {
+            match lister.readable(new).and_then(|object| lister.decode(&object.json())) {
                 Ok(volume) => self.insert(new.key(), &volume),
                 Err(status) => drop(self.unreadable.insert(new.key().clone(), status)),
             }

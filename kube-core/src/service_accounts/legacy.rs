@@ -102,7 +102,7 @@ impl Legacy {
     pub(super) async fn check_secret(&self, lookup: &Lookup, token: &str) -> Result<Value, TokenError> {
         let invalidated = || TokenError::Invalid("Token has been invalidated".to_owned());
         let object = lookup.secret(&self.namespace, &self.secret).await?.ok_or_else(invalidated)?;
-        let secret = json::decode(object.bytes()).map_err(TokenError::undecided)?;
+        let secret = json::decode(&object.json()).map_err(TokenError::undecided)?;
         let meta = Meta::of(&secret);
         if meta.is_terminating() {
             return Err(invalidated());

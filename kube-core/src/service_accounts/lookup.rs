@@ -102,7 +102,7 @@ impl Lookup {
     /// Returns a service account's latest state.
     pub(super) async fn account(&self, namespace: &str, name: &str) -> Option<Value> {
         let object = self.accounts.get(namespace, name, ReadAt::Latest).await.ok()?;
-        json::decode(object.bytes()).ok()
+        json::decode(&object.json()).ok()
     }
 
     /// Returns a secret's latest state.
@@ -122,7 +122,8 @@ async fn stored(lister: &Lister, namespace: &str, name: &str) -> Result<Option<A
 
 impl Bound {
     fn judge(&self, object: &Object, now: i64) -> Result<(), String> {
-        let text = |path: &[&str]| scan::text(object.bytes(), path);
+        let json = object.json();
+        let text = |path: &[&str]| scan::text(&json, path);
         let uid = text(&["metadata", "uid"]).unwrap_or_default();
         if *uid != *self.uid {
             return Err(self.another(&uid));

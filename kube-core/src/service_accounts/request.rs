@@ -156,7 +156,7 @@ impl TokenRequests {
     async fn node_of(&self, pod: &Value) -> Option<Value> {
         let name = pod.str_at(&["spec", "nodeName"]).filter(|name| !name.is_empty())?;
         let nodes = &self.lookup.nodes;
-        let found = nodes.get("", name, ReadAt::Any).await.ok().and_then(|node| nodes.decode(node.bytes()).ok());
+        let found = nodes.get("", name, ReadAt::Any).await.ok().and_then(|node| nodes.decode(&node.json()).ok());
         Some(found.unwrap_or_else(|| object! { "metadata" => object! { "name" => name } }))
     }
 

@@ -44,7 +44,7 @@ async fn keep(config_maps: Arc<Registry>, cx: TaskContext) -> TaskResult {
         let current = snapshot.get(&config_maps.key(NAMESPACE, NAME)).and_then(|entry| entry.object());
         missing = current.is_none();
         match current {
-            Some(current) => mend(&config_maps, &config_maps.decode(current.bytes())?).await?,
+            Some(current) => mend(&config_maps, &config_maps.decode(&current.json())?).await?,
             None if next_time <= Instant::now() => {
                 make(&config_maps).await?;
                 next_time = Instant::now() + AGAIN;

@@ -191,14 +191,14 @@ pub(super) fn key(lister: &Lister, object: &Value) -> String {
 pub(super) async fn find(lister: &Lister, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
     let snapshot = lister.current().await?;
     let object = snapshot.get(&lister.key(namespace, name)).and_then(|entry| entry.object());
-    object.map(|object| json::decode(object.bytes()).map_err(Status::internal_error)).transpose()
+    object.map(|object| json::decode(&object.json()).map_err(Status::internal_error)).transpose()
 }
 
 /// Reads the objects of a namespace, or all if it is empty.
 pub(super) async fn list(lister: &Lister, namespace: &str) -> Result<Vec<Value>, Status> {
     let snapshot = lister.current().await?;
     let objects = lister.objects(&snapshot, namespace);
-    objects.map(|object| json::decode(object?.bytes()).map_err(Status::internal_error)).collect()
+    objects.map(|object| json::decode(&object?.json()).map_err(Status::internal_error)).collect()
 }
 
 fn collection(row: &Resource, namespace: &str) -> String {

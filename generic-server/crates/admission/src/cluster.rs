@@ -188,7 +188,7 @@ fn param_kinds(mirrors: &Mirrors) -> HashSet<GroupVersionKind> {
     for (_, mirror) in mirrors.iter().filter(|(plural, _)| plural.ends_with("policies")) {
         let lister = &mirror.lister;
         let Ok(snapshot) = lister.cache().synced() else { continue };
-        let policies = lister.objects(&snapshot, "").flatten().filter_map(|policy| lister.decode(policy.bytes()).ok());
+        let policies = lister.objects(&snapshot, "").flatten().filter_map(|policy| lister.decode(&policy.json()).ok());
         kinds.extend(policies.filter_map(|policy| Some(ParamKind::of(policy.get("spec")?)?.0)));
     }
     kinds

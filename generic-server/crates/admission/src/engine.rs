@@ -319,7 +319,7 @@ impl Engine {
     async fn namespace(&self, name: &str) -> Result<Value, Status> {
         let object = self.namespaces.find("", name).await?;
         let object = object.ok_or_else(|| Status::not_found(&self.namespaces.group_resource(), name))?;
-        json::decode(object.bytes()).map_err(Status::internal_error)
+        json::decode(&object.json()).map_err(Status::internal_error)
     }
 
     /// Returns the namespace as expressions see it, without owner references and managed fields; null for

@@ -167,7 +167,7 @@ fn selects(selector: &LabelSelector, object: &Object) -> bool {
 async fn read(registry: &Lister, row: &Resource, object: &Arc<Object>) -> Result<Value, String> {
     let bytes = match VersionForm::of(row, registry) {
         Some(version) => registry.in_version(&version, object).await.map_err(|status| status.message)?,
-        None => object.bytes().clone(),
+        None => object.json(),
     };
     json::decode(&bytes).map_err(|error| error.to_string())
 }

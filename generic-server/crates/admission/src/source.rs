@@ -164,7 +164,7 @@ struct Compiled<W>(Arc<Object>, Arc<Policy<W>>);
 
 /// Returns whether two objects have the same text in a top-level field.
 pub(crate) fn agree_in(field: &str, a: &Arc<Object>, b: &Arc<Object>) -> bool {
-    Arc::ptr_eq(a, b) || scan::field(a.bytes(), &[field]) == scan::field(b.bytes(), &[field])
+    Arc::ptr_eq(a, b) || scan::field(&a.json(), &[field]) == scan::field(&b.json(), &[field])
 }
 
 impl<W: PolicyProgram> PolicySource<W> {
@@ -233,7 +233,7 @@ impl<W: PolicyProgram> PolicySource<W> {
         before: Option<&State<W>>,
     ) -> Result<State<W>, Status> {
         parsed.update(&self.bindings, bindings, |object, _| {
-            Ok(Some(Arc::new(Binding::of(&self.bindings.decode(object.bytes())?, &self.owners))))
+            Ok(Some(Arc::new(Binding::of(&self.bindings.decode(&object.json())?, &self.owners))))
         });
         let found: Vec<&Arc<Binding>> = parsed.values().collect::<Result<_, Status>>()?;
         let selectors = selector_support(&self.policies);
@@ -247,8 +247,8 @@ impl<W: PolicyProgram> PolicySource<W> {
             let policy = match known.filter(|known| agree_in("spec", &known.0, object)) {
                 Some(known) => known.1.clone(),
                 None => {
-                    let value = self.policies.decode(object.bytes())?;
-                    Arc::new(offload::once(object.bytes().len(), || Policy::of(&value, selectors, &self.owners)))
+                    let value = self.policies.decode(&object.json())?;
+                    Arc::new(offload::once(object.json_len(), || Policy::of(&value, selectors, &self.owners)))
                 }
             };
             compiled.insert(name, Compiled(object.clone(), policy.clone()));

@@ -158,7 +158,7 @@ impl Resolver {
     fn find(&self, service: &ServiceRef) -> Option<Value> {
         let key = format!("{}{}/{}", self.service_prefix, service.namespace, service.name);
         let found = self.services.synced().ok()?.get(&key).and_then(|e| e.object().cloned());
-        found.and_then(|o| json::decode(o.bytes()).ok())
+        found.and_then(|o| json::decode(&o.json()).ok())
     }
 
     fn slices_of(&self, service: &ServiceRef) -> Vec<Value> {
@@ -168,7 +168,7 @@ impl Resolver {
             .range(&prefix, None)
             .filter_map(|e| e.object())
             .filter(|o| o.labels().get("kubernetes.io/service-name") == Some(&service.name))
-            .filter_map(|o| json::decode(o.bytes()).ok())
+            .filter_map(|o| json::decode(&o.json()).ok())
             .collect()
     }
 }

@@ -172,7 +172,7 @@ fn reads(c: &mut Criterion) {
         let key = key(777);
         b.iter(|| {
             let snapshot = runtime.block_on(cache.read(ReadAt::Latest)).expect("the cache is live");
-            snapshot.get(&key).and_then(|e| e.object()).map(|o| o.bytes().clone())
+            snapshot.get(&key).and_then(|e| e.object()).map(|o| o.json())
         });
     });
     group.throughput(Throughput::Elements(2000));
@@ -181,7 +181,7 @@ fn reads(c: &mut Criterion) {
         b.iter(|| {
             let snapshot = runtime.block_on(cache.read(ReadAt::Latest)).expect("the cache is live");
             let objects = snapshot.range(PREFIX, None).filter_map(|e| e.object()).filter(|o| filter(o));
-            objects.map(|o| o.bytes().clone()).collect::<Vec<_>>()
+            objects.map(|o| o.json()).collect::<Vec<_>>()
         });
     });
     group.throughput(Throughput::Elements(4));
@@ -189,7 +189,7 @@ fn reads(c: &mut Criterion) {
         b.iter(|| {
             let snapshot = runtime.block_on(cache.read(ReadAt::Latest)).expect("the cache is live");
             let objects = snapshot.by_terms(&[Term::Field(0, "node0042".into())], "", None).into_iter().flatten();
-            objects.map(|o| o.bytes().clone()).collect::<Vec<_>>()
+            objects.map(|o| o.json()).collect::<Vec<_>>()
         });
     });
 }

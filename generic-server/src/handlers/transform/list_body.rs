@@ -7,6 +7,7 @@
 mod items;
 mod layout;
 mod pieces;
+mod raw;
 mod writer;
 
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use http::StatusCode;
 use registry::Lister;
 use storage::cache::Object;
 
-use self::{items::Source, layout::Layout, pieces::Pieces, writer::Writer};
+use self::{items::Source, layout::Layout, pieces::Pieces, raw::RawList, writer::Writer};
 use super::{ListMeta, View};
 use crate::{
     body::Body,
@@ -55,7 +56,7 @@ impl View {
             return Ok(response);
         }
         if let (Form::Table { .. }, Some(rank)) = (self.accepted.form, self.printer.rank()) {
-            objects.sort_by_cached_key(|object| rank(object.bytes()));
+            objects.sort_by_cached_key(|object| rank(&object.json()));
         }
         let layout = Layout::of(&self, meta);
         let count = objects.len();
@@ -63,7 +64,10 @@ impl View {
             return Ok(self.respond(StatusCode::OK, Body::full(layout.empty(&self))));
         }
         let recorded = self.pieces_to_record(lister, &objects, meta);
-        let keep = objects.iter().map(|object| object.bytes().len()).sum::<usize>() <= KEPT;
+        let keep = objects.iter().map(|object| object.json_len()).sum::<usize>() <= KEPT;
+        if !keep {
+            self.expect_bulk(lister);
+        }
         let source = Source::of(&self, lister, objects).await?;
         let writer = Writer { now: time::Timestamp::now().seconds(), lister: lister.clone(), view: self, keep };
         let mut pieces = match writer.view.media() {
@@ -93,7 +97,7 @@ impl View {
         Ok(response)
     }
 
-    /// Returns what to audit for a list, if needed: its objects' shared bytes, or the body as sent.
+    /// Returns what to audit for a list, if needed: its objects' JSON, or the body as sent.
     fn pieces_to_record(&self, lister: &Lister, objects: &[Arc<Object>], meta: &ListMeta) -> Option<Shown> {
         if !self.audit.wants_response() {
             return None;
@@ -105,13 +109,12 @@ impl View {
         head.push(b'[');
         tail.insert(0, b']');
         let skip = if self.entry.row.built_in { lister.head_len() } else { 0 };
-        let (first, more): (&'static [u8], &'static [u8]) = if skip > 0 { (b"{", b",{") } else { (b"", b",") };
         let lean = self.audit.omits_managed_fields();
         let mut pieces = vec![Bytes::from(head)];
         for (i, object) in objects.iter().enumerate() {
-            pieces.push(Bytes::from_static(if i == 0 { first } else { more }));
-            let whole = object.bytes();
-            match lean.then(|| managed_fields::cut(whole)).flatten() {
+            pieces.push(Bytes::from_static(raw::separator(i == 0, skip)));
+            let whole = object.json();
+            match lean.then(|| managed_fields::cut(&whole)).flatten() {
                 Some((mut before, behind)) => {
                     before.advance(skip);
                     pieces.extend([before, behind]);
@@ -123,24 +126,14 @@ impl View {
         Some(Shown::Json { pieces, is_lean: lean })
     }
 
-    /// Builds a list from shared bytes: head, item, comma, item, …, tail. Nothing is decoded or copied.
+    /// Builds a list of the cached JSON. Nothing is decoded.
     fn raw_list(&self, lister: &Lister, objects: Vec<Arc<Object>>, meta: &ListMeta) -> Response {
         let (head, tail) = Layout::of(self, meta).texts(self);
         // Built-in items omit kind and apiVersion, so send a brace in place of their common prefix.
         let skip = if self.entry.row.built_in { lister.head_len() } else { 0 };
-        let (first, more): (&'static [u8], &'static [u8]) = if skip > 0 { (b"{", b",{") } else { (b"", b",") };
-        let separators =
-            objects.len().saturating_sub(1) * more.len() + if objects.is_empty() { 0 } else { first.len() };
-        let items: usize = objects.iter().map(|object| object.bytes().len() - skip).sum();
-        let length = (head.len() + separators + items + tail.len()) as u64;
-        let pieces = objects.into_iter().enumerate().flat_map(move |(i, object)| {
-            let separator = Bytes::from_static(if i == 0 { first } else { more });
-            let mut bytes = object.bytes().clone();
-            bytes.advance(skip);
-            [separator, bytes]
-        });
-        let chunks = std::iter::once(Bytes::from(head)).chain(pieces).chain(std::iter::once(tail.into()));
-        self.respond(StatusCode::OK, Body::chunks(chunks, Some(length)))
+        let list = RawList::new(head, objects, tail, skip);
+        let length = list.left as u64;
+        self.respond(StatusCode::OK, Body::chunks(list, Some(length)))
     }
 
     fn list_meta(&self, meta: &ListMeta) -> Value {

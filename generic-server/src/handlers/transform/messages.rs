@@ -1,5 +1,5 @@
-//! Protobuf for cached objects: one encoding for a write's response and its watch events, and remembered lengths for
-//! lists, which start with their total length.
+//! Protobuf for cached objects: one encoding for a write's response and its watch events, one that compressed objects
+//! keep for lists, and remembered lengths, since a list starts with its total length.
 
 use std::sync::Arc;
 
@@ -34,6 +34,9 @@ impl View {
         {
             self.note_len(object, envelope.raw.len());
         }
+        if let Some(form) = self.bulk_form() {
+            object.offer_form(form, &encoded);
+        }
         Ok(encoded)
     }
 
@@ -58,12 +61,24 @@ impl View {
         let metadata = scan::metadata(json)?;
         let key = lister.key(metadata.namespace.as_deref().unwrap_or_default(), metadata.name.as_deref()?);
         let snapshot = lister.cache().synced().ok()?;
-        snapshot.get(&key)?.object().filter(|object| object.bytes() == json).cloned()
+        snapshot.get(&key)?.object().filter(|object| object.json() == json).cloned()
     }
 
     /// Returns the form's cache ID if it is the one that kubelets and controllers both write and watch in.
     fn shared_form(&self) -> Option<FormId> {
         self.form_id().filter(|_| self.media() == Media::Protobuf && self.accepted.form == Form::Whole)
+    }
+
+    /// Returns the form's cache ID if it is the one that compressed objects keep.
+    pub(super) fn bulk_form(&self) -> Option<FormId> {
+        self.shared_form().filter(|_| self.is_stored())
+    }
+
+    /// Notes that very many objects are read in this view, so that the next such read finds their encodings kept.
+    pub(in crate::handlers) fn expect_bulk(&self, lister: &Lister) {
+        if self.bulk_form().is_some() {
+            lister.cache().compress_soon();
+        }
     }
 
     /// Returns the length of an object's message in this view, if it has been encoded before.

@@ -113,7 +113,7 @@ struct Served {
 }
 
 fn is_ours(bundle: &Object) -> bool {
-    apimachinery::json::scan::text(bundle.bytes(), &["spec", "signerName"]).as_deref() == Some(SIGNER)
+    apimachinery::json::scan::text(&bundle.json(), &["spec", "signerName"]).as_deref() == Some(SIGNER)
 }
 
 async fn sync(shared: &ControllerContext, served: &Served) -> Result<Outcome, Status> {
@@ -127,7 +127,7 @@ async fn sync(shared: &ControllerContext, served: &Served) -> Result<Outcome, St
     match known.iter().find(|bundle| bundle.name() == name) {
         None => create(&client, &bundles, (served.version, &name), authority).await?,
         Some(bundle) => {
-            let mut bundle = lister.decode(bundle.bytes())?;
+            let mut bundle = lister.decode(&bundle.json())?;
             if bundle.str_at(&["spec", "trustBundle"]) != Some(authority.as_str()) {
                 bundle.set(&["apiVersion"], format!("{}/{}", BUNDLES.group, served.version));
                 bundle.set(&["spec", "trustBundle"], authority);
@@ -138,7 +138,7 @@ async fn sync(shared: &ControllerContext, served: &Served) -> Result<Outcome, St
     // Clean up previously published bundles.
     let mut failed = None;
     for other in known.iter().filter(|bundle| bundle.name() != name) {
-        let (path, other) = (format!("{bundles}/{}", segment(other.name())), lister.decode(other.bytes())?);
+        let (path, other) = (format!("{bundles}/{}", segment(other.name())), lister.decode(&other.json())?);
         match client.delete(&path, Deletion::unchanged(&other)).await {
             Err(status) if !status.is_not_found() => failed = Some(status),
             _ => {}

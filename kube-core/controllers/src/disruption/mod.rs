@@ -78,7 +78,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn selector_of(budget: &Object) -> LabelSelector {
-    let selector = scan::field(budget.bytes(), &["spec", "selector"]);
+    let json = budget.json();
+    let selector = scan::field(&json, &["spec", "selector"]);
     let selector = selector.and_then(|text| apimachinery::codec::json::decode(text).ok());
     // An absent selector matches nothing, and an empty one matches everything.
     selector.and_then(|selector| LabelSelector::from_value(&selector).ok()).unwrap_or_else(LabelSelector::nothing)
@@ -154,7 +155,7 @@ impl Controller {
         let snapshot = lister.current().await?;
         let pods = objects::all(lister, &snapshot, &key.namespace)?.into_iter();
         let pods = pods.filter(|pod| selector.matches_with(|label| pod.labels().get(label)));
-        let pods = pods.map(|pod| lister.decode(pod.bytes())).collect::<Result<Vec<_>, _>>()?;
+        let pods = pods.map(|pod| lister.decode(&pod.json())).collect::<Result<Vec<_>, _>>()?;
         if pods.is_empty() {
             self.tell(key, budget, ("Normal", "NoPods", "No matching pods found")).await;
         }

@@ -18,7 +18,8 @@ const TIMEOUT: i64 = 120;
 
 /// Returns whether a pod may have the condition, by scanning its raw bytes.
 pub(super) fn may_be(pod: &Object) -> bool {
-    let conditions = scan::field(pod.bytes(), &["status", "conditions"]).unwrap_or_default();
+    let json = pod.json();
+    let conditions = scan::field(&json, &["status", "conditions"]).unwrap_or_default();
     conditions.windows(TARGET.len()).any(|part| part == TARGET.as_bytes())
 }
 

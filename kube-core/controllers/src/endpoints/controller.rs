@@ -96,7 +96,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn is_of_a_leader(endpoints: &Object) -> bool {
-    apimachinery::json::scan::field(endpoints.bytes(), &["metadata", "annotations", LEADER]).is_some()
+    apimachinery::json::scan::field(&endpoints.json(), &["metadata", "annotations", LEADER]).is_some()
 }
 
 impl Controller {

@@ -172,7 +172,7 @@ impl Pods {
 
 /// Decodes pods of one namespace, reusing cached ones that are unchanged.
 pub(super) fn read(known: &mut Known, pods: &[&Arc<Object>], lister: &Lister) -> Result<Vec<Pod>, Status> {
-    read_by(known, pods.iter().map(|pod| (pod.name(), pod.serial(), *pod)), |pod| lister.decode(pod.bytes()))
+    read_by(known, pods.iter().map(|pod| (pod.name(), pod.serial(), *pod)), |pod| lister.decode(&pod.json()))
 }
 
 fn read_by<'a, T>(
@@ -204,7 +204,8 @@ pub(super) fn differs(old: &Object, new: &Object) -> bool {
         &["spec", "hostname"],
         &["spec", "subdomain"],
     ];
-    PATHS.iter().any(|path| scan::field(old.bytes(), path) != scan::field(new.bytes(), path))
+    let (old, new) = (old.json(), new.json());
+    PATHS.iter().any(|path| scan::field(&old, path) != scan::field(&new, path))
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ impl Selecting {
 }
 
 fn selector_of(service: &Object) -> Vec<Label> {
-    let selector = scan::field(service.bytes(), &["spec", "selector"]).and_then(|text| json::decode(text).ok());
+    let selector = scan::field(&service.json(), &["spec", "selector"]).and_then(|text| json::decode(text).ok());
     let selector = selector.as_ref().and_then(|selector| selector.as_object());
     let labels = selector.into_iter().flat_map(|labels| labels.iter());
     labels.filter_map(|(key, value)| Some((key.clone(), value.as_shared_str()?.clone()))).collect()

@@ -36,7 +36,7 @@ impl Live {
             Source::Own(kind) => {
                 let object = kind.lister.get(&place.namespace, &place.name, ReadAt::Latest).await;
                 object
-                    .map(|object| Live { facts: Facts::read(object.bytes()), form: Form::Stored(kind.clone(), object) })
+                    .map(|object| Live { facts: Facts::read(&object.json()), form: Form::Stored(kind.clone(), object) })
             }
             Source::Remote(resource) => {
                 let object = client.get_remote(&resource.path(&place.namespace, &place.name)).await;
@@ -63,7 +63,8 @@ impl Live {
     pub(super) fn created(&self) -> (Option<Timestamp>, u64) {
         match &self.form {
             Form::Stored(_, object) => {
-                let time = scan::text(object.bytes(), &["metadata", "creationTimestamp"]);
+                let json = object.json();
+                let time = scan::text(&json, &["metadata", "creationTimestamp"]);
                 (time.and_then(|time| Timestamp::parse(&time, TimeForm::Seconds).ok()), object.create_revision())
             }
             Form::Decoded(_) => (None, 0),
@@ -73,7 +74,7 @@ impl Live {
     /// Returns the decoded object. One from an aggregated server may contain only metadata.
     pub(super) fn decode(&self) -> Result<Value, Status> {
         match &self.form {
-            Form::Stored(kind, object) => kind.lister.decode(object.bytes()),
+            Form::Stored(kind, object) => kind.lister.decode(&object.json()),
             Form::Decoded(object) => Ok(object.clone()),
         }
     }

@@ -239,7 +239,8 @@ impl Monitors {
             match followed {
                 // The object may have been created and deleted between two cache reads.
                 Followed::Event(WatchEvent::Object { kind: EventType::Deleted, object, .. }) => {
-                    let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default();
+                    let json = object.json();
+                    let uid = scan::text(&json, &["metadata", "uid"]).unwrap_or_default();
                     self.removed(&uid);
                 }
                 Followed::Event(_) => {}
@@ -305,12 +306,13 @@ impl Monitors {
         work: &mut Vec<super::Work>,
     ) {
         let new = match new {
-            Some(CacheEntry::Object(new)) => Some((new, Facts::read(new.bytes()))),
+            Some(CacheEntry::Object(new)) => Some((new, Facts::read(&new.json()))),
             Some(CacheEntry::Broken(_)) => return, // unreadable, but not deleted
             None => None,
         };
         if let Some(CacheEntry::Object(old)) = old {
-            let uid = scan::text(old.bytes(), &["metadata", "uid"]).unwrap_or_default();
+            let json = old.json();
+            let uid = scan::text(&json, &["metadata", "uid"]).unwrap_or_default();
             if new.as_ref().is_none_or(|(_, facts)| facts.uid != *uid) {
                 graph.remove(&uid, work);
             }
@@ -335,5 +337,5 @@ fn is_known(list: &List, reference: &Reference, place: &Place<Source>) -> bool {
     }
     let Ok(snapshot) = kind.lister.cache().synced() else { return false };
     let found = snapshot.get(&kind.lister.key(namespace, &reference.name)).and_then(CacheEntry::object);
-    found.is_some_and(|owner| scan::text(owner.bytes(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid))
+    found.is_some_and(|owner| scan::text(&owner.json(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid))
 }

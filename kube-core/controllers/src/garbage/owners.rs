@@ -148,7 +148,7 @@ impl Owners {
     async fn read(&self, kind: &StoredKind, reference: &Reference, namespace: &str) -> Result<Option<Facts>, Status> {
         let namespace = if kind.namespaced { namespace } else { "" };
         match kind.lister.get(namespace, &reference.name, ReadAt::Latest).await {
-            Ok(object) => Ok(Some(Facts::read(object.bytes()))),
+            Ok(object) => Ok(Some(Facts::read(&object.json()))),
             Err(status) if status.is_not_found() => Ok(None),
             Err(status) => Err(status),
         }
@@ -225,7 +225,7 @@ impl Owners {
         namespaces.range("", None).filter_map(CacheEntry::object).any(|namespace| {
             let key = kind.lister.key(namespace.name(), &reference.name);
             let owner = owners.get(&key).and_then(CacheEntry::object);
-            owner.is_some_and(|o| scan::text(o.bytes(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid))
+            owner.is_some_and(|o| scan::text(&o.json(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid))
         })
     }
 }

@@ -66,7 +66,7 @@ impl Others {
     /// Returns whether any of them has changed.
     fn update(&mut self, services: &Lister, snapshot: &Snapshot) -> bool {
         self.0.update(services, snapshot, |object, _| {
-            Ok(scan::field(object.bytes(), &["spec", "service"]).filter(|service| service.starts_with(b"{")).map(drop))
+            Ok(scan::field(&object.json(), &["spec", "service"]).filter(|service| service.starts_with(b"{")).map(drop))
         })
     }
 

@@ -25,5 +25,5 @@ pub(super) async fn run(definitions: &Lister) {
 }
 
 async fn record(definitions: &Lister, definition: &Object) -> Result<(), Status> {
-    definitions.record_deleted_kind(&definitions.decode(definition.bytes())?).await
+    definitions.record_deleted_kind(&definitions.decode(&definition.json())?).await
 }

@@ -20,7 +20,7 @@ const MIGRATING: &str = "StorageMigrating";
 async fn find(shared: &ControllerContext, resource: &Resource) -> Result<Option<Value>, Status> {
     let name = format!("{}.{}", resource.plural, resource.group);
     let Some(definition) = shared.definitions.find("", &name).await? else { return Ok(None) };
-    shared.definitions.decode(definition.bytes()).map(Some)
+    shared.definitions.decode(&definition.json()).map(Some)
 }
 
 /// Records on the CRD that a migration is running.

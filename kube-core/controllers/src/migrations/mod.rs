@@ -52,7 +52,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Resource> = Queue::new(NAME, Backoff::default(), &shared.metrics);
     let added = queue.clone();
     let changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
-        let text = |path: &[&str]| scan::text(new.or(old)?.bytes(), path).map(|text| Str::from(&*text));
+        let text = |path: &[&str]| scan::text(&new.or(old)?.json(), path).map(|text| Str::from(&*text));
         if let Some(plural) = text(&["spec", "resource", "resource"]) {
             let group = text(&["spec", "resource", "group"]).unwrap_or_default();
             added.add(Resource { group, plural });
@@ -75,7 +75,7 @@ async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Valu
     let lister = shared.lister(MIGRATIONS.group, MIGRATIONS.resource);
     let snapshot = lister.current().await?;
     let migrations =
-        snapshot.range("", None).filter_map(CacheEntry::object).map(|object| lister.decode(object.bytes()));
+        snapshot.range("", None).filter_map(CacheEntry::object).map(|object| lister.decode(&object.json()));
     let migrations = migrations.collect::<Result<Vec<_>, _>>()?;
     let of = |migration: &Value, member: &str| {
         Str::from(migration.str_at(&["spec", "resource", member]).unwrap_or_default())

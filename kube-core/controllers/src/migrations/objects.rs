@@ -65,7 +65,7 @@ fn may_pass(status: &Status) -> bool {
 
 /// Sends an empty apply for an object, provided that it is unchanged.
 async fn write(client: &Client, kind: &StoredKind, object: &Object) -> Result<(), Status> {
-    let value = kind.lister.decode(object.bytes())?;
+    let value = kind.lister.decode(&object.json())?;
     let meta = Meta::of(&value);
     let config = object! {
         "apiVersion" => kind.api_version(), "kind" => kind.kind.clone(),

@@ -78,7 +78,7 @@ impl Content<'_> {
         }
         self.delete_seen(kind, &entries).await?;
         let left = self.entries(kind).await?;
-        let finalizers = left.iter().filter_map(CacheEntry::object).flat_map(|object| finalizers_of(object.bytes()));
+        let finalizers = left.iter().filter_map(CacheEntry::object).flat_map(|object| finalizers_of(&object.json()));
         deleted.count(left.len(), finalizers);
         if left.iter().any(|entry| entry.object().is_none()) {
             return Err(kind.lister.unreadable_items(&left.iter().collect::<Vec<_>>()));
@@ -105,7 +105,7 @@ impl Content<'_> {
     pub(super) async fn delete_seen(&self, kind: &StoredKind, entries: &[CacheEntry]) -> Result<(), Status> {
         let doomed = entries.iter().filter_map(CacheEntry::object).map(|object| Doomed {
             path: kind.path(self.namespace, object.name()),
-            uid: scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default().into_owned(),
+            uid: scan::text(&object.json(), &["metadata", "uid"]).unwrap_or_default().into_owned(),
             version: object.revision().to_string(),
         });
         self.delete_each(doomed.collect()).await
@@ -135,7 +135,7 @@ impl Content<'_> {
     /// Returns the longest time any of these pods may take to terminate, or 0 once it has elapsed.
     fn estimate(&self, pods: &[CacheEntry]) -> i64 {
         let grace = |entry: &CacheEntry| {
-            let pod = entry.object()?.bytes();
+            let pod = &entry.object()?.json();
             if matches!(scan::text(pod, &["status", "phase"]).as_deref(), Some("Succeeded" | "Failed")) {
                 return None;
             }

@@ -101,10 +101,10 @@ pub(super) fn count(kind: &StoredKind, namespace: &str) -> usize {
             && match (kind.plural.as_str(), object.name()) {
                 ("configmaps", root_ca::NAME) => true,
                 // The controller sets no fields, so a manager is a client that has adopted it.
-                ("serviceaccounts", service_accounts::NAME) => !has(object.bytes(), "managedFields"),
+                ("serviceaccounts", service_accounts::NAME) => !has(&object.json(), "managedFields"),
                 _ => false,
             };
-        !is_generated && !has(object.bytes(), "deletionTimestamp")
+        !is_generated && !has(&object.json(), "deletionTimestamp")
     });
     // Events expire by themselves, which must not prolong the delay.
     objects.take(if kind.plural == "events" { 1 } else { usize::MAX }).count()

@@ -75,7 +75,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn is_terminating(namespace: &Object) -> bool {
-    scan::metadata(namespace.bytes()).is_some_and(|meta| meta.deletion_timestamp.is_some())
+    scan::metadata(&namespace.json()).is_some_and(|meta| meta.deletion_timestamp.is_some())
 }
 
 /// A namespace's remaining content.

@@ -74,7 +74,7 @@ impl<'a> Reference<'a> {
         let Some(object) = shared.lister("", self.resource).find(namespace, self.name).await? else {
             return Ok(Some(None));
         };
-        let has = |key: &str| ["data", "binaryData"].iter().any(|of| scan::field(object.bytes(), &[of, key]).is_some());
+        let has = |key: &str| ["data", "binaryData"].iter().any(|of| scan::field(&object.json(), &[of, key]).is_some());
         Ok(self.keys.iter().copied().find(|key| !has(key)).map(Some))
     }
 
@@ -130,7 +130,7 @@ impl Missing {
         let claims: Vec<(&str, &str)> = claims_of(pod.get("spec").unwrap_or(&Value::Null)).collect();
         for (volume, name) in claims {
             let why = match shared.lister("", CLAIMS.resource).find(namespace, name).await? {
-                Some(claim) if scan::text(claim.bytes(), &["status", "phase"]).as_deref() == Some("Bound") => continue,
+                Some(claim) if scan::text(&claim.json(), &["status", "phase"]).as_deref() == Some("Bound") => continue,
                 Some(_) => "PVC is not bound".to_owned(),
                 None => {
                     format!("failed to fetch PVC from API server: persistentvolumeclaims {} not found", quote(name))

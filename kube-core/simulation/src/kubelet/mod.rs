@@ -91,7 +91,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 
 /// Returns the name and number of a pod's node, if that is a simulated node's name.
 fn node_of(pod: &Object) -> Option<(Str, u32)> {
-    let name = scan::text(pod.bytes(), &["spec", "nodeName"])?;
+    let json = pod.json();
+    let name = scan::text(&json, &["spec", "nodeName"])?;
     Some((Str::from(&*name), node_number(&name)?))
 }
 
@@ -111,7 +112,9 @@ impl Kubelets {
         if new.into_iter().chain(old).all(|pod| node_of(pod).is_none()) {
             return;
         }
-        if let (None, Some(address)) = (old, new.and_then(|pod| scan::text(pod.bytes(), &["status", "podIP"]))) {
+        if let (None, Some(pod)) = (old, new)
+            && let Some(address) = scan::text(&pod.json(), &["status", "podIP"])
+        {
             lock(&self.addresses).hold(&key, &address);
         }
         self.queue.add(key);
@@ -167,7 +170,7 @@ impl Kubelets {
         (address, is_ready): (Ipv4Addr, bool),
         notes: &mut Notes,
     ) -> Result<Outcome, Status> {
-        let pod = self.pods.decode(object.bytes())?;
+        let pod = self.pods.decode(&object.json())?;
         let (mut due, mut revision, mut has_ended) = (None, Some(object.revision()), true);
         let mut missing = Missing::default();
         if !is_final(pod.str_at(&["status", "phase"])) {

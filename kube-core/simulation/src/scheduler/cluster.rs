@@ -114,7 +114,7 @@ impl Cluster {
         let owner = items(&owners, &[]).iter().find(|owner| flag(owner, &["controller"]));
         let demand = Demand::of(&spec, owner.and_then(|owner| owner.str_at(&["uid"])).unwrap_or_default().into());
         let unbound = node.is_none().then(|| Unbound {
-            uid: scan::text(object.bytes(), &["metadata", "uid"]).as_deref().unwrap_or_default().into(),
+            uid: scan::text(&object.json(), &["metadata", "uid"]).as_deref().unwrap_or_default().into(),
             priority: int(&spec, &["priority"]),
             constraints: Constraints::of(&spec),
             claims: claims_of(&spec).map(|(_, claim)| claim.into()).collect(),
@@ -213,7 +213,8 @@ impl Cluster {
 /// Returns `Some` with the node of a pod that takes room on a simulated one, `Some(None)` for a pod that is to be
 /// scheduled here, and `None` for any other.
 fn concern(pod: &Object) -> Option<Option<Str>> {
-    let text = |part, member| scan::text(pod.bytes(), &[part, member]);
+    let json = pod.json();
+    let text = |part, member| scan::text(&json, &[part, member]);
     if is_final(text("status", "phase").as_deref()) {
         return None;
     }

@@ -64,7 +64,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn is_ours(object: &Object, annotation: &str) -> bool {
-    scan::text(object.bytes(), &["metadata", "annotations", annotation]).as_deref() == Some(PROVISIONER)
+    scan::text(&object.json(), &["metadata", "annotations", annotation]).as_deref() == Some(PROVISIONER)
 }
 
 impl Provisioner {

@@ -59,7 +59,7 @@ impl Dependent {
     /// Returns `None` if its controller is not a workload.
     fn new(owned: Owned, object: &Arc<Object>) -> Option<Self> {
         let namespace = Str::from(object.namespace().unwrap_or_default());
-        let references = scanned(object.bytes(), &["metadata", "ownerReferences"]);
+        let references = scanned(&object.json(), &["metadata", "ownerReferences"]);
         let (group, owner_uid) = match references.items(&[]).iter().find(|owner| owner.is_true(&["controller"])) {
             None => (owned.is_adoptable().then_some(Group::Orphans(namespace))?, Str::default()),
             Some(owner) => {
@@ -78,7 +78,7 @@ impl Dependent {
 
     /// Parses the whole object.
     pub(super) fn value(&self) -> Value {
-        scanned(self.object.bytes(), &[])
+        scanned(&self.object.json(), &[])
     }
 
     pub(super) fn is_selected_by(&self, selector: &LabelSelector) -> bool {
@@ -86,7 +86,7 @@ impl Dependent {
     }
 
     pub(super) fn is_terminating(&self) -> bool {
-        scan::field(self.object.bytes(), &["metadata", "deletionTimestamp"]).is_some()
+        scan::field(&self.object.json(), &["metadata", "deletionTimestamp"]).is_some()
     }
 }
 

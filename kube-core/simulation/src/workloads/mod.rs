@@ -78,7 +78,7 @@ async fn follow_nodes(shared: &Shared) {
         let is_same = old.zip(new).is_some_and(|(old, new)| {
             let taints = ["spec", "taints"];
             old.labels().iter().eq(new.labels().iter())
-                && scan::field(old.bytes(), &taints) == scan::field(new.bytes(), &taints)
+                && scan::field(&old.json(), &taints) == scan::field(&new.json(), &taints)
         });
         if !is_same {
             shared.queue.add(Item::Nodes);
@@ -139,7 +139,7 @@ async fn offer(shared: &Shared, owned: Owned, key: &Key) -> Result<(), Status> {
     }
     for &kind in owned.owners() {
         let selects = |workload: &Object| {
-            orphan.is_selected_by(&kind.selector(&scanned(workload.bytes(), &["spec", "selector"])))
+            orphan.is_selected_by(&kind.selector(&scanned(&workload.json(), &["spec", "selector"])))
         };
         wake(shared, kind, &key.namespace, selects).await?;
     }

@@ -105,7 +105,7 @@ impl Owner {
             }
             for (changed, metadata) in [(&strays, &release), (&found.orphans, &adopt)] {
                 for dependent in changed {
-                    let uid = scanned(dependent.object.bytes(), &["metadata", "uid"]);
+                    let uid = scanned(&dependent.object.json(), &["metadata", "uid"]);
                     let path = self.path(owned.resource(), dependent.object.name());
                     patch_metadata(self.client(), &path, uid.text(&[]), metadata.clone()).await?;
                 }

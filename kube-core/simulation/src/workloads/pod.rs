@@ -59,8 +59,9 @@ pub(super) struct Pod {
 
 impl Pod {
     pub(super) fn of(object: &Object) -> Self {
-        let section = |name: &str| scan::field(object.bytes(), &[name]).unwrap_or_default();
-        let (metadata, spec, status) = (section("metadata"), section("spec"), scanned(object.bytes(), &["status"]));
+        let json = object.json();
+        let section = |name: &str| scan::field(&json, &[name]).unwrap_or_default();
+        let (metadata, spec, status) = (section("metadata"), section("spec"), scanned(&json, &["status"]));
         let annotations = scanned(metadata, &["annotations"]);
         let annotated = |name: &str| annotations.text(&[name]).parse::<i32>().ok().map(i64::from);
         let created = scanned(metadata, &["creationTimestamp"]).time(&[]).unwrap_or(0);

@@ -218,7 +218,7 @@ impl PodSecurity {
         let mut found: BTreeMap<String, (Str, usize)> = BTreeMap::new();
         for object in pods.iter().take(MAX_PODS) {
             looked_at += 1;
-            let pod = self.pods.decode(object.bytes())?;
+            let pod = self.pods.decode(&object.json())?;
             let seen = Pod::of(&pod);
             let wrong = if self.settings.spares_class(seen.spec) { Vec::new() } else { findings(demand, &seen) };
             if !wrong.is_empty() {
@@ -330,7 +330,7 @@ fn most_telling(pods: impl Iterator<Item = Arc<Object>>) -> Vec<Arc<Object>> {
 
 /// Returns the UID of a pod's controller.
 fn controller(pod: &Object) -> Option<String> {
-    let owners = json::decode(scan::field(pod.bytes(), &["metadata", "ownerReferences"])?).ok()?;
+    let owners = json::decode(scan::field(&pod.json(), &["metadata", "ownerReferences"])?).ok()?;
     let owners = owners.as_array()?.iter();
     let is_controller = |owner: &&Value| owner.get("controller").and_then(Value::as_bool) == Some(true);
     owners.filter(is_controller).find_map(|owner| owner.str_at(&["uid"])).map(str::to_owned)

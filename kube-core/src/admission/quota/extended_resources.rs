@@ -59,7 +59,7 @@ impl ExtendedResources {
         for claim in &marked {
             let Some((pod_name, uid)) = owner(claim) else { continue };
             let Some(pod) = pods.find(namespace, pod_name).await? else { continue };
-            let pod = pods.decode(pod.bytes())?;
+            let pod = pods.decode(&pod.json())?;
             // A pod covers only one claim: the one in its status or, until that is set, its oldest.
             let named = pod.str_at(&["status", "extendedResourceClaimStatus", "resourceClaimName"]);
             let paid = named.or(oldest.get(uid).copied());
@@ -100,8 +100,8 @@ async fn cached(lister: &Lister, namespace: &str, field: &[&str]) -> Result<Vec<
     let objects: Vec<_> = lister.objects(&snapshot, namespace).collect::<Result<_, _>>()?;
     objects
         .into_iter()
-        .filter(|object| scan::field(object.bytes(), field).is_some())
-        .map(|object| lister.decode(object.bytes()))
+        .filter(|object| scan::field(&object.json(), field).is_some())
+        .map(|object| lister.decode(&object.json()))
         .collect()
 }
 

@@ -121,7 +121,7 @@ impl Repair {
         let at = Instant::now() + SETTLE;
         self.due.add(Key::Service(object.namespace().unwrap_or_default().to_owned(), object.name().to_owned()), at);
         // A deleted service may have leaked its addresses.
-        if let Ok(service) = self.services.decode(object.bytes()) {
+        if let Ok(service) = self.services.decode(&object.json()) {
             for ip in Service(&service).addresses() {
                 self.due.add(Key::Address(ip.to_string()), at);
             }
@@ -132,7 +132,7 @@ impl Repair {
         let WatchEvent::Object { object, .. } = event else { return };
         let at = Instant::now() + SETTLE;
         self.due.add(Key::Address(object.name().to_owned()), at);
-        if let Ok(address) = self.network.addresses.objects().decode(object.bytes())
+        if let Ok(address) = self.network.addresses.objects().decode(&object.json())
             && let Some(owner) = Owner::named_by(&address)
         {
             self.due.add(Key::Service(owner.namespace, owner.name), at);
@@ -288,7 +288,7 @@ impl Repair {
 
 async fn cached(lister: &Lister, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
     let snapshot = lister.synced().await?;
-    snapshot.get(&lister.key(namespace, name)).map(|entry| lister.decode(lister.readable(entry)?.bytes())).transpose()
+    snapshot.get(&lister.key(namespace, name)).map(|entry| lister.decode(&lister.readable(entry)?.json())).transpose()
 }
 
 /// Returns whether an address was allocated for a service.

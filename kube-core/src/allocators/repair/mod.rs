@@ -27,7 +27,7 @@ async fn all(services: &Lister, wanted: impl Fn(&Value) -> bool) -> Result<(Vec<
     // A service takes about a kilobyte.
     let found = offload::once(snapshot.len() << 10, || {
         let found =
-            services.objects(&snapshot, "").flatten().filter_map(|service| services.decode(service.bytes()).ok());
+            services.objects(&snapshot, "").flatten().filter_map(|service| services.decode(&service.json()).ok());
         found.inspect(|_| readable += 1).filter(wanted).collect()
     });
     Ok((found, readable == snapshot.len()))

@@ -58,7 +58,7 @@ struct SystemSecrets(Arc<Lister>);
 impl Secrets for SystemSecrets {
     async fn find(&self, name: &str) -> Result<Option<Value>, TokenError> {
         let found = self.0.find("kube-system", name).await;
-        let decoded = found.and_then(|found| found.map(|secret| self.0.decode(secret.bytes())).transpose());
+        let decoded = found.and_then(|found| found.map(|secret| self.0.decode(&secret.json())).transpose());
         decoded.map_err(|status| TokenError::undecided(status.message))
     }
 }

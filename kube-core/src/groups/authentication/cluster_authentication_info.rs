@@ -93,7 +93,7 @@ async fn publish(config_maps: &Arc<Registry>, trust: &ClusterAuthenticationInfo)
             Err(status) => Err(status.into()),
         };
     };
-    let current = config_maps.decode(current.bytes())?;
+    let current = config_maps.decode(&current.json())?;
     let data = current.at(&["data"]).unwrap_or(&Value::Null);
     if trust.joined(data, now)? == *data {
         return Ok(());

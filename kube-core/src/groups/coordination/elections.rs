@@ -118,7 +118,7 @@ impl Elections {
         // The task starts once the cache has synced, and ends when it stops.
         let Ok(snapshot) = self.candidates.cache().synced() else { return all };
         for object in snapshot.range(self.candidates.prefix(), None).filter_map(|entry| entry.object()) {
-            let Ok(value) = self.candidates.decode(object.bytes()) else { continue };
+            let Ok(value) = self.candidates.decode(&object.json()) else { continue };
             let candidate = Candidate::of(&value);
             let namespace = Str::from(value.str_at(&["metadata", "namespace"]).unwrap_or_default());
             all.entry((namespace, candidate.lease().clone())).or_default().push(candidate);
@@ -155,7 +155,7 @@ impl Elections {
     }
 
     async fn lease(&self, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
-        self.leases.find(namespace, name).await?.map(|object| self.leases.decode(object.bytes())).transpose()
+        self.leases.find(namespace, name).await?.map(|object| self.leases.decode(&object.json())).transpose()
     }
 
     async fn ask(&self, namespace: &str, name: &str, now: i64) -> Result<(), Status> {

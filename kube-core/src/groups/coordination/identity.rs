@@ -131,7 +131,7 @@ async fn collect(leases: &Registry) -> Result<(), Status> {
         let Some(object) = entry.object().filter(|o| o.labels().get(IDENTITY_LABEL) == Some(IDENTITY)) else {
             continue;
         };
-        let lease = leases.decode(object.bytes())?;
+        let lease = leases.decode(&object.json())?;
         if !has_run_out(&lease, now) {
             continue;
         }

@@ -20,8 +20,12 @@ use crate::{
 pub(super) const CONFIG_MAPS: Rules = Rules::PLAIN.validate(config_map).validate_update(config_map_update);
 
 /// The rules for secrets.
-pub(super) const SECRETS: Rules =
-    Rules::PLAIN.defaults(secret).validate(secret_is_valid).validate_update(secret_update).warn(secret_warnings);
+pub(super) const SECRETS: Rules = Rules::PLAIN
+    .confidential()
+    .defaults(secret)
+    .validate(secret_is_valid)
+    .validate_update(secret_update)
+    .warn(secret_warnings);
 
 /// The rules for service accounts.
 pub(super) const SERVICE_ACCOUNTS: Rules =

@@ -59,7 +59,7 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
 /// Decodes the objects that have changed, and returns whether there were any.
 fn decode(known: &mut Derived<Value>, registry: &Registry) -> Result<bool, CacheError> {
     let snapshot = registry.cache().synced()?;
-    Ok(known.update(registry.lister(), &snapshot, |object, _| registry.decode(object.bytes()).map(Some)))
+    Ok(known.update(registry.lister(), &snapshot, |object, _| registry.decode(&object.json()).map(Some)))
 }
 
 async fn digest(

@@ -43,7 +43,7 @@ async fn ensure_all(registry: &Arc<Registry>, wanted: Vec<(&'static str, Value)>
     }
     let snapshot = registry.cache().synced()?;
     for object in snapshot.range(registry.prefix(), None).filter_map(|entry| entry.object()) {
-        let object = registry.decode(object.bytes())?;
+        let object = registry.decode(&object.json())?;
         let name = object.str_at(&["metadata", "name"]).unwrap_or("");
         // Delete objects that an older version created and this one does not define.
         if auto_update(&object) == Some(true) && !wanted.iter().any(|(known, _)| *known == name) {
@@ -72,7 +72,7 @@ async fn ensure(registry: &Arc<Registry>, name: &'static str, spec: &Value) -> T
             Err(status) => Err(status.into()),
         };
     };
-    let current = registry.decode(current.bytes())?;
+    let current = registry.decode(&current.json())?;
     if mended(name, &current, spec) == current {
         return Ok(());
     }

@@ -197,8 +197,8 @@ impl WebhookSource {
             let hooks = match known.filter(|known| agree_in("webhooks", &known.object, object)) {
                 Some(known) => known.hooks,
                 None => {
-                    let configuration = self.configurations.decode(object.bytes())?;
-                    offload::once(object.bytes().len(), || Hook::all_of(&configuration, "", &self.callers))
+                    let configuration = self.configurations.decode(&object.json())?;
+                    offload::once(object.json_len(), || Hook::all_of(&configuration, "", &self.callers))
                 }
             };
             Ok(Some(Read { object: object.clone(), hooks }))

@@ -64,6 +64,12 @@ pub trait Strategy: Send + Sync {
         None
     }
 
+    /// Returns whether the objects hold credentials. The cache then never compresses one against another, so that the
+    /// time to read one tells nothing about the others.
+    fn is_confidential(&self) -> bool {
+        false
+    }
+
     /// Initializes a new object, dropping fields that clients may not set.
     fn prepare_create(&self, _cx: &WriteContext<'_>, object: &mut Value) {
         if self.traits().has_status

@@ -351,6 +351,10 @@ impl Decode for StoredForm {
         }
         decoded
     }
+
+    fn may_compress(&self) -> bool {
+        !self.normalizer.strategy.is_confidential()
+    }
 }
 
 /// Encodes an object without kind and apiVersion, after a prefix that holds them.

@@ -200,7 +200,7 @@ impl Registry {
         }
         if let Some(external) = self.external() {
             let put = Box::pin(self.put_external(external, (&key, &stored), Expect::Absent)).await?;
-            return Ok(put.map(|kept| Written { bytes: kept.bytes().clone(), created: true }));
+            return Ok(put.map(|kept| Written { bytes: kept.json(), created: true }));
         }
         let then = self.encode_sequel(held.sequel(&object).await, object).await;
         held.writing();
@@ -244,7 +244,7 @@ impl Registry {
             _ => Status::generate_name_conflict(&self.group_resource(), name, 1),
         };
         let by = by.and_then(CacheEntry::object);
-        if by.is_some_and(|object| scan::field(object.bytes(), &["metadata", "deletionTimestamp"]).is_some()) {
+        if by.is_some_and(|object| scan::field(&object.json(), &["metadata", "deletionTimestamp"]).is_some()) {
             status.message = format!("object is being deleted: {}", status.message);
         }
         status

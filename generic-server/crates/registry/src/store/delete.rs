@@ -130,7 +130,7 @@ impl Registry {
         };
         let audit = admit.as_ref().map_or(audit::OFF, |(write, _)| write.audit);
         let begun = audit.clock();
-        let (object, revision) = (self.decode(found.bytes())?, found.revision());
+        let (object, revision) = (self.decode(&found.json())?, found.revision());
         audit.took_since(Layer::Decode, begun);
         self.check_preconditions(name, &object, options)?;
         if self.is_settled(&object, options) {

@@ -136,7 +136,7 @@ impl Registry {
     pub(super) fn current(&self, state: &State, reads_all: bool) -> Result<Option<Current>, Status> {
         let Some(entry) = &state.entry else { return Ok(None) };
         let object = entry.object().ok_or_else(|| self.unreadable_state(entry))?;
-        let bytes = object.bytes().clone();
+        let bytes = object.json();
         let lazy = if reads_all { None } else { self.form.decode_lazily(&bytes).ok() };
         let value = lazy.map_or_else(|| self.decode(&bytes), Ok)?;
         Ok(Some(Current { value, bytes, revision: object.revision(), is_latest: state.is_latest }))

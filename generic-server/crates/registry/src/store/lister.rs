@@ -345,13 +345,13 @@ impl Lister {
     /// Like [`Lister::find_in_store`], but decodes the object.
     pub async fn value_in_store(&self, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
         let found = self.find_in_store(namespace, name).await?;
-        found.map(|object| self.decode(object.bytes())).transpose()
+        found.map(|object| self.decode(&object.json())).transpose()
     }
 
     /// Returns an object's latest state, decoded in the storage version.
     pub async fn get_value(&self, namespace: &str, name: &str) -> Result<Value, Status> {
         let object = self.get(namespace, name, ReadAt::Latest).await?;
-        self.decode(object.bytes())
+        self.decode(&object.json())
     }
 
     /// Counts the objects, querying the store if no cache is live.

@@ -182,7 +182,7 @@ impl Registry {
     fn written(&self, key: &str, stored: &Bytes, revision: u64, created: bool) -> Result<Written, Status> {
         let cached = self.cache().synced().ok().and_then(|snapshot| snapshot.get(key)?.object().cloned());
         let bytes = match cached.filter(|object| object.revision() == revision) {
-            Some(object) => object.bytes().clone(),
+            Some(object) => object.json(),
             None => self.form.with_revision(stored, revision).map_err(|e| Status::internal_error(e.0))?,
         };
         Ok(Written { bytes, created })

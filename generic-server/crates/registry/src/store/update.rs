@@ -204,7 +204,7 @@ impl Registry {
         }
         if let Some(external) = self.external() {
             let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(current.revision))).await?;
-            return Ok(put.map(|kept| Written { bytes: kept.bytes().clone(), created: false }));
+            return Ok(put.map(|kept| Written { bytes: kept.json(), created: false }));
         }
         if !metadata::is_deleting(&current.value) {
             check_size(&self.row, &*self.store, &stored).map_err(|error| self.store_error(error, "update", name))?;

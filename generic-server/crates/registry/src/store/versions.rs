@@ -101,7 +101,7 @@ impl Lister {
     /// Like [`Lister::in_version`], but a webhook is called even if it has converted the object before.
     pub(super) async fn reconvert(&self, version: &VersionForm, object: &Arc<Object>) -> Result<Bytes, Status> {
         match &version.converter {
-            Converter::Remote(remote) if !version.is_in(object.bytes()) => {
+            Converter::Remote(remote) if !version.is_in(&object.json()) => {
                 self.ask_one(version, &**remote, object).await
             }
             _ => self.in_version(version, object).await,
@@ -287,10 +287,9 @@ impl Lister {
     }
 
     fn known_in(&self, version: &VersionForm, object: &Arc<Object>) -> Option<Bytes> {
-        if version.is_in(object.bytes()) {
-            return Some(object.bytes().clone());
-        }
-        self.cache().kept_form(object, version.form(0))
+        Some(object.json())
+            .filter(|json| version.is_in(json))
+            .or_else(|| self.cache().kept_form(object, version.form(0)))
     }
 
     fn keep_in(&self, version: &VersionForm, object: &Arc<Object>, bytes: Bytes) -> Result<Bytes, Status> {
@@ -298,7 +297,7 @@ impl Lister {
     }
 
     fn by_rule(&self, version: &VersionForm, rule: &dyn Conversion, object: &Object) -> Result<Bytes, Status> {
-        Ok(version.encode(&rule.from_storage(self.decode(object.bytes())?)))
+        Ok(version.encode(&rule.from_storage(self.decode(&object.json())?)))
     }
 
     /// Converts a batch remotely and caches the results.
@@ -309,7 +308,7 @@ impl Lister {
         batch: &[(usize, Arc<Object>)],
     ) -> Result<Vec<(usize, Bytes)>, Status> {
         let bare = |(_, object): &(usize, Arc<Object>)| {
-            let mut value = self.decode(object.bytes())?;
+            let mut value = self.decode(&object.json())?;
             value.remove_at(&RESOURCE_VERSION);
             Ok(value)
         };
@@ -317,7 +316,7 @@ impl Lister {
         let converted = remote.convert(values, &version.api_version).await?;
         let kept = batch.iter().zip(converted).map(|((i, object), mut value)| {
             // An external object's need not be a number, or be there at all.
-            if let Some(version) = scan::text(object.bytes(), &RESOURCE_VERSION) {
+            if let Some(version) = scan::text(&object.json(), &RESOURCE_VERSION) {
                 value.set(&RESOURCE_VERSION, &*version);
             }
             Ok((*i, self.keep_in(version, object, version.encode(&value))?))
@@ -344,10 +343,10 @@ impl Batch {
         let mut batch = Batch { found: Vec::new(), missing: Vec::new() };
         let mut room = BATCH_BYTES;
         let fits = |object: &Arc<Object>, batch: &Batch, room: usize| {
-            batch.found.is_empty() || batch.missing.len() < BATCH_OBJECTS && object.bytes().len() <= room
+            batch.found.is_empty() || batch.missing.len() < BATCH_OBJECTS && object.json_len() <= room
         };
         while let Some(object) = objects.next_if(|object| fits(object, &batch, room)) {
-            room = room.saturating_sub(object.bytes().len());
+            room = room.saturating_sub(object.json_len());
             let bytes = known(&object);
             if bytes.is_none() {
                 batch.missing.push((batch.found.len(), object));

@@ -23,16 +23,26 @@ impl FormId {
 #[derive(Default)]
 pub(super) struct Forms(OnceLock<Box<Made>>);
 
-type Made = Mutex<Vec<(FormId, Bytes)>>;
+#[derive(Default)]
+struct Made {
+    forms: Mutex<Vec<(FormId, Bytes)>>,
+    /// The JSON that [`Object::bytes`] has lent. Few objects have it.
+    lent: OnceLock<Box<Bytes>>,
+}
 
 impl Forms {
     pub(super) fn get(&self, id: FormId) -> Option<Bytes> {
-        self.0.get()?.lock().iter().find(|(i, _)| *i == id).map(|(_, b)| b.clone())
+        self.0.get()?.forms.lock().iter().find(|(i, _)| *i == id).map(|(_, b)| b.clone())
+    }
+
+    /// Returns the JSON, and keeps it for the object's lifetime.
+    pub(super) fn lent(&self, json: impl FnOnce() -> Bytes) -> &Bytes {
+        self.0.get_or_init(Default::default).lent.get_or_init(|| Box::new(json()))
     }
 
     /// Caches `bytes`. If another caller won the race, returns its bytes so that all share one copy.
     fn keep(&self, id: FormId, bytes: Bytes) -> Result<Bytes, Bytes> {
-        let mut forms = self.0.get_or_init(Default::default).lock();
+        let mut forms = self.0.get_or_init(Default::default).forms.lock();
         if let Some((_, theirs)) = forms.iter().find(|(i, _)| *i == id) {
             return Err(theirs.clone());
         }
@@ -41,11 +51,18 @@ impl Forms {
     }
 
     fn forget(&self, id: FormId) {
-        if let Some(forms) = self.0.get() {
-            let mut forms = forms.lock();
+        if let Some(made) = self.0.get() {
+            let mut forms = made.forms.lock();
             forms.retain(|(i, _)| *i != id);
             forms.shrink_to_fit();
         }
+    }
+}
+
+impl Object {
+    /// Returns a form that is cached, whole or as a delta.
+    pub(super) fn form(&self, id: FormId) -> Option<Bytes> {
+        self.forms.get(id).or_else(|| self.text.form(id))
     }
 }
 
@@ -109,7 +126,7 @@ impl FormBudget {
         id: FormId,
         make: impl FnOnce(&Object) -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        if let Some(bytes) = object.forms.get(id) {
+        if let Some(bytes) = object.form(id) {
             return Ok(bytes);
         }
         let bytes = make(object)?;

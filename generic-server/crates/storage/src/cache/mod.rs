@@ -13,6 +13,8 @@
 
 mod change;
 mod comparison;
+mod compression;
+mod delta;
 mod encodings;
 mod follow;
 mod history;
@@ -27,6 +29,7 @@ mod reflector;
 mod snapshot;
 mod sync;
 mod synced;
+mod text;
 mod wakers;
 mod watcher;
 mod window;

@@ -12,8 +12,9 @@ use std::{
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    encodings::Forms,
+    encodings::{FormId, Forms},
     packed_strings::{Fields, Labels},
+    text::Text,
 };
 use crate::Revision;
 
@@ -23,6 +24,12 @@ use crate::Revision;
 pub trait Decode: Send + Sync + 'static {
     /// Decodes the value of `key` as written at `revision`.
     fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError>;
+
+    /// Returns whether a large cache may hold objects as deltas from others in their namespace. The time to read an
+    /// object then depends slightly on its neighbors, and a deleted object's JSON may stay in memory as their base.
+    fn may_compress(&self) -> bool {
+        false
+    }
 }
 
 /// A decoded value.
@@ -49,7 +56,9 @@ pub struct Object {
     key: Arc<str>,
     revision: Revision,
     create_revision: Revision,
-    bytes: Bytes,
+    pub(super) text: Text,
+    /// The length of the JSON.
+    len: u32,
     labels: Labels,
     fields: Fields,
     /// Where the name starts in the key; the namespace is the segment before it.
@@ -86,7 +95,8 @@ impl Object {
             key,
             revision,
             create_revision: create,
-            bytes: decoded.bytes,
+            len: decoded.bytes.len() as u32,
+            text: Text::new(decoded.bytes),
             labels: decoded.labels,
             fields: decoded.fields,
             name_at: name_at as u32,
@@ -130,9 +140,35 @@ impl Object {
         self.create_revision
     }
 
-    /// Returns the JSON to send.
+    /// Returns the JSON to send. It is a new copy if the object is compressed.
+    pub fn json(&self) -> Bytes {
+        self.text.json()
+    }
+
+    /// Returns the length of the JSON.
+    pub fn json_len(&self) -> usize {
+        self.len as usize
+    }
+
+    /// Appends the JSON, without its first `skip` bytes.
+    pub fn append_json(&self, skip: usize, out: &mut Vec<u8>) {
+        self.text.append(skip, out);
+    }
+
+    /// Lends the JSON. The object is not compressed from then on, so prefer [`Object::json`] unless the bytes are kept.
     pub fn bytes(&self) -> &Bytes {
-        &self.bytes
+        self.forms.lent(|| self.text.expand())
+    }
+
+    /// Offers the one other form that is read in bulk. A compressed object keeps it as a delta if that is small, outside
+    /// the budget for forms. [`Cache::kept_form`](super::Cache::kept_form) then returns it.
+    pub fn offer_form(&self, id: FormId, form: &[u8]) {
+        self.text.offer_form(id, form, self.json_len());
+    }
+
+    /// Returns whether [`Object::offer_form`] may keep a form.
+    pub fn accepts_form(&self) -> bool {
+        self.text.accepts_form()
     }
 
     /// Returns metadata.labels.
@@ -166,14 +202,15 @@ impl Object {
     /// Returns a copy with a different resourceVersion, for DELETED events.
     pub(super) fn at_revision(&self, revision: Revision) -> Object {
         let (start, end) = (self.version_at as usize, (self.version_at + self.version_len) as usize);
+        let json = self.json();
         let (bytes, version_len) = if start == end {
-            (self.bytes.clone(), 0)
+            (json, 0)
         } else {
             let digits = revision.to_string();
-            let mut bytes = BytesMut::with_capacity(self.bytes.len() + digits.len() - (end - start));
-            bytes.extend_from_slice(&self.bytes[..start]);
+            let mut bytes = BytesMut::with_capacity(json.len() + digits.len() - (end - start));
+            bytes.extend_from_slice(&json[..start]);
             bytes.extend_from_slice(digits.as_bytes());
-            bytes.extend_from_slice(&self.bytes[end..]);
+            bytes.extend_from_slice(&json[end..]);
             (bytes.freeze(), digits.len() as u32)
         };
         Object {
@@ -181,7 +218,8 @@ impl Object {
             key: self.key.clone(),
             revision,
             create_revision: self.create_revision,
-            bytes,
+            len: bytes.len() as u32,
+            text: Text::new(bytes),
             labels: self.labels.clone(),
             fields: self.fields.clone(),
             name_at: self.name_at,
@@ -231,7 +269,7 @@ impl PartialEq for CacheEntry {
         match (self, other) {
             (CacheEntry::Object(own), CacheEntry::Object(other)) => {
                 Arc::ptr_eq(own, other)
-                    || (own.revision == other.revision && own.key == other.key && own.bytes == other.bytes)
+                    || (own.revision == other.revision && own.key == other.key && own.json() == other.json())
             }
             (CacheEntry::Broken(own), CacheEntry::Broken(other)) => {
                 own.revision == other.revision && own.key == other.key
@@ -268,7 +306,7 @@ impl CacheEntry {
 
     /// Returns the size of the JSON, in bytes.
     pub(super) fn size(&self) -> usize {
-        self.object().map_or(0, |o| o.bytes.len())
+        self.object().map_or(0, |o| o.json_len())
     }
 }
 
@@ -303,6 +341,12 @@ mod tests {
         assert_eq!(&later.bytes()[..], br#"{"metadata":{"resourceVersion":"1234"},"data":"99"}"#);
         assert_eq!(later.revision(), 1234);
         assert_eq!(&later.at_revision(5).bytes()[..], br#"{"metadata":{"resourceVersion":"5"},"data":"99"}"#);
+    }
+
+    #[test]
+    fn object_fits_size_class() {
+        // With its reference counts, it fills an allocation of 192 bytes.
+        assert!(size_of::<Object>() <= 176, "{}", size_of::<Object>());
     }
 
     #[test]

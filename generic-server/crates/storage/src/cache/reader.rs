@@ -476,7 +476,7 @@ impl Cache {
 
     /// Returns an alternate form of an object if it is cached.
     pub fn kept_form(&self, object: &Object, id: FormId) -> Option<Bytes> {
-        object.forms.get(id)
+        object.form(id)
     }
 
     /// Returns an alternate form of an object, such as protobuf or another version. It is built once by `make` and

@@ -8,6 +8,7 @@ use tokio::{
 };
 
 use super::{
+    compression,
     object::CacheEntry,
     snapshot::{Snapshot, Tree},
     writer::{Phase, Shared},
@@ -35,6 +36,7 @@ pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
         () = keep(store, shared.clone()) => {}
         () = wake(&shared) => {}
         () = age(&shared) => {}
+        () = compression::run(&shared) => {}
         () = interrupt(&shared) => {}
     }
 }
@@ -162,7 +164,10 @@ pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Rev
         };
         let last = next.is_none();
         let decoding = async {
-            let entries = decode(shared, found.items).await?;
+            // A large cache must not be in memory uncompressed, even once.
+            let bytes = tree.bytes() + found.items.iter().map(|kv| kv.value.len()).sum::<usize>();
+            let compresses = bytes >= compression::LARGE && shared.decode.may_compress();
+            let entries = decode(shared, found.items, compresses).await?;
             let loading = spawn_blocking(move || {
                 for entry in entries.into_iter().flatten() {
                     tree.load(entry);
@@ -190,7 +195,11 @@ pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Rev
 }
 
 /// Decodes a page in order, on several threads if it is large.
-async fn decode(shared: &Arc<Shared>, page: Vec<KeyValue>) -> Result<Vec<Vec<CacheEntry>>, JoinError> {
+async fn decode(
+    shared: &Arc<Shared>,
+    page: Vec<KeyValue>,
+    compresses: bool,
+) -> Result<Vec<Vec<CacheEntry>>, JoinError> {
     let threads = match page.len() / DECODE_SHARE.0 {
         0 | 1 => 1,
         wanted => std::thread::available_parallelism().map_or(1, usize::from).min(wanted).min(DECODE_SHARE.1),
@@ -199,7 +208,16 @@ async fn decode(shared: &Arc<Shared>, page: Vec<KeyValue>) -> Result<Vec<Vec<Cac
     let mut parts = Vec::new();
     while page.len() > 0 {
         let (shared, part) = (shared.clone(), page.by_ref().take(share).collect::<Vec<_>>());
-        parts.push(spawn_blocking(move || part.into_iter().map(|kv| shared.entry_of(kv)).collect()));
+        parts.push(spawn_blocking(move || {
+            let mut entries = Vec::with_capacity(part.len());
+            for entry in part.into_iter().map(|kv| shared.entry_of(kv)) {
+                if let Some(object) = entry.object().filter(|_| compresses) {
+                    compression::compress_after(&entries, object);
+                }
+                entries.push(entry);
+            }
+            entries
+        }));
     }
     futures_util::future::try_join_all(parts).await
 }

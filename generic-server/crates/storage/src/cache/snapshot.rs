@@ -214,6 +214,11 @@ impl Snapshot {
         self.tree.objects.range::<_, str>((from, upto)).map(|(_, entry)| entry)
     }
 
+    /// Iterates backwards over the entries before `key`.
+    pub(super) fn before<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a CacheEntry> + use<'a> {
+        self.tree.objects.range::<_, str>((Bound::Unbounded, Bound::Excluded(key))).rev().map(|(_, entry)| entry)
+    }
+
     /// Iterates in key order over all objects whose selectable field at index `field` has `value`, from key `start`
     /// (inclusive) if given. Returns `None` if the field is not indexed.
     pub fn by_field<'a>(

@@ -95,7 +95,7 @@ impl Scope {
 }
 
 /// Returns the key up to and including its last `/`.
-fn parent_of(key: &str) -> &str {
+pub(super) fn parent_of(key: &str) -> &str {
     &key[..key.rfind('/').map_or(0, |i| i + 1)]
 }
 

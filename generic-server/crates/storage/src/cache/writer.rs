@@ -12,6 +12,7 @@ use tokio::sync::{Notify, watch};
 use super::{
     CacheOptions,
     change::Change,
+    compression::Backlog,
     encodings::FormBudget,
     metrics::Counters,
     object::{Broken, CacheEntry, Decode, DecodeError, Object},
@@ -53,6 +54,7 @@ pub(super) struct Shared {
     pub(super) fresh: Notify,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) forms: FormBudget,
+    pub(super) backlog: Backlog,
     pub(super) counters: Counters,
     /// Updated logs awaiting a bulk wakeup.
     to_wake: Mutex<Vec<Arc<Log>>>,
@@ -76,6 +78,7 @@ impl Shared {
             fresh: Notify::new(),
             phase: watch::Sender::new(Phase::Starting),
             forms: FormBudget::new(options.form_bytes),
+            backlog: Backlog::default(),
             counters: Counters::default(),
             to_wake: Mutex::default(),
             many: Notify::new(),
@@ -96,7 +99,9 @@ impl Shared {
             0 => self.window.begin(snapshot.revision()),
             _ => self.window.reset(snapshot.revision()),
         };
+        let bytes = snapshot.tree().bytes();
         self.publish(snapshot);
+        self.backlog.add_all(bytes);
         self.wake(ended);
     }
 
@@ -215,7 +220,9 @@ impl Shared {
         // When an unreadable object is deleted or replaced, it is unknown which watchers had it, so all must relist.
         let news = if lost { self.window.reset(newest) } else { self.window.append(&changes) };
         self.revision.store(newest, Ordering::SeqCst);
+        let volume = (latest.len(), latest.tree().bytes());
         drop(latest);
+        self.backlog.add(changes.iter().map(|change| change.key.clone()), volume);
         self.counters.changes.add(changes.len());
         self.fresh.notify_waiters();
         self.wake(news);

@@ -27,7 +27,7 @@ impl Item {
     /// Returns the size of the underlying bytes.
     pub(super) fn size(&self) -> usize {
         match self {
-            Item::Cached(object) => object.bytes().len(),
+            Item::Cached(object) => object.json_len(),
             Item::Json(bytes) | Item::Message(bytes) => bytes.len(),
         }
     }

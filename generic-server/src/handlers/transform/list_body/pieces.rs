@@ -16,7 +16,7 @@ use super::{
 use crate::{body::BodyError, offload};
 
 /// The size of a piece, give or take an object.
-const PIECE: usize = 32 << 10;
+pub(super) const PIECE: usize = 32 << 10;
 /// The bytes built before headers are sent. A longer list is large enough to compress.
 const AHEAD: usize = 128 << 10;
 /// The number of objects processed before yielding.
@@ -48,7 +48,7 @@ impl Pieces {
                         size += protobuf::item_len(message);
                         continue;
                     }
-                    let held = object.bytes().len();
+                    let held = object.json_len();
                     let message = offload::sized(offload::SHOWN, held, || writer.measure(object)).await??;
                     size += protobuf::item_len(message);
                     pace.after(held).await;
@@ -119,8 +119,8 @@ impl Pieces {
         let mut pace = Pace::default();
         for object in objects.as_slice() {
             if object.note(NOTE_WHOLE) == 0 {
-                let size = object.bytes().len();
-                offload::sized(offload::SHOWN, size, || decode(object.bytes()).map(drop)).await??;
+                let size = object.json_len();
+                offload::sized(offload::SHOWN, size, || decode(&object.json()).map(drop)).await??;
                 object.set_note(NOTE_WHOLE, SOUND);
                 pace.after(size).await;
             }

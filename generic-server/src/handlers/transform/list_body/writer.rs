@@ -80,7 +80,7 @@ impl Writer {
             Item::Json(json) | Item::Message(json) => Ok(json.clone()),
             Item::Cached(object) => match &self.view.version {
                 Some(version) => self.lister.by_rule_in_version(version, object, self.keep),
-                None => Ok(object.bytes().clone()),
+                None => Ok(object.json()),
             },
         }
     }
@@ -126,10 +126,14 @@ impl Writer {
     fn kept(&self, item: &Item) -> Result<Option<Bytes>, Status> {
         let (Item::Cached(object), Some(form)) = (item, self.view.item_form()) else { return Ok(None) };
         let cache = self.lister.cache();
-        match self.keep {
-            true => cache.form(object, form, |_| self.view.encode_one(&self.json(item)?, true)).map(Some),
-            false => Ok(cache.kept_form(object, form)),
+        if let Some(kept) = cache.kept_form(object, form) {
+            return Ok(Some(kept));
         }
+        let encode = |object: &Object| self.view.encode_cached(object, &self.json(item)?, true);
+        if self.view.bulk_form().is_some() && object.accepts_form() {
+            return encode(object).map(Some);
+        }
+        self.keep.then(|| cache.form(object, form, encode)).transpose()
     }
 
     /// Encodes a cached object for the size of its protobuf message, which is memoized because it never changes.

@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     };
     let service_changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
         let selects =
-            |service: &Arc<Object>| scan::field(service.bytes(), &["spec", "selector"]).is_some_and(|s| s != b"{}");
+            |service: &Arc<Object>| scan::field(&service.json(), &["spec", "selector"]).is_some_and(|s| s != b"{}");
         let differs = match (old, new) {
             (Some(old), Some(new)) => selects(old) != selects(new),
             (old, new) => new.or(old).is_some_and(|service| !selects(service)),
@@ -107,7 +107,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 fn may_be_mirrored(endpoints: &Object) -> bool {
-    let is_a_leaders = scan::field(endpoints.bytes(), &["metadata", "annotations", LEADER]).is_some();
+    let is_a_leaders = scan::field(&endpoints.json(), &["metadata", "annotations", LEADER]).is_some();
     endpoints.labels().get(SKIP) != Some("true") && !is_a_leaders
 }
 

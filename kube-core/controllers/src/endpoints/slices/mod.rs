@@ -150,9 +150,9 @@ impl Capacities {
         let Some(key) = new.or(old).map(|node| node.key()) else { return };
         let capacity = new.and_then(|node| {
             // Most of a node is its images and managed fields, which are not parsed.
-            let mut parts = Value::object();
+            let (json, mut parts) = (node.json(), Value::object());
             for path in [["metadata", "labels"], ["status", "allocatable"], ["status", "conditions"]] {
-                if let Some(Ok(part)) = scan::field(node.bytes(), &path).map(apimachinery::codec::json::decode) {
+                if let Some(Ok(part)) = scan::field(&json, &path).map(apimachinery::codec::json::decode) {
                     parts.set(&path, part);
                 }
             }
@@ -174,7 +174,7 @@ pub(super) async fn managed(shared: &ControllerContext, key: &Key, manager: &str
     let snapshot = lister.current().await?;
     let labels = [(SERVICE_NAME, key.name.as_str()), (MANAGED_BY, manager)];
     let found = labelled(lister, &snapshot, &key.namespace, &labels)?.into_iter();
-    let slices = found.map(|slice| lister.decode(slice.bytes()).map(Slice::read)).collect::<Result<Vec<_>, _>>()?;
+    let slices = found.map(|slice| lister.decode(&slice.json()).map(Slice::read)).collect::<Result<Vec<_>, _>>()?;
     Ok(slices.into_iter().filter(|slice| !slice.meta().is_terminating()).collect())
 }
 

@@ -103,7 +103,7 @@ fn template(set: &Value, revision: &str) -> Value {
 fn judge<'a>(spec: &Value, node: &'a Object, pods: Vec<&'a Pod>) -> Node<'a> {
     let name = node.name();
     let matches = ["", name].contains(&spec.text(&["nodeName"])) && matches_node(spec, name, node.labels());
-    let taints = scanned(node.bytes(), &["spec", "taints"]);
+    let taints = scanned(&node.json(), &["spec", "taints"]);
     let bears = |effect: &str| {
         let mut taints = taints.items(&[]).iter().filter(|taint| taint.text(&["effect"]) == effect);
         taints.all(|taint| tolerates(spec.items(&["tolerations"]), taint))

@@ -67,7 +67,7 @@ impl<'a> Claims<'a> {
                 self.create(template, pod).await?;
                 continue;
             };
-            let metadata = scanned(claim.bytes(), &["metadata"]);
+            let metadata = scanned(&claim.json(), &["metadata"]);
             let is_doomed = Meta::new(&metadata).owner_references().any(|by| (by.kind(), by.name()) == ("Pod", pod));
             if Meta::new(&metadata).is_terminating() || (is_doomed && self.deletes("whenScaled")) {
                 return Err(Status::new(409, "Conflict", format!("pvc {name} is being deleted")));
@@ -86,9 +86,9 @@ impl<'a> Claims<'a> {
                 }
                 continue;
             };
-            let owners = scanned(claim.bytes(), &["metadata", "ownerReferences"]);
+            let owners = scanned(&claim.json(), &["metadata", "ownerReferences"]);
             if let Some(owners) = self.corrected(owners.items(&[]), ordinal, pod) {
-                let mut claim = self.lister.decode(claim.bytes())?;
+                let mut claim = self.lister.decode(&claim.json())?;
                 claim.set(&["metadata", "ownerReferences"], owners);
                 self.owner.client().update(&self.owner.path(CLAIMS, &name), &claim).await?;
             }

@@ -190,7 +190,7 @@ impl Eviction {
         let mut covering = Vec::new();
         for object in self.budgets.objects(&snapshot, namespace) {
             let object = object?;
-            let budget = self.budgets.decode(object.bytes())?;
+            let budget = self.budgets.decode(&object.json())?;
             let selector = budget.at(&["spec", "selector"]).map(LabelSelector::from_value);
             if let Some(Ok(selector)) = selector
                 && selector.matches_object(pod)

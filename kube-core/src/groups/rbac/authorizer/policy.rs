@@ -248,7 +248,7 @@ impl Policy {
         let read = |entry: Option<&CacheEntry>| {
             let object = entry?.object()?;
             let namespace = registry.row.namespaced.then(|| Str::from(object.namespace().unwrap_or_default()));
-            Some((object.key().clone(), namespace, Str::from(object.name()), registry.decode(object.bytes()).ok()?))
+            Some((object.key().clone(), namespace, Str::from(object.name()), registry.decode(&object.json()).ok()?))
         };
         let is_binding = registry.row.kind.ends_with("Binding");
         if let Some(CacheEntry::Broken(broken)) = old {

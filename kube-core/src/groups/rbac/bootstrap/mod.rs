@@ -142,7 +142,7 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
             _ => Ok(()), // created, or another server won the race
         };
     };
-    let old = registry.decode(found.bytes())?;
+    let old = registry.decode(&found.json())?;
     if old.get("roleRef") != wanted.get("roleRef") && !has_opted_out(&old) {
         // A binding's role reference is immutable, so recreate the binding.
         registry.delete_as_server_if(&namespace, &name, &DeleteOptions::if_unchanged(&old)).await?;
