@@ -63,6 +63,9 @@ impl<F: Fn(&Object) -> bool + Send + Sync + 'static> Filter for F {
     }
 }
 
+/// The memory that a change and its previous object take besides the JSON, in bytes. For a lease, it is two fifths.
+const OVERHEAD: usize = 512;
+
 type Frames = Vec<(FormId, EventType, Bytes)>;
 
 /// One change of one key.
@@ -136,7 +139,7 @@ impl Change {
     /// Returns the bytes retained only by the window: the previous object and its copy for DELETED events.
     pub(super) fn weight(&self) -> usize {
         let copies = if self.current.is_some() { 1 } else { 2 };
-        copies * self.previous.as_ref().map_or(0, CacheEntry::size)
+        self.previous.as_ref().map_or(0, |previous| copies * previous.size() + OVERHEAD)
     }
 
     /// Returns the approximate frame size, in bytes.

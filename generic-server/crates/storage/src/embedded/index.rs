@@ -84,6 +84,8 @@ impl Index {
         match self.keys.get_mut(&*key) {
             Some(versions) => {
                 let before = std::mem::replace(&mut versions.last, last);
+                // Most keys have one earlier version at a time, and a vector would make room for four.
+                versions.older.reserve_exact(usize::from(versions.older.is_empty()));
                 versions.older.push(before);
                 self.garbage.push_back(Garbage { due: revision, revision: before.revision, key: key.clone() });
             }
@@ -195,7 +197,7 @@ impl Index {
                     let keep = versions.older.partition_point(|version| version.revision <= garbage.revision);
                     versions.older.drain(..keep);
                     let (kept, room) = (versions.older.len(), versions.older.capacity());
-                    if is_roomy(kept, room) {
+                    if kept == 0 || is_roomy(kept, room) {
                         versions.older.shrink_to(2 * kept);
                     }
                 }
@@ -317,6 +319,17 @@ mod tests {
         }
         let rooms = [index.garbage.capacity(), index.keys["a"].older.capacity(), index.deadlines.capacity()];
         assert!(rooms.iter().all(|room| *room <= 64), "{rooms:?}");
+    }
+
+    #[test]
+    fn compacted_key_keeps_nothing() {
+        let mut index = Index::new(1, 1);
+        apply(&mut index, "a", false, None);
+        apply(&mut index, "a", false, None);
+        assert_eq!(index.keys["a"].older.capacity(), 1);
+        index.oldest = index.revision;
+        index.drop_garbage(256, u64::MAX);
+        assert_eq!(index.keys["a"].older.capacity(), 0);
     }
 
     #[test]
