@@ -46,6 +46,8 @@ pub struct Cluster {
     pub(crate) kubelets: Vec<Kubelet>,
     /// The running pods. A pod is locked while it is written, as a kubelet has one worker for each.
     pub(crate) pods: Vec<Mutex<Pod>>,
+    /// The bytes of each running pod that no other has.
+    pub(crate) pod_noise: usize,
     /// The controller's watches, and the writes that they should have seen.
     pub(crate) controller: Option<Watches>,
     writes: AtomicUsize,
@@ -91,6 +93,11 @@ pub(crate) async fn service_account(
 impl Cluster {
     /// Starts a server, and fills it with nodes and with running pods, which are spread evenly over the nodes.
     pub async fn start(target: &Target, nodes: usize, pods: usize) -> Result<Self> {
+        Self::with_noise(target, nodes, pods, 0).await
+    }
+
+    /// Like [`Cluster::start`], with this many more bytes in each pod that no other has.
+    pub(crate) async fn with_noise(target: &Target, nodes: usize, pods: usize, pod_noise: usize) -> Result<Self> {
         let server = Server::start(target).await?;
         let mut cluster = Cluster {
             admin: server.admin()?,
@@ -100,6 +107,7 @@ impl Cluster {
             scheduler: server.client("kube-scheduler", "system:kube-scheduler", &[])?,
             kubelets: Vec::new(),
             pods: Vec::new(),
+            pod_noise,
             controller: None,
             writes: AtomicUsize::new(0),
             ticks: AtomicUsize::new(1),
@@ -125,7 +133,7 @@ impl Cluster {
         Limit::count(nodes - old).in_flight(FILLING).drive(|i| this.register(old + i)).await?;
 
         let hosts = if nodes > old { old..nodes } else { 0..nodes };
-        let (template, added) = (Template::resident(true)?, Mutex::new(Vec::<Pod>::new()));
+        let (template, added) = (Template::resident(true, self.pod_noise)?, Mutex::new(Vec::<Pod>::new()));
         let add = |i: usize| {
             let (template, added, node) = (&template, &added, hosts.start + i % hosts.len());
             async move {

@@ -32,6 +32,8 @@ bench in-process           Compares control planes in one process with server pr
   --flag FLAG          One more flag for the servers. Can be repeated
   --nodes N            [100; scale: 5000]
   --pods N             [1000; scale: 150000]
+  --pod-noise BYTES    For `run` and `scale`: adds text to each pod that no other has. From 5000, pods share too little
+                       to be compressed [0]
   --seconds S          The length of a measurement [1.5; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
@@ -67,6 +69,7 @@ pub(crate) struct Options {
     flags: Vec<String>,
     pub(crate) nodes: usize,
     pub(crate) pods: usize,
+    pub(crate) pod_noise: usize,
     pub(crate) time: Duration,
     pub(crate) count: Option<usize>,
     in_flight: usize,
@@ -148,6 +151,7 @@ impl Options {
             "flag" => self.flags.push(value),
             "nodes" => self.nodes = value.parse()?,
             "pods" => self.pods = value.parse()?,
+            "pod-noise" => self.pod_noise = value.parse()?,
             "seconds" => self.time = seconds()?,
             "count" => self.count = Some(positive()? as usize),
             "in-flight" => self.in_flight = positive()? as usize,

@@ -11,7 +11,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     for name in &options.operands {
         ensure!(Operation::ALL.iter().any(|known| known.name() == name), "unknown operation {name:?}; see --help");
     }
-    let mut cluster = Cluster::start(&options.target()?, options.nodes, options.pods).await?;
+    let mut cluster = Cluster::with_noise(&options.target()?, options.nodes, options.pods, options.pod_noise).await?;
     cluster.start_controller().await?;
     println!("{}", cluster.sizes().await?);
     for operation in Operation::ALL.into_iter().filter(|operation| options.selects(operation.name())) {

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::time::sleep_until;
@@ -49,7 +49,7 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     if target.etcd.is_some() {
         options.print_versions()?;
     }
-    let mut cluster = Cluster::start(&target, options.nodes, options.nodes).await?;
+    let mut cluster = Cluster::with_noise(&target, options.nodes, options.nodes, options.pod_noise).await?;
     for tenth in 1..=10 {
         cluster.grow(options.nodes, options.nodes.max(options.pods * tenth / 10)).await?;
         eprintln!(
@@ -83,25 +83,35 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     Ok(())
 }
 
-/// Measures reads of all pods on the otherwise idle server. The first may have to encode what later ones find cached.
+/// Measures reads of all pods on the otherwise idle server.
 async fn list_costs(cluster: &Cluster, results: &mut Results) -> Result<()> {
-    let (client, server) = (&cluster.controller_manager, &cluster.server.process);
-    let reads = [("a protobuf list", Operation::List), ("a watch-list", Operation::WatchList)];
-    for (what, operation) in reads.into_iter().filter(|(_, operation)| operation.works_on(&cluster.server.target)) {
-        let mut seconds = Vec::new();
-        for _ in 0..2 {
-            let before = server.cpu()?;
-            let pods = if operation == Operation::WatchList {
-                watch::watch_list(client, PODS).await?
-            } else {
-                watch::list(client, PODS).await?.0
-            };
-            ensure!(pods == cluster.pods.len(), "{what} has {pods} of {} pods", cluster.pods.len());
-            seconds.push((server.cpu()? - before).as_secs_f64());
-        }
-        results
-            .add(&format!("CPU for {what} of all pods"), format!("{:.2} s, and {:.2} s again", seconds[0], seconds[1]));
+    let client = &cluster.controller_manager;
+    let all = |pods: usize| {
+        ensure!(pods == cluster.pods.len(), "got {pods} of {} pods", cluster.pods.len());
+        Ok(())
+    };
+    read_cost(cluster, "a protobuf list", async || all(watch::list(client, PODS).await?.0), results).await?;
+    if Operation::WatchList.works_on(&cluster.server.target) {
+        read_cost(cluster, "a watch-list", async || all(watch::watch_list(client, PODS).await?), results).await?;
     }
+    let json = async || client.open(&Request::get(PODS).accept_json()).await?.drain().await.map(drop);
+    read_cost(cluster, "a JSON list", json, results).await
+}
+
+/// Measures a read three times. The first ones may have to encode what later ones find cached.
+async fn read_cost(
+    cluster: &Cluster,
+    what: &str,
+    read: impl AsyncFn() -> Result<()>,
+    results: &mut Results,
+) -> Result<()> {
+    let (server, mut seconds) = (&cluster.server.process, Vec::new());
+    for _ in 0..3 {
+        let before = server.cpu()?;
+        read().await.with_context(|| what.to_owned())?;
+        seconds.push(format!("{:.2}", (server.cpu()? - before).as_secs_f64()));
+    }
+    results.add(&format!("CPU for {what} of all pods"), format!("{} s", seconds.join(" → ")));
     Ok(())
 }
 
@@ -223,7 +233,8 @@ async fn steady_load(
     report: &Report,
     results: &mut Results,
 ) -> Result<()> {
-    let (template, nodes, start) = (Template::resident(false)?, cluster.kubelets.len(), Instant::now());
+    let (template, nodes, start) =
+        (Template::resident(false, cluster.pod_noise)?, cluster.kubelets.len(), Instant::now());
     let (latencies, recent, errors) = Default::default();
     let load = Load { cluster, start, end: start + options.time, latencies, recent, errors };
     let all_watches = || cluster.controller.iter().chain([kubelets]).map(|watches| &watches.counts);

@@ -1,5 +1,7 @@
 //! A Deployment's pod, and what the scheduler and the kubelet write about it.
 
+use std::ops::Range;
+
 use anyhow::Result;
 use serde_json::{Value, json};
 
@@ -10,6 +12,7 @@ const IMAGE: &str = "registry.example.com/web:v1.2.3";
 /// Stands for a pod's number in a template, and is as long as one.
 const NUMBER: &str = "########";
 const NODE: &str = "node-########";
+const NOISE: &str = "noise-";
 
 /// A pod that exists.
 #[derive(Clone)]
@@ -26,6 +29,8 @@ pub(crate) struct Template {
     bytes: Vec<u8>,
     /// The offsets of those numbers, in that order.
     holes: Vec<usize>,
+    /// The place of the text that is different in each pod.
+    noise: Range<usize>,
 }
 
 impl Template {
@@ -38,28 +43,37 @@ impl Template {
         container["args"] = json!(["--serve", "--port=8080"]);
         container["readinessProbe"] = json!({"httpGet": {"path": "/ready", "port": "http"}});
         container["livenessProbe"] = json!({"httpGet": {"path": "/healthz", "port": "http"}});
-        Template::new(&pod)
+        Template::new(pod, 0)
     }
 
-    /// A pod that is 5 kB of JSON once it runs. If it is `placed`, it names its node.
-    pub(crate) fn resident(placed: bool) -> Result<Self> {
+    /// A pod that is 5 kB of JSON once it runs. If it is `placed`, it names its node. An annotation adds `noise` bytes
+    /// that no other pod has.
+    pub(crate) fn resident(placed: bool, noise: usize) -> Result<Self> {
         let mut pod = minimal();
         if placed {
             pod["spec"]["nodeName"] = NODE.into();
         }
-        Template::new(&pod)
+        Template::new(pod, noise)
     }
 
-    fn new(pod: &Value) -> Result<Self> {
-        let bytes = encode(pod)?;
+    fn new(mut pod: Value, noise: usize) -> Result<Self> {
+        let filler = format!("{NOISE}{}", "0".repeat(noise));
+        if noise > 0 {
+            pod["metadata"]["annotations"] = json!({"example.com/noise": filler});
+        }
+        let bytes = encode(&pod)?;
+        let start = memchr::memmem::find(&bytes, filler.as_bytes()).map_or(0, |at| at + NOISE.len());
         let holes = memchr::memmem::find_iter(&bytes, NUMBER).collect();
-        Ok(Template { bytes, holes })
+        Ok(Template { bytes, holes, noise: start..start + noise })
     }
 
     pub(crate) fn fill(&self, number: usize, node: usize) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         for (&at, value) in self.holes.iter().zip([number, node]) {
             bytes[at..at + NUMBER.len()].copy_from_slice(&format!("{value:08}").as_bytes()[..NUMBER.len()]);
+        }
+        for (i, part) in bytes[self.noise.clone()].chunks_mut(64).enumerate() {
+            part.copy_from_slice(&digest((number << 16) + i).as_bytes()[..part.len()]);
         }
         bytes
     }
