@@ -111,9 +111,14 @@ def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Differenc
     for text in only_go.elements():
         if text not in in_ours:
             by_subject[text.partition(": ")[0]].append(text)
-    for text in (in_ours - in_go).elements():
-        rivals = by_subject[text.partition(": ")[0]]
-        other = max(rivals, key=lambda it: len(set(_words(it)) & set(_words(text))), default=ABSENT)
+
+    def closest(text: str) -> tuple[int, str]:
+        words, rivals = set(_words(text)), by_subject[text.partition(": ")[0]]
+        return max(((len(words.intersection(_words(it))), it) for it in rivals), default=(0, ABSENT))
+
+    # The text that is most like one of Go's chooses first.
+    for text in sorted((in_ours - in_go).elements(), key=lambda it: -closest(it)[0]):
+        rivals, other = by_subject[text.partition(": ")[0]], closest(text)[1]
         if rivals:
             rivals.remove(other)
             only_go[other] -= 1

@@ -65,6 +65,10 @@ class Comparison(unittest.TestCase):
         self.assertEqual(places(invalid(first), invalid(first, first, second)), ["repeated cause", "cause"])
         self.assertEqual(differences(invalid(first), Answer(201)), [Difference("cause", "a: x (R)", ABSENT)])
 
+    def test_closest_causes_are_paired(self):
+        found = differences(invalid(("a", "too large"), ("a", "1 fails rule")), invalid(("a", "int fails rule")))
+        self.assertEqual([it.go for it in found], ["a: int fails rule (R)", ABSENT])
+
     def test_changed_version_is_seen(self):
         self.assertEqual(places(history("10", "11"), history("70", "95")), [])
         self.assertEqual(places(history("10", "10"), history("70", "95")), ["body.metadata.resourceVersion"])
