@@ -93,10 +93,10 @@ pub(super) fn preserving(mut schema: Schema) -> Schema {
 
 fn preserve(schema: &mut Schema) {
     (schema.preserve_unknown_fields, schema.nullable) = (true, true);
-    let is_untyped = schema.validation.as_ref().is_some_and(|validation| validation.type_name.is_empty());
+    if schema.is_shape_implied() {
+        schema.shape = Shape::Any;
+    }
     match &mut schema.shape {
-        // A node without a type takes values of any shape, whatever it says about members or items.
-        Shape::Object(_) | Shape::Map(_) | Shape::List(_) if is_untyped => schema.shape = Shape::Any,
         Shape::Object(object) => {
             let object = Arc::make_mut(object);
             object.fields.iter_mut().for_each(|field| preserve(&mut field.schema));

@@ -35,15 +35,15 @@ pub(super) fn knows_a_review_version(definition: &Value) -> bool {
 
 /// Returns whether the caBundle contains no parsable certificate.
 pub(crate) fn has_bad_ca_bundle(definition: &Value) -> bool {
-    ca_bundle(definition).is_some_and(|bundle| !is_pem(bundle))
+    ca_bundle(definition).and_then(bundle_error).is_some()
 }
 
 fn ca_bundle(definition: &Value) -> Option<&str> {
     webhook(definition)?.str_at(&["clientConfig", "caBundle"]).filter(|b| !b.is_empty())
 }
 
-fn is_pem(bundle: &str) -> bool {
-    base64::decode(bundle).is_ok_and(|pem| x509::Roots::from_bundle(&pem).is_ok())
+fn bundle_error(bundle: &str) -> Option<x509::BundleError> {
+    x509::Roots::from_bundle(&base64::decode(bundle).unwrap_or_default()).err()
 }
 
 /// Validates the conversion. Field names in upstream's internal form differ from the API's.
@@ -67,9 +67,10 @@ pub(super) fn errors(definition: &Value, rules: &Rules<'_>, at: &Path<'_>) -> Ve
             None => errors.push(FieldError::required(config_at, "required when strategy is set to Webhook")),
             Some(config) => errors.extend(validate_client_config(config, &config_at)),
         }
-        if has_bad_ca_bundle(definition) && !rules.any_ca_bundle {
-            let why = "unable to load root certificates: unable to parse bytes as PEM block";
-            errors.push(FieldError::invalid(config_at.field("caBundle"), ca_bundle(definition).unwrap_or(""), why));
+        if let Some(bundle) = ca_bundle(definition).filter(|_| !rules.any_ca_bundle)
+            && let Some(why) = bundle_error(bundle)
+        {
+            errors.push(FieldError::invalid(config_at.field("caBundle"), bundle, why.to_string()));
         }
         errors.extend(review_version_errors(&versions, rules, &versions_at));
         return errors;

@@ -79,7 +79,8 @@ pub(super) fn common_parts(definition: &Value, parts: &Parts<'_>, rules: &Rules<
     let mut errors = Vec::new();
     if let Some(schema) = parts.schema {
         let mut versions = Definition(definition).versions();
-        let kept = versions.clone().all(|version| rules.keeps_schema(version));
+        // The first version decides, so that another one can be added with the schema that is stored.
+        let kept = versions.clone().next().is_some_and(|version| rules.keeps_schema(version));
         let judged = Judged { status_subresource: versions.any(Version::has_status), kept };
         errors.extend(schema_errors(schema, judged, rules, &at.field("validation")));
     }

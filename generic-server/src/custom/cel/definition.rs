@@ -100,7 +100,7 @@ impl Check<'_> {
         let rules = schema.validation.as_deref().map_or(&[][..], |v| &v.rules);
         let typing = match scope.typing {
             Typing::Unused if rules.is_empty() => Typing::Unused,
-            Typing::Unused | Typing::Known if root || has_type(schema) => Typing::Known,
+            Typing::Unused | Typing::Known if (root && props.is_null()) || has_type(schema) => Typing::Known,
             Typing::Unused | Typing::Known => Typing::Failed(NO_TYPE),
             failed => failed,
         };

@@ -203,6 +203,8 @@ impl RuleTree {
         let (mut values, mut items) = (None, None);
         let most_values = limits.and_then(|v| v.max_properties);
         match &schema.shape {
+            // Upstream compiles the rules below a node without a `type`, but never runs them.
+            _ if schema.is_shape_implied() => {}
             Shape::Object(object) => {
                 fields.extend(object.fields.iter().filter_map(|f| Some((f.name.clone(), same(&f.schema, &f.name)?))));
                 values = object
@@ -215,7 +217,7 @@ impl RuleTree {
             Shape::List(of) => items = each(of, "items", limits.and_then(|v| v.max_items)).map(Box::new),
             _ => {}
         }
-        if !matches!(schema.shape, Shape::List(_)) {
+        if !matches!(schema.shape, Shape::List(_)) && !schema.is_shape_implied() {
             items = RuleTree::misplaced(props);
         }
         let written = limits.map_or(&[][..], |v| &v.rules);

@@ -111,10 +111,15 @@ impl Run {
                 for (name, value) in members.iter() {
                     let of_field = tree.fields.binary_search_by(|(n, _)| n.cmp(name)).ok();
                     let before = old.and_then(|o| o.get(name));
+                    let known = self.findings.len();
                     match (of_field, &tree.values) {
                         (Some(i), _) => self.node(&tree.fields[i].1, value, before, same, &at.field(name))?,
                         (None, Some(values)) => self.node(values, value, before, same, &at.key(name))?,
                         (None, None) => {}
+                    }
+                    // The old object is converted to the request's version, so these two always look unchanged.
+                    if at.is_root() && matches!(name.as_str(), "apiVersion" | "kind") {
+                        self.findings.iter_mut().skip(known).for_each(|error| error.tolerated = false);
                     }
                 }
                 Ok(())

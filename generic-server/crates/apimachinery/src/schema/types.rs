@@ -266,6 +266,12 @@ impl Schema {
         }
     }
 
+    /// Returns whether the node describes members or items but has no `type`, so that it admits values of any shape.
+    pub fn is_shape_implied(&self) -> bool {
+        self.validation.as_ref().is_some_and(|validation| validation.type_name.is_empty())
+            && matches!(self.shape, Shape::Object(_) | Shape::Map(_) | Shape::List(_))
+    }
+
     /// Returns the object that this node resolves to, if it has known members.
     pub fn as_object(&self) -> Option<&Object> {
         match &self.resolve().shape {

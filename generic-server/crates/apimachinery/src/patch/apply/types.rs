@@ -84,6 +84,7 @@ impl<'s> Type<'s> {
             Kind::Untyped | Kind::Deduced => true,
             Kind::Schema(schema) | Kind::Whole(schema) => {
                 matches!(schema.resolve().shape, Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_))
+                    || schema.is_shape_implied()
             }
         }
     }
@@ -104,6 +105,7 @@ impl<'s> Type<'s> {
             Atom::Map(MapAtom { object, whole, preserve: self.preserve, others, atomic })
         };
         match &resolved.shape {
+            shape if schema.is_shape_implied() && !has_shape(value, shape) => by_value(value, Kind::Deduced, false),
             Shape::Object(object) => {
                 let others = match &object.additional {
                     Some(additional) => Some(self.element(additional)),
@@ -147,6 +149,14 @@ impl<'s> Type<'s> {
 /// is atomic in Go.
 fn is_open_object(schema: &Schema) -> bool {
     matches!(schema.shape, Shape::Ref(id) if !matches!(builtin::type_name(id), "JSON" | "RawExtension"))
+}
+
+/// Returns whether a value is the kind of container that a shape describes. Null or absent counts as a map.
+fn has_shape(value: Option<&Value>, shape: &Shape) -> bool {
+    match shape {
+        Shape::List(_) => matches!(value, Some(Value::Array(_))),
+        _ => matches!(value, None | Some(Value::Object(_) | Value::Null)),
+    }
 }
 
 fn by_value<'s>(value: Option<&Value>, kind: Kind<'s>, atomic: bool) -> Atom<'s> {

@@ -125,7 +125,7 @@ fn unescape(text: &str) -> Option<String> {
                 Some('r') => '\r',
                 Some('t') => '\t',
                 Some('v') => '\x0b',
-                Some(c @ ('\'' | '"' | '\\')) => c,
+                Some(c @ ('\'' | '\\')) => c,
                 _ => return None,
             },
             c => c,
@@ -158,6 +158,7 @@ mod tests {
         check(".spec.l[0]", Err("expected single quoted string but got 0"));
         check(".spec.", Err("unexpected end of JSON path"));
         check(".spec['a\\x']", Err("invalid string literal: invalid syntax"));
+        check(r#".spec.m['a\"']"#, Err("invalid string literal: invalid syntax"));
         check(".spec['a.b'.", Err("expected ] but got ."));
         assert_eq!(
             resolve_path(&schema, ".spec.l[0]", false).map(|(steps, _)| steps.len()),

@@ -145,8 +145,7 @@ fn metadata(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldEr
             ));
         }
     }
-    if let Some(metadata) = property("metadata").filter(|m| level == Level::Root && !restricts_names_only(m)) {
-        let _ = metadata;
+    if level == Level::Root && property("metadata").is_some_and(|metadata| !restricts_names_only(metadata)) {
         let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
         errors.push(FieldError::forbidden(path.key("metadata"), detail));
     }
@@ -157,15 +156,28 @@ fn metadata(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldEr
     }
 }
 
+/// Returns a node's keywords, without the empty ones that upstream's structural form has no trace of.
+fn keywords(props: &Value) -> impl Iterator<Item = &str> {
+    let is_blank = |key: &str, value: &Value| match value {
+        Value::Array(items) => items.is_empty() && matches!(key, "allOf" | "anyOf" | "oneOf" | "enum" | "items"),
+        Value::Object(members) => members.is_empty() && matches!(key, "definitions" | "patternProperties"),
+        _ => false,
+    };
+    let members = props.as_object().into_iter().flatten();
+    members.filter(move |(key, value)| !is_blank(key, value)).map(|(key, _)| key.as_str())
+}
+
 fn restricts_names_only(metadata: &Value) -> bool {
-    let plain = metadata.as_object().into_iter().flatten();
-    let plain = plain.map(|(k, _)| k.as_str()).all(|k| matches!(k, "type" | "default" | "properties"));
+    let plain = keywords(metadata).all(|key| matches!(key, "type" | "default" | "properties"));
     plain && properties(metadata).all(|(name, _)| matches!(name, "name" | "generateName"))
 }
 
 /// Returns whether this is `anyOf: [{type: integer}, {type: string}]`, the only case where alternatives may have types.
 fn is_int_or_string(alternatives: &[Value]) -> bool {
-    let only = |props: &Value, name: &str| props.as_object().is_some_and(|o| o.len() == 1) && type_of(props) == name;
+    let only = |props: &Value, name: &str| {
+        let is_closed = |key: &str| key == "additionalProperties" && props.get(key) == Some(&Value::Bool(false));
+        type_of(props) == name && keywords(props).all(|key| key == "type" || is_closed(key))
+    };
     matches!(alternatives, [a, b] if only(a, "integer") && only(b, "string"))
 }
 

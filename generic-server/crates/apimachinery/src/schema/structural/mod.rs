@@ -104,9 +104,10 @@ fn strings(props: &Value, key: &str) -> Vec<Str> {
 fn shape(props: &Value, type_name: &str, mode: Mode) -> Shape {
     let properties = props.get("properties").and_then(Value::as_object).filter(|p| !p.is_empty());
     let additional = match props.get("additionalProperties") {
-        Some(Value::Bool(true)) => Some(Schema::default()),
+        // Without a schema for the members, nothing says that their nulls are meaningless.
+        Some(Value::Bool(true)) => Some(Schema { nullable: true, ..Schema::default() }),
         // The members are not pruned, so that validation rejects them.
-        Some(Value::Bool(false)) => Some(node(&object! { "not" => Value::object() }, Mode::Branch)),
+        Some(Value::Bool(false)) => Some(node(&object! { "not" => Value::object(), "nullable" => true }, Mode::Branch)),
         Some(schema @ Value::Object(_)) => Some(node(schema, mode)),
         _ => None,
     };
