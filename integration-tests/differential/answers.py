@@ -31,7 +31,7 @@ VARYING = [
     ("suffix", "gen-", re.compile(r"gen-([b-z2-9]{5})\b")),
 ]
 _PORT = re.compile(
-    r'(odePort(?:\\*")?: ?|Invalid value: )'
+    r'(odePort(?:\\*")?: ?|Invalid value: |duplicate nodePort: \{[^{}]* )'
     r"(3(?:0[1-9]\d|008(?=[6-9])|009|1\d\d|2[0-6]\d|27[0-5]|276(?=[0-7]))\d)\b"
 )
 # A list's version is that of the whole store, which other writes advance.
