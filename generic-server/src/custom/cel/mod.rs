@@ -272,6 +272,16 @@ mod tests {
     }
 
     #[test]
+    fn kind_is_never_ratcheted() {
+        let text = object! { "type" => "string", "x-kubernetes-validations" => array![object! { "rule" => "false" }] };
+        let root = object! { "type" => "object", "properties" => object! { "kind" => text.clone(), "name" => text } };
+        let tree = RuleTree::of(&structural::parse(&root), true).expect("rules");
+        let thing = object! { "kind" => "Thing", "name" => "a" };
+        let errors = run(&tree, &thing, Some(&thing), &apimachinery::value::Path::ROOT);
+        assert_eq!(errors.iter().map(|error| error.tolerated).collect::<Vec<_>>(), [false, true]);
+    }
+
+    #[test]
     fn what_rules_may_cost_says_where_they_are_run() {
         let rule = |text: &str| array![object! { "rule" => text }];
         let list = |most: Option<i64>, rule: Value, of_items: Value| {
