@@ -10,6 +10,7 @@ from pathlib import Path
 from .comparison import ABSENT, Difference
 
 DIRECTORY = Path(__file__).parent / "accepted"
+GO = "Go: "
 
 
 @dataclass(frozen=True)
@@ -26,7 +27,7 @@ class Line:
     # The patterns match the only parts of the texts that may differ.
     is_mask: bool
     reason: str
-    # One of our server's causes must match this, if it is given.
+    # One of our server's causes must match this, if it is given. After `Go: `, it is about the Go server's.
     beside: re.Pattern[str] | None = None
 
 
@@ -46,13 +47,19 @@ def parse(name: str, text: str) -> list[Line]:
     return lines
 
 
-def applies_to(request: Callable[[], str], our_causes: Sequence[str] = ()) -> Callable[[Line], bool]:
+def applies_to(
+    request: Callable[[], str], our_causes: Sequence[str] = (), go_causes: Sequence[str] = ()
+) -> Callable[[Line], bool]:
     """Returns whether a line is about this exchange. It looks once, as there may be thousands of differences."""
     text = functools.cache(request)
 
     @functools.cache
     def applies(line: Line) -> bool:
-        return (not line.beside or any(map(line.beside.search, our_causes))) and bool(line.request.search(text()))
+        if line.beside:
+            causes = (GO + it for it in go_causes) if line.beside.pattern.startswith(GO) else our_causes
+            if not any(map(line.beside.search, causes)):
+                return False
+        return bool(line.request.search(text()))
 
     return applies
 

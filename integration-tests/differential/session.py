@@ -150,7 +150,8 @@ class Session:
 
     def _judge(self, exchange: Exchange) -> None:
         ours, go, step = exchange.ours, exchange.go, exchange.step
-        applies, ends = applies_to(lambda: self._context(exchange), comparison.causes(ours)), False
+        applies = applies_to(lambda: self._context(exchange), comparison.causes(ours), comparison.causes(go))
+        ends = False
         for difference in differences(ours, go):
             line = self._pair.accepted.find(_with_new_version(difference, step), applies)
             if line is None:

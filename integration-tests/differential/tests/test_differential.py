@@ -125,6 +125,11 @@ class Tables(unittest.TestCase):
         self.assertEqual(unexplained(line, invalid(many), invalid(many, item)), [])
         self.assertEqual(unexplained(line, invalid(("a", "y")), invalid(("a", "y"), item)), ["cause"])
 
+    def test_line_needs_a_go_cause(self):
+        line, many, item = "*\tcause\t*\t*\tcontinue\tnewer\tGo: a: Too many", ("a", "Too many"), ("a.0", "x")
+        self.assertEqual(unexplained(line, invalid(item), invalid(many)), [])
+        self.assertEqual(unexplained(line, invalid(many, item), invalid(item)), ["cause"])
+
     def test_reason_is_required(self):
         self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
         self.assertTrue(accepted.Accepted.load().lines)
