@@ -391,7 +391,11 @@ fn canonical(set: &Map) -> Result<Map, FieldSetError> {
             continue;
         }
         let Some(element) = Element::parse(key)? else { continue };
-        let node_of = value.as_object().cloned().unwrap_or_default();
+        let node_of = match value {
+            Value::Null => Map::new(),
+            Value::Object(node) => node.clone(),
+            _ => return Err(FieldSetError::NotAnObject),
+        };
         let inner = canonical(&node_of)?;
         let member = is_member(&node_of) || inner.is_empty();
         if let Some(value) = with_member(inner, member) {
@@ -436,7 +440,9 @@ mod tests {
         check(r#"{".":{},"f:a":{"x:y":{}}}"#, r#"{"f:a":{}}"#);
         check(r#"{".":{},"f:a":{}}"#, r#"{"f:a":{}}"#);
         check(r#"{"k:{\"b\":1, \"a\":2}":{"f:x":{}}}"#, r#"{"k:{\"a\":2,\"b\":1}":{"f:x":{}}}"#);
+        check(r#"{"f:a":null,"x:y":1,"f:b":{".":1}}"#, r#"{"f:a":{},"f:b":{}}"#);
         assert!(FieldSet::from_value(&json(r#"{"bad":{}}"#)).is_err());
+        assert_eq!(FieldSet::from_value(&json(r#"{"f:a":{"f:b":"c"}}"#)), Err(FieldSetError::NotAnObject));
     }
 
     #[test]
