@@ -155,6 +155,13 @@ impl Registry {
         running.is_some_and(|running| asked_grace(options).is_none_or(|asked| asked >= running))
     }
 
+    /// Returns the grace period of this delete, or `None` if it is not graceful. The kind decides only for the first
+    /// one: a later delete may shorten a period in progress, and is not graceful once that is zero.
+    fn grace(&self, object: &Value, options: &DeleteOptions) -> Option<i64> {
+        let given = (self.row.strategy.traits().grace_period)(object, options.grace_period_seconds)?;
+        if metadata::is_deleting(object) { running_grace(object).and(asked_grace(options)) } else { Some(given) }
+    }
+
     /// Runs admission on the current object, which may since have become one that must not be deleted.
     async fn admit_delete(
         &self,
@@ -171,8 +178,7 @@ impl Registry {
                 shown.uid = Some(Str::from(metadata::text(old, "uid")));
             }
             if !traits.marks_deletion || metadata::is_deleting(old) {
-                let grace = (traits.grace_period)(old, options.grace_period_seconds);
-                shown.grace_period_seconds = grace.or(asked_grace(options));
+                shown.grace_period_seconds = self.grace(old, options).or(asked_grace(options));
             }
         }
         let attributes = Attributes {
@@ -229,10 +235,7 @@ impl Registry {
         options: &DeleteOptions,
     ) -> Result<Attempt<Deleted>, Status> {
         let strategy = &self.row.strategy;
-        let grace = (strategy.traits().grace_period)(&object, options.grace_period_seconds);
-        // A grace period already in progress is shortened.
-        let grace =
-            grace.and_then(|given| if running_grace(&object).is_some() { asked_grace(options) } else { Some(given) });
+        let grace = self.grace(&object, options);
         let mut marked = object.clone();
         let begins = strategy.traits().marks_deletion && !metadata::is_deleting(&object);
         if begins {
