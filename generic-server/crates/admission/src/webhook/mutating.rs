@@ -87,7 +87,8 @@ impl Mutating {
     }
 }
 
-/// Returns the mutated object, if the response changes it.
+/// Returns the mutated object, if the response has a patch. Even one that changes nothing replaces the client's object
+/// with the one that the webhook saw, which has no empty lists.
 fn changed(
     target: &Target<'_>,
     found: &MatchedWrite<'_>,
@@ -117,5 +118,5 @@ fn changed(
     // Unknown fields are dropped, as they are from client input.
     let patched = conformed(row, &target.matched.kind, patched, &mut Vec::new()).map_err(broken)?;
     annotations::patched(place, found.subject.a, target.hook, &patch);
-    Ok((patched != *object).then_some(patched))
+    Ok(Some(patched))
 }
