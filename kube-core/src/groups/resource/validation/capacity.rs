@@ -107,8 +107,9 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
 /// Checks that each quantity is a whole number of steps from the minimum.
 fn steps(step: &Field<'_>, least: &Quantity, amounts: &[Option<Quantity>], most: &Quantity, errors: &mut Errors) {
     let size = step.quantity();
-    if size.sign() <= 0 {
-        return step.invalid_as(size.text(), "must be greater than zero", errors);
+    // Upstream divides by zero here, and accepts a negative step.
+    if size.value() == 0 {
+        return step.invalid_as(size.text(), "must not be zero", errors);
     }
     let mut first = least.clone();
     first.add(&size);

@@ -239,6 +239,7 @@ fn devices_share_counters_and_capacity() {
     };
     let place = "spec.devices[0].capacity[memory].requestPolicy";
     check(slice, &policy(r#"{"default":"1Gi","validRange":{"min":"1Gi","max":"4Gi","step":"1Gi"}}"#), &[]);
+    check(slice, &policy(r#"{"default":"2Gi","validRange":{"min":"1Gi","step":"-1Gi"}}"#), &[]);
     check(
         slice,
         &policy(r#"{"default":"1500Mi","validRange":{"min":"1Gi","max":"20Gi","step":"1Gi"}}"#),
