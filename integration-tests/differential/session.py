@@ -145,6 +145,7 @@ class Session:
         mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
         stored = [it.go.body for it in self.exchanges if it.step.is_stored and it.go.ok]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
+        mark = " (holds a huge amount)" * bool(re.search(r'"-?\d{19,}"', json.dumps(stored[-1:]))) + mark
         mark = (schemas.marks(stored) if "/things" in exchange.step.path else "") + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
