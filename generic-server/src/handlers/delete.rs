@@ -15,7 +15,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     if let Some(why) = (target.entry.row.strategy.traits().refuse_delete)(&info.name) {
         return Err(Status::forbidden(&target.registry.group_resource(), &info.name, why));
     }
-    if options.propagation.is_none() && options.orphan_dependents.is_none() {
+    if options.propagation.is_none() && options.orphan_dependents.is_none() && !options.ignore_store_read_error {
         warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // even with no object
     }
     let write_options = WriteOptions { dry_run: options.dry_run, ..WriteOptions::default() };
