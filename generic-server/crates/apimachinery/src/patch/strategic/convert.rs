@@ -62,12 +62,13 @@ fn convert(value: &mut Value, before: Option<&Value>, schema: &Schema, name: Typ
 }
 
 /// Go reports the first bad field of the struct. The protobuf numbers stand in for that order, and the fields of
-/// embedded structs, which have none, come first.
+/// an embedded struct take its number.
 fn to_struct(members: &mut Map, before: Option<&Value>, object: &Object) -> Result<(), String> {
+    let embedded = object.embedded.first().map_or(0, |embedded| embedded.number);
     let mut first: Option<(u32, String)> = None;
     for (key, member) in members.iter_mut() {
         let Some(field) = object.field(key) else { continue };
-        let number = field.proto.as_ref().map_or(0, |proto| proto.number);
+        let number = field.proto.as_ref().map_or(embedded, |proto| proto.number);
         let name = || named_go_type(object.definition?, &field.name);
         if first.as_ref().is_none_or(|(earliest, _)| number < *earliest)
             && let Err(error) = convert(member, before.and_then(|b| b.get(key)), &field.schema, &name)
