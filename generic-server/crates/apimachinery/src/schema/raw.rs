@@ -169,6 +169,12 @@ mod tests {
         assert_eq!(tight, spaced);
         assert!(is_same_text(&tight, &class(r#"{"a":1}"#)));
         assert!(!is_same_text(&tight, &spaced) && !tight.semantic_eq(&spaced));
+        // A patch's result has no text, and its nulls and empty lists are values.
+        let patched = |parameters| json::decode(&json::encode(&class(parameters))).expect("JSON");
+        assert!(tight.semantic_eq(&patched(r#"{"a":1.0}"#)));
+        assert!(
+            !tight.semantic_eq(&patched(r#"{"a":1,"b":null}"#)) && !patched(r#"{"a":1,"b":[]}"#).semantic_eq(&tight)
+        );
     }
 
     #[test]

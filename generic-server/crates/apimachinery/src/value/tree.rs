@@ -187,8 +187,9 @@ impl Value {
 
     /// Compares decoded values like equality.Semantic.DeepEqual. A member that is null or an empty list equals an
     /// absent one. An empty object does not: decoding drops empty maps, so it is a struct that is present. At the top
-    /// level, an empty object also counts as absent. Two raw extensions are compared by their text. So are
-    /// quantities, which [`align_quantities`](crate::schema::align_quantities) makes comparable.
+    /// level, an empty object also counts as absent. Two raw extensions are compared by their text, or member by
+    /// member if a patch has rewritten one. Quantities are compared by their text too, which
+    /// [`align_quantities`](crate::schema::align_quantities) makes comparable.
     pub fn semantic_eq(&self, other: &Value) -> bool {
         let blank = |v: &Value| is_blank(v) || v.as_object().is_some_and(crate::Map::is_empty);
         (blank(self) && blank(other)) || self.inner_eq(other)
@@ -197,6 +198,7 @@ impl Value {
     fn inner_eq(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Object(a), Value::Object(b)) if let (Some(a), Some(b)) = (a.sent_text(), b.sent_text()) => a == b,
+            (Value::Object(a), Value::Object(b)) if a.sent_text().or(b.sent_text()).is_some() => self.json_eq(other),
             (Value::Object(a), Value::Object(b)) => {
                 a.shares(b)
                     || (a.iter().all(|(k, v)| b.get(k).map_or_else(|| is_blank(v), |w| v.inner_eq(w)))
@@ -208,6 +210,21 @@ impl Value {
             (Value::Int(a), Value::Int(b)) => a == b,
             (Value::Int(_) | Value::Float(_), Value::Int(_) | Value::Float(_)) => self.as_f64() == other.as_f64(),
             _ => (is_blank(self) && is_blank(other)) || self == other,
+        }
+    }
+
+    /// Returns whether two values are equal, comparing numbers numerically.
+    pub(crate) fn json_eq(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::Int(a), Value::Int(b)) => a == b,
+            (Value::Int(_) | Value::Float(_), Value::Int(_) | Value::Float(_)) => self.as_f64() == other.as_f64(),
+            (Value::Array(a), Value::Array(b)) => {
+                Arc::ptr_eq(a, b) || (a.len() == b.len() && a.iter().zip(b.iter()).all(|(x, y)| x.json_eq(y)))
+            }
+            (Value::Object(a), Value::Object(b)) => {
+                a.shares(b) || (a.len() == b.len() && a.iter().zip(b).all(|((k, x), (l, y))| k == l && x.json_eq(y)))
+            }
+            _ => self == other,
         }
     }
 }

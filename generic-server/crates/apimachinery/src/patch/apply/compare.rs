@@ -125,21 +125,6 @@ fn shared(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// Returns whether two values are equal, comparing numbers numerically.
-pub(super) fn equal(a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        (Value::Int(a), Value::Int(b)) => a == b,
-        (Value::Int(_) | Value::Float(_), Value::Int(_) | Value::Float(_)) => a.as_f64() == b.as_f64(),
-        (Value::Array(x), Value::Array(y)) => {
-            Arc::ptr_eq(x, y) || (x.len() == y.len() && x.iter().zip(y.iter()).all(|(x, y)| equal(x, y)))
-        }
-        (Value::Object(x), Value::Object(y)) => {
-            x.shares(y) || (x.len() == y.len() && x.iter().zip(y).all(|((kx, vx), (ky, vy))| kx == ky && equal(vx, vy)))
-        }
-        _ => a == b,
-    }
-}
-
 struct Walk {
     error: Option<String>,
 }
@@ -211,7 +196,7 @@ impl Walk {
         match (old, new) {
             (None, _) => found.added.member = true,
             (_, None) => found.removed.member = true,
-            (Some(a), Some(b)) => found.modified.member |= !equal(a, b),
+            (Some(a), Some(b)) => found.modified.member |= !a.json_eq(b),
         }
         true
     }
@@ -233,7 +218,7 @@ impl Walk {
 
     fn items(&mut self, old: &[Value], new: &[Value], list: &ListAtom<'_>, found: &mut Found) {
         if old.len() == new.len() {
-            if old.iter().zip(new).all(|(a, b)| equal(a, b)) {
+            if old.iter().zip(new).all(|(a, b)| a.json_eq(b)) {
                 return;
             }
             // Most updates do not reorder list items.
@@ -280,7 +265,7 @@ impl Walk {
         match (before, after) {
             ([] | [_], [] | [_]) => return self.value(before.first().copied(), after.first().copied(), list.items),
             ([_, _, ..], [_, _, ..]) => {
-                let same = before.len() == after.len() && before.iter().zip(after).all(|(a, b)| equal(a, b));
+                let same = before.len() == after.len() && before.iter().zip(after).all(|(a, b)| a.json_eq(b));
                 found.modified.member = !same;
             }
             ([_, _, ..], _) => {

@@ -272,7 +272,7 @@ impl<'a> Updater<'a> {
 
     /// Returns whether two objects have equal fields.
     pub(super) fn is_same(&self, old: &Value, new: &Value) -> bool {
-        super::compare::equal(old, new)
+        old.json_eq(new)
     }
 
     /// Updates the managers after `new` replaces `old`, and returns the fields the writer gains.
@@ -322,7 +322,7 @@ impl<'a> Updater<'a> {
         };
         self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), claim)?;
         managers.0.retain(|e| !e.set.is_empty());
-        Ok((!super::compare::equal(live, &new)).then_some(new))
+        Ok((!live.json_eq(&new)).then_some(new))
     }
 
     fn prune(
