@@ -1,10 +1,13 @@
 //! JSON Patch (RFC 6902, `application/json-patch+json`), with upstream's limits and leniencies: negative indexes count
 //! from the end, and copying a missing value adds null.
 
-use std::sync::Arc;
+use std::{num::IntErrorKind, sync::Arc};
 
 use super::{PatchError, budget::Budget};
-use crate::{Str, Value, go_text::json_type_name};
+use crate::{
+    Str, Value,
+    go_text::{json_type_name, quote},
+};
 
 /// The maximum number of operations in a patch. Larger patches are rejected with 413.
 pub const MAX_OPERATIONS: usize = 10_000;
@@ -99,7 +102,11 @@ fn explained(op: &str, path: &str, error: PatchError) -> PatchError {
     let PatchError::Unprocessable(why) = error else { return error };
     PatchError::Unprocessable(match why.starts_with(MISSING_PATH) {
         true if op == "replace" => format!("{op} operation does not apply: {MISSING_PATH}{path}: missing value"),
+        true if op == "test" => format!("{op} operation does not apply: is missing path: {path}: missing value"),
         true => format!("{op} operation does not apply: {why}: missing value"),
+        false if op == "replace" && why.starts_with(MISSING_KEY) => {
+            format!("{op} operation does not apply: {why}: missing value")
+        }
         false => format!("error in {op} for path: '{path}': {why}"),
     })
 }
@@ -117,6 +124,8 @@ fn transferred(op: &str, (which, path): (&str, &str), shown: &str, error: PatchE
 
 /// The message for a path whose parent is missing.
 const MISSING_PATH: &str = "doc is missing path: ";
+/// The message for a replacement of an item that a list lacks.
+const MISSING_KEY: &str = "doc is missing key: ";
 
 /// The document being patched.
 struct Work {
@@ -255,7 +264,7 @@ impl Work {
         budget.check_depth(&value, depth)?;
         match container {
             Value::Array(items) => {
-                let i = existing_index(&key, items.len())?;
+                let i = existing_index(&key, items.len()).or_else(|_| refuse(format!("{MISSING_KEY}{path}")))?;
                 Arc::make_mut(items)[i] = value;
             }
             Value::Object(members) => {
@@ -270,7 +279,8 @@ impl Work {
 
     /// Runs a test operation. Absent equals null, in both the member and the expected value.
     fn test(&self, path: &str, expected: Option<&Value>) -> Result<(), PatchError> {
-        let found = if path.is_empty() { Some(&self.doc) } else { self.read(path)? };
+        let found =
+            if path.is_empty() { Some(&self.doc) } else { self.read(path).map_err(|e| explained("test", path, e))? };
         if found.unwrap_or(&Value::Null) == expected.unwrap_or(&Value::Null) {
             Ok(())
         } else {
@@ -308,22 +318,25 @@ fn child<'v>(container: &'v Value, key: &str) -> Result<Option<&'v Value>, Patch
 
 /// Parses the index of an existing item; negative indices count from the end.
 fn existing_index(key: &str, len: usize) -> Result<usize, PatchError> {
-    index(key, len, len)
+    index(key, len, String::new)
 }
 
 /// Parses an insertion index. The list's length is valid, so `-1` means the end.
 fn insertion_index(key: &str, len: usize) -> Result<usize, PatchError> {
-    index(key, len + 1, len + 1)
+    index(key, len + 1, || format!("value was not a proper array index: '{key}': "))
 }
 
-fn index(key: &str, end: usize, from_end: usize) -> Result<usize, PatchError> {
-    let Ok(i) = key.parse::<i64>() else {
-        return refuse(format!("value was not a proper array index: '{key}'"));
-    };
-    let i = if i < 0 { i.saturating_add(from_end as i64) } else { i };
+/// `context` starts the message for a key that is no number.
+fn index(key: &str, end: usize, context: impl FnOnce() -> String) -> Result<usize, PatchError> {
+    let asked = key.parse::<i64>().or_else(|error| {
+        let is_huge = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
+        let why = if is_huge { "value out of range" } else { "invalid syntax" };
+        refuse(format!("{}strconv.Atoi: parsing {}: {why}", context(), quote(key)))
+    })?;
+    let i = if asked < 0 { asked.saturating_add(end as i64) } else { asked };
     match usize::try_from(i) {
         Ok(i) if i < end => Ok(i),
-        _ => refuse(format!("Unable to access invalid index: {key}: invalid index referenced")),
+        _ => refuse(format!("Unable to access invalid index: {asked}: invalid index referenced")),
     }
 }
 
@@ -343,6 +356,24 @@ mod tests {
     fn check_refused(doc: &str, patch: &str, code: u16) {
         let e = run(doc, patch).expect_err(patch);
         assert_eq!(e.code(), code, "{doc} + {patch}: {e}");
+    }
+
+    #[test]
+    fn bad_indexes_are_explained() {
+        let check = |op: &str, path: &str, want: &str| {
+            let error = run(r#"{"a":[]}"#, &format!(r#"[{{"op":"{op}","path":"{path}"}}]"#)).expect_err(path);
+            assert!(matches!(&error, PatchError::Unprocessable(why) if why == want), "{error:?}");
+        };
+        check("replace", "/a/0", "replace operation does not apply: doc is missing key: /a/0: missing value");
+        check("test", "/b/0", "test operation does not apply: is missing path: /b/0: missing value");
+        check(
+            "test",
+            "/a/01",
+            "error in test for path: '/a/01': Unable to access invalid index: 1: invalid index referenced",
+        );
+        check("remove", "/a/-", r#"error in remove for path: '/a/-': strconv.Atoi: parsing "-": invalid syntax"#);
+        let why = r#"value was not a proper array index: 'b': strconv.Atoi: parsing "b": invalid syntax"#;
+        check("add", "/a/b", &format!("error in add for path: '/a/b': {why}"));
     }
 
     #[test]
