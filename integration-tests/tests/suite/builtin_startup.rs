@@ -31,6 +31,10 @@ fn flags_relax_addresses_and_paginate_lists() {
     let service = json!({"metadata": {"name": "a"}, "spec": {"clusterIP": "10.0.0.011", "ports": [{"port": 80}]}});
     server.made("/api/v1/namespaces/default/services", service);
     assert_eq!(server.request("GET", "/apis/networking.k8s.io/v1/ipaddresses/10.0.0.11", None).status, 200);
+    let service =
+        json!({"metadata": {"name": "b"}, "spec": {"clusterIP": "::ffff:10.0.0.12", "ports": [{"port": 80}]}});
+    server.made("/api/v1/namespaces/default/services", service);
+    assert_eq!(server.request("GET", "/apis/networking.k8s.io/v1/ipaddresses/10.0.0.12", None).status, 200);
 }
 
 #[test]

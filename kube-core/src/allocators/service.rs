@@ -109,7 +109,7 @@ impl<'a> Service<'a> {
     /// Returns the service's allocated addresses.
     pub(crate) fn addresses(self) -> impl Iterator<Item = IpAddr> + 'a {
         let ips = if self.is_external_name() || self.is_headless() { Vec::new() } else { self.cluster_ips() };
-        ips.into_iter().filter_map(parse_sloppy)
+        ips.into_iter().filter_map(parse_sloppy).map(|ip| ip.to_canonical())
     }
 
     /// Returns the service's allocated node ports.

@@ -197,7 +197,7 @@ impl Taken {
             if ips[i].is_empty() {
                 ips[i] = self.any(family).await?.to_string();
             } else if let Some(ip) = parse_sloppy(&ips[i]) {
-                self.certain(ip).await.map_err(|error| {
+                self.certain(ip.to_canonical()).await.map_err(|error| {
                     let shown = ip_families::list(ips.iter().map(String::as_str));
                     let why = format!("failed to allocate IP {}: {error}", ips[i]);
                     let refusal = || invalid(new, vec![FieldError::invalid("spec.clusterIPs", shown, why)]);
