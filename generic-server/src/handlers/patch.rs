@@ -185,6 +185,9 @@ impl Document {
         let mut problems = self.oddities.clone();
         let object = registry::decode::conform(row, kind, patched.clone(), &mut problems)
             .map_err(|why| refusal(why, |why| self.invalid(&patched, why.to_string())))?;
+        if self.kind == PatchType::Strategic {
+            problems[self.oddities.len()..].sort(); // upstream's order, which decides what is truncated
+        }
         self.judge(&patched, problems, warnings)?;
         Ok(object)
     }

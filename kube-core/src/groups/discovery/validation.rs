@@ -76,7 +76,9 @@ fn endpoint(endpoint: &Field<'_>, kind: &str, errors: &mut Errors) {
     }
     let hints = endpoint.at("hints");
     hint_names(&hints.at("forZones"), names::label_value, errors);
-    hint_names(&hints.at("forNodes"), names::dns1123_subdomain, errors);
+    if hints.at("forZones").len() <= MAX_HINTS {
+        hint_names(&hints.at("forNodes"), names::dns1123_subdomain, errors);
+    }
 }
 
 fn one_address(address: &Field<'_>, all: &Field<'_>, wanted: Family, errors: &mut Errors) {

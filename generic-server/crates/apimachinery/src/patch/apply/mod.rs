@@ -211,7 +211,16 @@ pub fn apply(
         })?;
     }
     let job = Apply { bare: &bare, zero: &zero, config, schema, write, managers };
-    let (mut object, managers) = job.run_as_kubectl(force)?;
+    let (mut object, managers) = job.run_as_kubectl(force).map_err(|error| match error {
+        // A built-in object may be stored with list items that lack their keys. Upstream tracks no managers for it.
+        ApplyError::Internal(_) if let Err(e) = validate::validate(&bare, Type::root(schema), true) => {
+            let of = label(&bare, write.kind);
+            ApplyError::Internal(format!(
+                "failed to create manager for existing fields: failed to convert new object ({of}) to smd typed: {e}"
+            ))
+        }
+        other => other,
+    })?;
     if !is_custom(schema) {
         super::strategic::to_type(&mut object, Some(&bare), schema).map_err(|e| {
             let of = label(config, &found);
