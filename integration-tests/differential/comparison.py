@@ -138,6 +138,9 @@ def walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
         if place.endswith(".managedFields"):
             # Servers sort the entries by their time.
             ours, go = (sorted(entries, key=_manager) for entries in (ours, go))
+            if list(map(_manager, ours)) != list(map(_manager, go)):
+                yield Difference(place, _text(ours), _text(go))
+                return
         elif place in UNORDERED:
             ours, go = (sorted(entries, key=_text) for entries in (ours, go))
         for pair in zip(ours, go, strict=True):

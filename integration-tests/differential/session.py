@@ -20,6 +20,8 @@ from .wire import Reply
 
 WAIT = 5
 VERSION = "body.metadata.resourceVersion"
+# What a stored object may hold that makes the Go server see a change in any update.
+HOLDS = {"a huge amount": r'"-?\d{19,}"', "nested managedFields": r'"spec": .*"fieldsV1"'}
 
 
 @dataclass
@@ -145,7 +147,8 @@ class Session:
         mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
         stored = [it.go.body for it in self.exchanges if it.step.is_stored and it.go.ok]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
-        mark = " (holds a huge amount)" * bool(re.search(r'"-?\d{19,}"', json.dumps(stored[-1:]))) + mark
+        last = json.dumps(stored[-1:])
+        mark = "".join(f" (holds {name})" for name, pattern in HOLDS.items() if re.search(pattern, last)) + mark
         mark = (schemas.marks(stored) if "/things" in exchange.step.path else "") + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
