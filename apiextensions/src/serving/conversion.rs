@@ -1,6 +1,6 @@
 //! Conversion between versions.
 //!
-//! Fields that the target version does not specify are pruned, as if the object had been sent in that version.
+//! Fields and nulls that the target version does not allow are pruned, as if the object had been sent in that version.
 
 use apimachinery::{Str, Value, schema, schema::LazySchema};
 use registry::resource::Conversion;
@@ -32,7 +32,7 @@ impl Conversion for Rename {
     fn from_storage(&self, mut object: Value) -> Value {
         let (version, schema) = &self.served;
         if rename(&mut object, version) {
-            schema::prune(schema, &mut object);
+            schema::prune_converted(schema, &mut object);
         }
         object
     }
@@ -40,7 +40,7 @@ impl Conversion for Rename {
     fn to_storage(&self, mut object: Value) -> Value {
         let (version, schema) = &self.stored;
         if rename(&mut object, version) {
-            schema::prune(schema, &mut object);
+            schema::prune_converted(schema, &mut object);
         }
         object
     }

@@ -123,7 +123,7 @@ impl Webhook {
             .map(|(original, answer)| {
                 let mut object = conversion_response::checked(original, answer, to)
                     .map_err(|problem| Refusal(Failure::Invalid, problem.of(&what)))?;
-                schema::prune(&schema, &mut object);
+                schema::prune_converted(&schema, &mut object);
                 Ok(object)
             })
             .collect()

@@ -41,6 +41,14 @@ pub fn read_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, D
     Ok(unknown)
 }
 
+/// Fits the result of a conversion to its new version: like [`read_custom`], but without defaults.
+pub fn prune_converted(schema: &Schema, value: &mut Value) {
+    prune(schema, value);
+    drop_nulls(schema, value);
+    // Differs: upstream fails on embedded metadata that it cannot decode, which makes the whole list unreadable.
+    let _ = coerce_embedded(schema, value);
+}
+
 fn is_malformed(key: &str, member: &Value) -> bool {
     let field = builtin::object_meta().as_object().and_then(|metadata| metadata.field(key));
     field.is_some_and(|field| decode(&field.schema, member.clone()).is_err())

@@ -21,7 +21,7 @@ mod validate;
 
 pub(crate) use builtin::named_go_type;
 pub use clamp::clamp;
-pub use custom::{read_applied, read_custom, read_metadata, read_sent};
+pub use custom::{prune_converted, read_applied, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
 pub use decode::{DecodeError, decode, decode_text, omit_empty, packed_base64, settle};
 pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
