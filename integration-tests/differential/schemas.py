@@ -82,6 +82,7 @@ MARKS = {
     "branches on a fraction": r'("not": |"(all|any|one)Of": \[(\{[^{}]*\}, )*)\{"multipleOf": 0\.',
     "formats a name": r'"format": "k8s-(long|short)-name"',
     "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
+    "has a map list": r'"x-kubernetes-list-type": "map"',
 }
 STRUCTURE = [
     "type",
@@ -181,7 +182,8 @@ def marks(stored: list[Any]) -> str:
     """Names what the last CRD among these responses has that changes the errors of its objects."""
     definitions = [it for it in stored if isinstance(it, dict) and it.get("kind") == "CustomResourceDefinition"]
     text = json.dumps(definitions[-1].get("spec")) if definitions else ""
-    return "".join(f" ({mark})" for mark, pattern in MARKS.items() if re.search(pattern, text))
+    found = [mark for mark, pattern in MARKS.items() if re.search(pattern, text)]
+    return "".join(f" ({mark})" for mark in found + ["has changed"] * (len(definitions) > 1))
 
 
 def loosened(rng: random.Random, node: Json) -> Json:

@@ -14,7 +14,7 @@ from .answers import Answer, Variables
 from .comparison import Difference, differences
 from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
-from .steps import JSON, MERGE, WEBHOOK_PATCH, Step
+from .steps import APPLY, JSON, MERGE, WEBHOOK_PATCH, Step
 from .webhook import Webhook
 from .wire import Reply
 
@@ -145,11 +145,14 @@ class Session:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
         mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
-        stored = [it.go.body for it in self.exchanges if it.step.is_stored and it.go.ok]
+        writes = [it for it in self.exchanges if it.step.is_stored and it.go.ok]
+        stored = [it.go.body for it in writes]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
         last = json.dumps(stored[-1:])
         mark = "".join(f" (holds {name})" for name, pattern in HOLDS.items() if re.search(pattern, last)) + mark
-        mark = (schemas.marks(stored) if "/things" in exchange.step.path else "") + mark
+        if "/things" in exchange.step.path:
+            was_applied = any(it.step.headers.get("Content-Type") == APPLY for it in writes[-1:])
+            mark = schemas.marks(stored) + " (after an apply)" * was_applied + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
     def _judge(self, exchange: Exchange) -> None:
