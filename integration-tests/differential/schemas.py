@@ -82,6 +82,8 @@ MARKS = {
     "branches on a fraction": r'("not": |"(all|any|one)Of": \[(\{[^{}]*\}, )*)\{"multipleOf": 0\.',
     "formats a name": r'"format": "k8s-(long|short)-name"',
     "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
+    "defaults an object": r'"default": \{"',
+    "has a set of objects": r'"x-kubernetes-map-type": "atomic"\}, [^{}]*"x-kubernetes-list-type": "set"',
     "has a map list": r'"x-kubernetes-list-type": "map"',
 }
 STRUCTURE = [
