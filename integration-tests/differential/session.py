@@ -21,7 +21,11 @@ from .wire import Reply
 WAIT = 5
 VERSION = "body.metadata.resourceVersion"
 # What a stored object may hold that makes the Go server see a change in any update.
-HOLDS = {"a huge amount": r'"-?\d{19,}"', "nested managedFields": r'"spec": .*"fieldsV1"'}
+HOLDS = {
+    "a huge amount": r'"-?\d{19,}"',
+    "nested managedFields": r'"spec": .*"fieldsV1"',
+    "parameters": r'"parameters": \{"',
+}
 
 
 @dataclass
