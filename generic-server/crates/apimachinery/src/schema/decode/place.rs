@@ -68,7 +68,10 @@ impl<'a> Place<'a> {
             if let Step::Field(name, object) = at.step {
                 names.push(name);
                 embedding(&object.embedded, name, &mut names);
-                innermost.get_or_insert(object);
+                // An error that a type's own decoder returns is given the struct around that type.
+                if innermost.is_none() || object.field(name).is_some_and(|field| has_own_decoder(&field.schema)) {
+                    innermost = Some(object);
+                }
             }
             place = at.parent;
         }
@@ -104,6 +107,13 @@ impl<'a> Place<'a> {
             Some(field) => format!("json: cannot unmarshal {found} into Go struct field {field} of type {wanted}"),
             None => format!("json: cannot unmarshal {found} into Go value of type {wanted}"),
         }
+    }
+}
+
+fn has_own_decoder(schema: &Schema) -> bool {
+    match &schema.resolve().shape {
+        Shape::Map(values) => has_own_decoder(values),
+        shape => matches!(shape, Shape::SchemaOr(_)),
     }
 }
 
