@@ -358,3 +358,10 @@ fn scale_subresources_say_where_their_numbers_are() {
         .collect();
     assert_eq!(scaled, ["replicationcontrollers", "deployments.apps", "replicasets.apps", "statefulsets.apps"]);
 }
+
+#[test]
+fn only_secrets_are_confidential() {
+    let rows = kube_core::resources();
+    let confidential = rows.iter().filter(|row| row.strategy.is_confidential()).map(|row| row.plural.as_str());
+    assert_eq!(confidential.collect::<Vec<_>>(), ["secrets"]);
+}
