@@ -101,7 +101,9 @@ fn keep_type(row: &Resource, kind: &GroupVersionKind, patched: &mut Value) -> Re
             _ => Status::unknown_error(format!("request to convert CR from an invalid group/version: {api_version}")),
         });
     }
-    let api_version = if api_version.is_empty() { own_version.as_str() } else { api_version };
+    let lacks_version = api_version.is_empty()
+        || api_version.strip_suffix('/').is_some_and(|group| group.is_empty() || group == kind.group.as_str());
+    let api_version = if lacks_version { own_version.as_str() } else { api_version };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let found = GvkRef::new(group, version, if found_kind.is_empty() { kind.kind.as_str() } else { found_kind });
     if found != kind.as_ref() {

@@ -81,6 +81,9 @@ fn create_checks_mutated_metadata() {
         check(&create("c", "/apiVersion", "example.com/v9"), 500, "example.com/v9");
         check(&create("c", "/kind", "Odd"), if collection == MAPS { 500 } else { 422 }, "Odd");
         check(&create("c", "/kind", ""), if collection == MAPS { 201 } else { 500 }, "ind");
+        if collection == MAPS {
+            check(&create("e", "/apiVersion", "/"), 201, r#""apiVersion":"v1""#);
+        }
         let mut restored = named(collection, "d");
         restored["metadata"]["resourceVersion"] = json!("1");
         check(&hooked.send(("POST", collection), &restored, "/metadata/resourceVersion", ""), 201, "");
