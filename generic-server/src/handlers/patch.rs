@@ -12,7 +12,7 @@ use apimachinery::{
     },
     patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
     request::RequestInfo,
-    schema::Schema,
+    schema::{Schema, builtin::Scheme},
     value::Size,
 };
 use async_trait::async_trait;
@@ -220,6 +220,14 @@ impl Document {
         let text = |key| type_text(patched, key, None).map_err(|why| self.invalid(patched, why.to_string()));
         let (api_version, kind) = (text("apiVersion")?, text("kind")?);
         if matches!(api_version.as_str(), "" | "/") {
+            if !kind.is_empty() && Scheme::versions_of(wanted.group, &kind).is_empty() {
+                let (kind, group, scheme) =
+                    (quote(&kind), quote(wanted.group), quote(Scheme::of_group(wanted.group).name()));
+                let why = format!(
+                    "no kind {kind} is registered for the internal version of group {group} in scheme {scheme}"
+                );
+                return Err(self.invalid(patched, why));
+            }
             self.judge(patched, unknown_members(patched, &["apiVersion", "kind"]), warnings)?;
             return Err(Status::bad_request(format!(
                 "the name of the object ({name} based on URL) was undeterminable: name must be provided"

@@ -212,12 +212,15 @@ pub fn apply(
     }
     let job = Apply { bare: &bare, zero: &zero, config, schema, write, managers };
     let (mut object, managers) = job.run_as_kubectl(force).map_err(|error| match error {
-        // A built-in object may be stored with list items that lack their keys. Upstream tracks no managers for it.
+        // A built-in object may be stored with list items that lack their keys.
         ApplyError::Internal(_) if let Err(e) = validate::validate(&bare, Type::root(schema), true) => {
             let of = label(&bare, write.kind);
-            ApplyError::Internal(format!(
-                "failed to create manager for existing fields: failed to convert new object ({of}) to smd typed: {e}"
-            ))
+            ApplyError::Internal(match job.managers.0.is_empty() {
+                true => format!(
+                    "failed to create manager for existing fields: failed to convert new object ({of}) to smd typed: {e}"
+                ),
+                false => format!("failed to create typed live object ({of}): {e}"),
+            })
         }
         other => other,
     })?;
