@@ -20,10 +20,11 @@ from .wire import Reply
 
 WAIT = 5
 VERSION = "body.metadata.resourceVersion"
-# What a stored object may hold that makes the Go server see a change in any update.
+# What a stored object may hold that changes the Go server's answer to a later request.
 HOLDS = {
     "a huge amount": r'"-?\d{19,}"',
     "nested managedFields": r'"spec": .*"fieldsV1"',
+    "a propagation policy": r'"(orphan|foregroundDeletion)"',
     "parameters": r'"parameters": \{"',
 }
 
