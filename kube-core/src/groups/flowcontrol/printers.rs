@@ -14,7 +14,7 @@ pub(super) const FLOW_SCHEMAS: Table = Table::new(
         text("MissingPL", Doc::Text("references a broken or non-existent PriorityLevelConfiguration")),
     ],
     |schema, now| {
-        let missing = condition(schema, "Dangling").and_then(|c| c.str_at(&["status"])).unwrap_or("?");
+        let missing = condition(schema, "Dangling").map_or("?", |c| c.str_at(&["status"]).unwrap_or_default());
         vec![
             name(schema),
             text_at(schema, &["spec", "priorityLevelConfiguration", "name"]),
