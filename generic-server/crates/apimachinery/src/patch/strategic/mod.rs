@@ -239,7 +239,8 @@ fn without_directives(value: &Value, nulls: bool) -> Option<Value> {
         return Some(value.clone());
     }
     match value {
-        Value::Object(members) if members.contains_key(DIRECTIVE) => None,
+        // Nulls go first, so a null directive is none.
+        Value::Object(members) if members.get(DIRECTIVE).is_some_and(|d| !(nulls && d.is_null())) => None,
         Value::Object(members) => {
             let kept = members.iter().filter(|(_, v)| !(nulls && v.is_null()));
             Some(kept.filter_map(|(k, v)| Some((k.clone(), without_directives(v, nulls)?))).collect::<Map>().into())
