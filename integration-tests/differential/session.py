@@ -25,6 +25,7 @@ HOLDS = {
     "a huge amount": r'"-?\d{19,}"',
     "nested managedFields": r'"spec": .*"fieldsV1"',
     "a propagation policy": r'"(orphan|foregroundDeletion)"',
+    "port 443": r'k:\{\\"containerPort\\":443,',
     "parameters": r'"parameters": \{"',
 }
 
