@@ -83,8 +83,7 @@ impl<'s> Type<'s> {
             Kind::Text => false,
             Kind::Untyped | Kind::Deduced => true,
             Kind::Schema(schema) | Kind::Whole(schema) => {
-                matches!(schema.resolve().shape, Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_))
-                    || schema.is_shape_implied()
+                matches!(schema.resolve().shape, Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_)) || has_no_type(schema)
             }
         }
     }
@@ -105,7 +104,7 @@ impl<'s> Type<'s> {
             Atom::Map(MapAtom { object, whole, preserve: self.preserve, others, atomic })
         };
         match &resolved.shape {
-            shape if schema.is_shape_implied() && !has_shape(value, shape) => by_value(value, Kind::Deduced, false),
+            shape if has_no_type(schema) && !has_shape(value, shape) => by_value(value, Kind::Deduced, false),
             Shape::Object(object) => {
                 let others = match &object.additional {
                     Some(additional) => Some(self.element(additional)),
@@ -151,9 +150,15 @@ fn is_open_object(schema: &Schema) -> bool {
     matches!(schema.shape, Shape::Ref(id) if !matches!(builtin::type_name(id), "JSON" | "RawExtension"))
 }
 
-/// Returns whether a value is the kind of container that a shape describes. Null or absent counts as a map.
+/// Returns whether a custom resource's node has a shape but no `type`. Only validation refuses other values there.
+fn has_no_type(schema: &Schema) -> bool {
+    !matches!(schema.shape, Shape::Any) && schema.validation.as_ref().is_some_and(|v| v.type_name.is_empty())
+}
+
+/// Returns whether a value is of the kind that a shape describes. Null or absent is anything but a list.
 fn has_shape(value: Option<&Value>, shape: &Shape) -> bool {
     match shape {
+        Shape::IntOrString => !matches!(value, Some(Value::Array(_) | Value::Object(_))),
         Shape::List(_) => matches!(value, Some(Value::Array(_))),
         _ => matches!(value, None | Some(Value::Object(_) | Value::Null)),
     }

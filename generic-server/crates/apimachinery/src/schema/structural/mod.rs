@@ -58,8 +58,6 @@ fn node(props: &Value, mode: Mode) -> Schema {
     let is_implied = type_name.is_empty() && !matches!(shape, Shape::Any | Shape::IntOrString);
     // An empty branch takes three bytes to write and restricts nothing.
     let is_empty = props.as_object().is_some_and(crate::Map::is_empty);
-    // The default of an int-or-string must have the type that it declares besides.
-    let is_overridden = int_or_string && !type_name.is_empty();
     let schema = Schema {
         nullable: flag(Keys::NULLABLE, "nullable"),
         default: props.get("default").filter(|d| !d.is_null()).cloned(),
@@ -72,7 +70,8 @@ fn node(props: &Value, mode: Mode) -> Schema {
         atomic: listed == Some("atomic") || of_type("x-kubernetes-map-type") == Some("atomic"),
         preserve_unknown_fields: extension("x-kubernetes-preserve-unknown-fields"),
         embedded_resource: extension("x-kubernetes-embedded-resource"),
-        validation: ((mode == Mode::Branch && !is_empty) || is_implied || is_overridden || keys.any(Keys::RESTRICTING))
+        // What an int-or-string declares as its type, if anything, matters to its default and to an apply.
+        validation: ((mode == Mode::Branch && !is_empty) || is_implied || int_or_string || keys.any(Keys::RESTRICTING))
             .then(|| validation(props, type_name)),
         ..Schema::of(shape)
     };
