@@ -83,6 +83,8 @@ MARKS = {
     "formats a name": r'"format": "k8s-(long|short)-name"',
     "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
     "defaults an object": r'"default": \{"',
+    "compares unknown fields": r'preserve-unknown-fields": true, [^{}]*\[\{"rule": "self == oldSelf"',
+    "has a set": r'"x-kubernetes-list-type": "set"',
     "has a set of objects": r'"x-kubernetes-map-type": "atomic"\}, [^{}]*"x-kubernetes-list-type": "set"',
     "has a map list": r'"x-kubernetes-list-type": "map"',
 }
@@ -181,11 +183,14 @@ def rule(rng: random.Random, node: Json, sort: str, *, has_old_self: bool = True
 
 
 def marks(stored: list[Any]) -> str:
-    """Names what the last CRD among these responses has that changes the errors of its objects."""
+    """Names what changes the errors of a CRD's objects: parts of its last schema among these responses, and its past."""
     definitions = [it for it in stored if isinstance(it, dict) and it.get("kind") == "CustomResourceDefinition"]
     text = json.dumps(definitions[-1].get("spec")) if definitions else ""
     found = [mark for mark, pattern in MARKS.items() if re.search(pattern, text)]
-    return "".join(f" ({mark})" for mark in found + ["has changed"] * (len(definitions) > 1))
+    if len(definitions) > 1:
+        objects = json.dumps([it for it in stored if isinstance(it, dict) and it.get("kind") == "Thing"])
+        found += ["has changed"] + ["repeats an item"] * bool(re.search(r"\[([^][{},]+), \1\]", objects))
+    return "".join(f" ({mark})" for mark in found)
 
 
 def loosened(rng: random.Random, node: Json) -> Json:
