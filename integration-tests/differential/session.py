@@ -108,6 +108,8 @@ class Session:
 
     def close(self) -> None:
         """Deletes the objects that the case made."""
+        # A delete fails if the webhook answers it with a patch.
+        self._pair.webhook.patches = {}
         for server, paths in zip(self._pair.servers, self._created, strict=True):
             for path in reversed(paths):
                 _remove(server, path)
