@@ -44,8 +44,8 @@ def scenario_cases(files: list[Path]) -> Iterator[Planned]:
     """Yields a case for each scenario in the files."""
     for file in files:
         for line, title, steps in scenarios.parse(file.read_text()):
-            origin = f"{file.name}:{line}"
-            yield Planned(f"{origin}: {title}", "scenarios", origin, functools.partial(_play, steps=steps))
+            play = functools.partial(_play, steps=steps)
+            yield Planned(f"{file.name}:{line}: {title}", "scenarios", f"{file}:{line}", play)
 
 
 def fixed_cases(families: list[str], resources: list[Resource]) -> Iterator[Planned]:
