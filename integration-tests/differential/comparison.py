@@ -1,5 +1,6 @@
 """Finds where two answers differ, and gives each difference a signature that is the same for the same fault."""
 
+import heapq
 import json
 import re
 import time
@@ -117,10 +118,15 @@ def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Differenc
         return max(((len(words.intersection(_words(it))), it) for it in rivals), default=(0, ABSENT))
 
     # The text that is most like one of Go's chooses first.
-    for text in sorted((in_ours - in_go).elements(), key=lambda it: -closest(it)[0]):
-        rivals, other = by_subject[text.partition(": ")[0]], closest(text)[1]
-        if rivals:
-            rivals.remove(other)
+    waiting = sorted((-closest(it)[0], it) for it in (in_ours - in_go).elements())
+    while waiting:
+        earlier, text = heapq.heappop(waiting)
+        likeness, other = closest(text)
+        if -likeness > earlier:
+            heapq.heappush(waiting, (-likeness, text))  # its first choice is taken
+            continue
+        if other != ABSENT:
+            by_subject[text.partition(": ")[0]].remove(other)
             only_go[other] -= 1
         yield Difference(place, text, other)
     for text in only_go.elements():

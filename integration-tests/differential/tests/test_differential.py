@@ -68,6 +68,9 @@ class Comparison(unittest.TestCase):
     def test_closest_causes_are_paired(self):
         found = differences(invalid(("a", "too large"), ("a", "1 fails rule")), invalid(("a", "int fails rule")))
         self.assertEqual([it.go for it in found], ["a: int fails rule (R)", ABSENT])
+        ours = invalid(("a", "at most equal to 0.5"), ("a", "at least equal to 1.5"), ("a", "odd 2.5"))
+        found = differences(ours, invalid(("a", "at most equal to 0"), ("a", "odd 2")))
+        self.assertEqual([it.ours for it in found if it.go == ABSENT], ["a: at least equal to 1.5 (R)"])
 
     def test_changed_version_is_seen(self):
         self.assertEqual(places(history("10", "11"), history("70", "95")), [])
