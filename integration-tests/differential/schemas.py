@@ -84,6 +84,7 @@ MARKS = {
     "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
     "defaults an object": r'"default": \{"',
     "compares unknown fields": r'preserve-unknown-fields": true, [^{}]*\[\{"rule": "self == oldSelf"',
+    "has an atomic map of any scalar": r'"additionalProperties": \{[^{}]*(format|int-or-string).*map-type": "atomic"',
     "has a set": r'"x-kubernetes-list-type": "set"',
     "has a set of objects": r'"x-kubernetes-map-type": "atomic"\}, [^{}]*"x-kubernetes-list-type": "set"',
     "has a map list": r'"x-kubernetes-list-type": "map"',
@@ -183,7 +184,7 @@ def rule(rng: random.Random, node: Json, sort: str, *, has_old_self: bool = True
 
 
 def marks(stored: list[Any]) -> str:
-    """Names what changes the errors of a CRD's objects: parts of its last schema among these responses, and its past."""
+    """Names what changes the errors of a CRD's objects: parts of its last schema in these responses, and its past."""
     definitions = [it for it in stored if isinstance(it, dict) and it.get("kind") == "CustomResourceDefinition"]
     text = json.dumps(definitions[-1].get("spec")) if definitions else ""
     found = [mark for mark, pattern in MARKS.items() if re.search(pattern, text)]
