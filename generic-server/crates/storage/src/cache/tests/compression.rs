@@ -134,9 +134,9 @@ async fn start_compresses_while_loading() {
 
 #[tokio::test(start_paused = true)]
 async fn some_objects_stay_whole() {
-    let in_own_namespace = |i| format!("{i}/a");
-    let cases: [(_, fn(usize) -> String, _); 3] =
-        [(MANY / 2, in_one_namespace, true), (MANY, in_own_namespace, true), (MANY, in_one_namespace, false)];
+    let together: fn(usize) -> String = in_one_namespace;
+    let apart: fn(usize) -> String = |i| format!("{i}/a");
+    let cases = [(MANY / 2, together, true), (MANY, apart, true), (MANY, together, false)];
     for (count, name, may_compress) in cases {
         let store = Memory::new();
         let written = start(&store, may_compress).await;
