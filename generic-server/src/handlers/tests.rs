@@ -270,7 +270,14 @@ async fn compression_changes_no_response() {
         registry.objects(&snapshot, "").flatten().filter(|object| object.accepts_form()).count()
     };
     let list = served.get("").await;
-    assert_eq!((list.names().len(), accepting()), (200, 0));
+    // Paused time may have aged the objects already, so the writes' responses are the reference.
+    let item = |json: &[u8]| {
+        let mut item = json::decode(json).expect("JSON");
+        item.make_object().retain(|name, _| !matches!(name, "kind" | "apiVersion"));
+        item
+    };
+    let items: Value = written.iter().map(|json| item(json)).collect();
+    assert!(json::decode(&list.bytes).expect("JSON").get("items") == Some(&items));
     let messages = encoded(&list.bytes);
 
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
