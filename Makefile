@@ -33,7 +33,8 @@ endif
 # Builds the packages of docs/install.md, for this machine, arm64 Linux and macOS. TARGETS names the Rust targets to build
 # beside this machine's, PROFILE the cargo profile, and DIST_URL where the files will be served. Needs Debian.
 dist:
-	tools/debian-packages build-essential ca-certificates debhelper jq python3 umoci valgrind
+	tools/debian-packages build-essential ca-certificates debhelper jq python3 umoci valgrind iproute2
+	command -v etcd >/dev/null || tools/debian-packages etcd-server
 	built=$$(tools/build-dist) && echo "$$built" | xargs -d '\n' tools/packaging/build
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
