@@ -36,6 +36,10 @@ impl Admission for Approval {
         Steps::Validate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !writes(a, Operation::Update, "approval")
+    }
+
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(old) = a.old.filter(|_| writes(a, Operation::Update, "approval")) else { return Ok(()) };
         let signer = signer(old);
@@ -53,6 +57,10 @@ pub(super) struct Signing(pub(super) Arc<dyn Authorizer>);
 impl Admission for Signing {
     fn steps(&self) -> Steps {
         Steps::Validate
+    }
+
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !writes(a, Operation::Update, "status")
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
@@ -75,6 +83,10 @@ const API_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
 impl Admission for SubjectRestriction {
     fn steps(&self) -> Steps {
         Steps::Validate
+    }
+
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !writes(a, Operation::Create, "")
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {

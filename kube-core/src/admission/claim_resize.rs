@@ -23,6 +23,10 @@ impl Admission for ClaimResize {
         Steps::Validate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !a.is_of("", "persistentvolumeclaims")
+    }
+
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let is_claim = a.row.group.is_empty() && a.row.plural == "persistentvolumeclaims";
         let Some(old) = a.old.filter(|_| is_claim && a.operation == Operation::Update && a.subresource.is_empty())

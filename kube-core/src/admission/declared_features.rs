@@ -22,6 +22,10 @@ impl Admission for DeclaredFeatures {
         Steps::Validate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !a.is_of("", "pods") || !matches!(a.subresource, "" | "resize")
+    }
+
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let changes = a.operation == Operation::Update && a.is_of("", "pods") && matches!(a.subresource, "" | "resize");
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();

@@ -56,6 +56,10 @@ impl Admission for DefaultClass {
         Steps::Mutate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !a.is_of(self.kind.group, self.kind.plural)
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let kind = self.kind;
         let is_ours = a.row.group == kind.group && a.row.plural == kind.plural && a.subresource.is_empty();

@@ -28,6 +28,10 @@ impl Admission for PodResize {
         Steps::Validate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        a.subresource != "resize"
+    }
+
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let resizes = a.operation == Operation::Update
             && a.subresource == "resize"

@@ -41,6 +41,10 @@ impl Admission for Priority {
         Steps::Both
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !creates(a, "pods") && a.row.group != "scheduling.k8s.io"
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if creates(a, "pods") {
             return self.resolve(a, object).await;

@@ -25,6 +25,10 @@ impl Admission for RuntimeClass {
         Steps::Both
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !creates(a, "pods")
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if !creates(a, "pods") {
             return Ok(());

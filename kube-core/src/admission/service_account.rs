@@ -39,6 +39,10 @@ impl Admission for ServiceAccount {
         Steps::Both
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !creates(a, "pods") && a.subresource != "ephemeralcontainers"
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if !creates(a, "pods") {
             return Ok(());

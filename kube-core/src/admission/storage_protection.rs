@@ -21,6 +21,10 @@ impl Admission for StorageProtection {
         Steps::Mutate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        a.operation != Operation::Create
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let finalizer = if creates(a, "persistentvolumeclaims") {
             "kubernetes.io/pvc-protection"

@@ -15,6 +15,10 @@ impl Admission for TaintNodes {
         Steps::Mutate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !creates(a, "nodes")
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, node: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if !creates(a, "nodes") {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
-use registry::admission::{Admission, Attributes, Operation, Steps};
+use registry::admission::{Admission, Attributes, Steps};
 
 use super::PluginSettings;
 
@@ -27,9 +27,12 @@ impl Admission for DefaultTolerations {
         Steps::Mutate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        !super::writes_pod(a)
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let writes = matches!(a.operation, Operation::Create | Operation::Update);
-        if !writes || !a.subresource.is_empty() || !a.row.group.is_empty() || a.row.plural != "pods" {
+        if self.is_noop_for(a) {
             return Ok(());
         }
         let mut tolerations = pod.at(&["spec", "tolerations"]).and_then(Value::as_array).unwrap_or_default().to_vec();

@@ -23,6 +23,10 @@ impl Admission for TopologyLabels {
         Steps::Mutate
     }
 
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        a.operation != Operation::Create
+    }
+
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if a.operation != Operation::Create || !a.row.group.is_empty() {
             return Ok(());

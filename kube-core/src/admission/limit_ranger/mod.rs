@@ -62,6 +62,19 @@ enum Bounded {
     Claim,
 }
 
+impl Bounded {
+    /// Returns what limit ranges bound in a write, if anything.
+    fn by(a: &Attributes<'_>) -> Option<Self> {
+        let (creates, updates) = (a.operation == Operation::Create, a.operation == Operation::Update);
+        match a.subresource {
+            "" if creates && a.is_of("", "pods") => Some(Bounded::Pod),
+            "resize" if updates && a.is_of("", "pods") => Some(Bounded::Pod),
+            "" if (creates || updates) && a.is_of("", "persistentvolumeclaims") => Some(Bounded::Claim),
+            _ => None,
+        }
+    }
+}
+
 impl LimitRanger {
     pub(super) fn new(ranges: Arc<Lister>) -> Self {
         LimitRanger { ranges: Parsed::new(ranges, Item::all_of) }
@@ -69,13 +82,7 @@ impl LimitRanger {
 
     /// Returns the limit ranges that apply to a write: a pod create, a pod resize or a claim write.
     async fn ranges(&self, a: &Attributes<'_>) -> Result<Option<(Bounded, Vec<Arc<Vec<Item>>>)>, Status> {
-        let (creates, updates) = (a.operation == Operation::Create, a.operation == Operation::Update);
-        let bounded = match a.subresource {
-            "" if creates && a.is_of("", "pods") => Bounded::Pod,
-            "resize" if updates && a.is_of("", "pods") => Bounded::Pod,
-            "" if (creates || updates) && a.is_of("", "persistentvolumeclaims") => Bounded::Claim,
-            _ => return Ok(None),
-        };
+        let Some(bounded) = Bounded::by(a) else { return Ok(None) };
         if a.old.is_some_and(|old| Meta::of(old).is_terminating()) {
             return Ok(None);
         }
@@ -87,6 +94,10 @@ impl LimitRanger {
 impl Admission for LimitRanger {
     fn steps(&self) -> Steps {
         Steps::Both
+    }
+
+    fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        Bounded::by(a).is_none()
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {

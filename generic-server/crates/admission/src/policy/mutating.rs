@@ -17,7 +17,7 @@ use crate::{
     engine::{BoundContext, Engine, EvaluationStep, Invocation, MatchedWrite},
     patch::{self, Failure},
     policy::metrics::Metrics,
-    source::{Binding, Policy, PolicyProgram, PolicySource},
+    source::{Binding, Hook, Policy, PolicyProgram, PolicySource},
 };
 
 /// The plugin's name, under which it records its invocations.
@@ -114,8 +114,15 @@ impl Admission for Mutating {
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(hooks) = self.source.hooks(a.row).await? else { return Ok(()) };
+        // Boxed, so that a write without hooks does not allocate this large future.
+        Box::pin(self.run(&hooks, a, object)).await
+    }
+}
+
+impl Mutating {
+    async fn run(&self, hooks: &[Hook<Mutations>], a: &Attributes<'_>, object: &mut Value) -> Result<(), Status> {
         let Some(mut found) = self.engine.begin(a, object).await? else { return Ok(()) };
-        let steps = self.engine.plan(&mut found, &hooks).await?;
+        let steps = self.engine.plan(&mut found, hooks).await?;
         if steps.is_empty() {
             return Ok(());
         }
@@ -136,9 +143,7 @@ impl Admission for Mutating {
         a.rounds.end(PLUGIN, object);
         Ok(())
     }
-}
 
-impl Mutating {
     /// Applies the mutations of one policy.
     async fn invoke(
         &self,

@@ -22,7 +22,7 @@ use crate::{
     conditions::Verdict,
     engine::{BoundContext, Engine, EvaluationStep, Invocation, MatchedWrite},
     policy::metrics::Metrics,
-    source::{Binding, Policy, PolicyProgram, PolicySource},
+    source::{Binding, Hook, Policy, PolicyProgram, PolicySource},
 };
 
 /// The maximum length of a message produced by an expression, in bytes.
@@ -330,10 +330,23 @@ impl Admission for Validating {
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(hooks) = self.source.hooks(a.row).await? else { return Ok(()) };
+        // Boxed, so that a write without hooks does not allocate this large future.
+        Box::pin(self.run(&hooks, a, object, warnings)).await
+    }
+}
+
+impl Validating {
+    async fn run(
+        &self,
+        hooks: &[Hook<Validations>],
+        a: &Attributes<'_>,
+        object: &Value,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Status> {
         let Some(mut found) = self.engine.begin(a, object).await? else { return Ok(()) };
         let mut refusal = Refusal { first: None, others: self.engine.is_offline.then(Vec::new) };
         let mut notes = Notes::default();
-        for step in self.engine.plan(&mut found, &hooks).await? {
+        for step in self.engine.plan(&mut found, hooks).await? {
             match step {
                 EvaluationStep::Misconfigured(policy, binding, why) if policy.fail => {
                     let what = if binding.is_some() { "binding" } else { "policy" };
@@ -348,9 +361,7 @@ impl Admission for Validating {
         notes.publish(a);
         refusal.into_result(a, object)
     }
-}
 
-impl Validating {
     async fn evaluate(
         &self,
         found: &mut MatchedWrite<'_>,

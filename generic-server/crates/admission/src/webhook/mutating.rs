@@ -1,6 +1,6 @@
 //! MutatingAdmissionWebhook: calls webhooks sequentially, so each sees the changes of earlier ones.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch};
 use async_trait::async_trait;
@@ -26,6 +26,19 @@ impl Admission for Mutating {
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(hooks) = self.0.source.hooks(a.row).await? else { return Ok(()) };
+        // Boxed, so that a write without hooks does not allocate this large future.
+        Box::pin(self.run(&hooks, a, object, warnings)).await
+    }
+}
+
+impl Mutating {
+    async fn run(
+        &self,
+        hooks: &[Arc<Hook>],
+        a: &Attributes<'_>,
+        object: &mut Value,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Status> {
         let mut found = self.0.engine.begin_any(a, object).await?;
         a.rounds.begin(PLUGIN, object);
         let before = found.documents.object.clone();
@@ -36,9 +49,7 @@ impl Admission for Mutating {
         a.rounds.end(PLUGIN, object);
         Ok(())
     }
-}
 
-impl Mutating {
     async fn invoke(
         &self,
         index: usize,

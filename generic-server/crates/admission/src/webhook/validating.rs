@@ -1,6 +1,6 @@
 //! ValidatingAdmissionWebhook: calls all webhooks concurrently on the final object.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
@@ -9,7 +9,7 @@ use registry::admission::{Admission, Attributes, Steps};
 
 use crate::{
     engine::MatchedWrite,
-    webhook::{Target, Webhooks, annotations},
+    webhook::{Hook, Target, Webhooks, annotations},
 };
 
 /// The plugin.
@@ -23,9 +23,22 @@ impl Admission for Validating {
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(hooks) = self.0.source.hooks(a.row).await? else { return Ok(()) };
+        // Boxed, so that a write without hooks does not allocate this large future.
+        Box::pin(self.run(&hooks, a, object, warnings)).await
+    }
+}
+
+impl Validating {
+    async fn run(
+        &self,
+        hooks: &[Arc<Hook>],
+        a: &Attributes<'_>,
+        object: &Value,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Status> {
         let mut found = self.0.engine.begin_any(a, object).await?;
         let mut targets = Vec::new();
-        for hook in hooks.iter() {
+        for hook in hooks {
             targets.extend(self.0.target(hook, &mut found).await?);
         }
         if self.0.engine.is_offline {
@@ -40,9 +53,7 @@ impl Admission for Validating {
         }
         refusal.map_or(Ok(()), Err)
     }
-}
 
-impl Validating {
     async fn invoke(
         &self,
         index: usize,
