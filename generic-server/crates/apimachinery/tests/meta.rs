@@ -4,10 +4,12 @@ use std::cmp::Ordering;
 
 use apimachinery::{
     Map, Str, Value,
+    codec::json,
     meta::{
-        FieldSelector, GoDuration, LabelSelector, Quantity, TimeForm, Timestamp, go_text, ip, names, quantity::MILLI,
-        selector::Operator,
+        FieldSelector, GoDuration, LabelSelector, Meta, Quantity, TimeForm, Timestamp, go_text, ip, names,
+        quantity::MILLI, selector::Operator, validation,
     },
+    value::Path,
 };
 use proptest::prelude::*;
 
@@ -173,5 +175,43 @@ proptest! {
     fn quoted_text_is_printable(text in any::<String>()) {
         let quoted = go_text::quote(&text);
         prop_assert!(quoted.chars().all(go_text::is_print), "{}", quoted);
+    }
+}
+
+/// Generates metadata that is valid, except for up to two members.
+fn metadata() -> impl Strategy<Value = Value> {
+    let members = vec![
+        r#","name":"Upper""#,
+        r#","name":"a/b""#,
+        r#","generateName":"_""#,
+        r#","namespace":"""#,
+        r#","resourceVersion":"""#,
+        r#","uid":"u""#,
+        r#","generation":-1"#,
+        r#","deletionTimestamp":"2026-01-01T00:00:00Z""#,
+        r#","finalizers":["a.b/c"]"#,
+        r#","labels":{"a":"?"}"#,
+        r#","annotations":{"?":""}"#,
+        r#","ownerReferences":[{}]"#,
+        r#","managedFields":[{}]"#,
+    ];
+    prop::sample::subsequence(members, 0..=2).prop_map(|members| {
+        let text = format!(r#"{{"name":"a","namespace":"n","resourceVersion":"1"{}}}"#, members.concat());
+        json::decode(text.as_bytes()).expect("JSON")
+    })
+}
+
+proptest! {
+    #[test]
+    fn skipping_repeated_metadata_checks_loses_no_error(new in metadata(), old in metadata()) {
+        let (new, old, path) = (Meta::new(&new), Meta::new(&old), Path::ROOT.field("metadata"));
+        let mut all = validation::validate_object_meta(new, true, names::name_is_path_segment, &path);
+        all.extend(validation::validate_object_meta_update(new, old, &path));
+        prop_assert_eq!(&validation::validate_common_update(new, old, true), &all);
+        if all.is_empty() {
+            let rule = |name: &str, _| names::dns1123_label(name);
+            let whole = validation::validate_object_meta(new, true, rule, &path);
+            prop_assert_eq!(validation::validate_names(new, rule, &path), whole);
+        }
     }
 }

@@ -122,7 +122,9 @@ pub(super) const AFTER_ADMISSION: &str = " after mutating admission happens";
 
 /// Deduplicates owner references, keeping the first. A warning names the duplicates and says `when` they were found.
 pub(super) fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mut Vec<String>) {
-    let Some(owners) = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array) else { return };
+    let Some(owners @ [_, _, ..]) = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array) else {
+        return;
+    };
     let mut owner_seen = Seen::default();
     let (kept, again): (Vec<&Value>, Vec<&Value>) = owners.iter().partition(|owner| owner_seen.insert(Content(owner)));
     if again.is_empty() {

@@ -340,13 +340,19 @@ impl Registry {
             true => validation::validate_kube_finalizers(meta, &path),
             false => Vec::new(),
         };
+        // Without errors so far, the checks that all kinds share have passed, and would pass again.
+        let is_valid = errors.is_empty();
         let changes = || {
-            let found = validation::validate_object_meta_update(meta, old_meta, &path);
+            let found =
+                if is_valid { Vec::new() } else { validation::validate_object_meta_update(meta, old_meta, &path) };
             [found, finalizers()].concat()
         };
         let whole = || {
             let name_errors = |name: &str, prefix: bool| strategy.name_errors(new, name, prefix);
-            let found = validation::validate_object_meta(meta, self.row.namespaced, name_errors, &path);
+            let found = match is_valid {
+                true => validation::validate_names(meta, name_errors, &path),
+                false => validation::validate_object_meta(meta, self.row.namespaced, name_errors, &path),
+            };
             [found, finalizers()].concat()
         };
         let rules = || strategy.revalidate(cx, new, old);

@@ -38,6 +38,20 @@ pub fn validate_object_meta(
     rule: impl Fn(&str, bool) -> Vec<String>,
     path: &Path<'_>,
 ) -> Vec<FieldError> {
+    let mut errors = validate_names(meta, rule, path);
+    validate_namespace(meta, namespaced, path, &mut errors);
+    if meta.generation() < 0 {
+        let detail = "must be greater than or equal to 0";
+        errors.push(FieldError::invalid(path.field("generation"), meta.generation(), detail));
+    }
+    validate_maps_and_owners(meta, path, &mut errors);
+    validate_finalizers(meta, &path.field("finalizers"), &mut errors);
+    errors.extend(validate_managed_fields(meta.managed_fields(), &path.field("managedFields")));
+    errors
+}
+
+/// Validates the name and generateName by a kind's rule.
+pub fn validate_names(meta: Meta<'_>, rule: impl Fn(&str, bool) -> Vec<String>, path: &Path<'_>) -> Vec<FieldError> {
     let generate_name = meta.generate_name();
     let mut errors = match generate_name {
         "" => Vec::new(),
@@ -47,14 +61,6 @@ pub fn validate_object_meta(
         "" => errors.push(FieldError::required(path.field("name"), "name or generateName is required")),
         name => errors.extend(invalid_each(path.field("name"), name, rule(name, false))),
     }
-    validate_namespace(meta, namespaced, path, &mut errors);
-    if meta.generation() < 0 {
-        let detail = "must be greater than or equal to 0";
-        errors.push(FieldError::invalid(path.field("generation"), meta.generation(), detail));
-    }
-    validate_maps_and_owners(meta, path, &mut errors);
-    validate_finalizers(meta, &path.field("finalizers"), &mut errors);
-    errors.extend(validate_managed_fields(meta.managed_fields(), &path.field("managedFields")));
     errors
 }
 
@@ -92,6 +98,14 @@ fn validate_maps_and_owners(meta: Meta<'_>, path: &Path<'_>, errors: &mut Vec<Fi
 
 /// Validates a metadata change. Every update starts with [`validate_common_update`], which includes these checks.
 pub fn validate_object_meta_update(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<FieldError> {
+    let mut errors = validate_transition(new, old, path);
+    validate_maps_and_owners(new, path, &mut errors);
+    errors.extend(validate_managed_fields(new.managed_fields(), &path.field("managedFields")));
+    errors
+}
+
+/// Runs the checks of an update that need the old metadata or its version.
+fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if old.is_terminating() {
         let before: HashSet<&str> = old.finalizers().collect();
@@ -122,8 +136,6 @@ pub fn validate_object_meta_update(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>
     immutable("deletionTimestamp", new.deletion_timestamp().into(), old.deletion_timestamp().into());
     let grace = |meta: Meta<'_>| meta.deletion_grace_period_seconds().into();
     immutable("deletionGracePeriodSeconds", grace(new), grace(old));
-    validate_maps_and_owners(new, path, &mut errors);
-    errors.extend(validate_managed_fields(new.managed_fields(), &path.field("managedFields")));
     errors
 }
 
@@ -132,6 +144,10 @@ pub fn validate_object_meta_update(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>
 pub fn validate_common_update(new: Meta<'_>, old: Meta<'_>, namespaced: bool) -> Vec<FieldError> {
     let path = Path::ROOT.field("metadata");
     let mut errors = validate_object_meta(new, namespaced, names::name_is_path_segment, &path);
+    if errors.is_empty() {
+        // The other checks of an update have just passed.
+        return validate_transition(new, old, &path);
+    }
     errors.extend(validate_object_meta_update(new, old, &path));
     errors
 }
