@@ -454,6 +454,33 @@ proptest! {
         }
     }
 
+    /// A writer's own entry is amended in place. A new manager takes its fields from that entry as from any other.
+    #[test]
+    fn repeated_manager_owns_what_two_managers_would(pods in [pod(), pod(), pod()], claims_uid: bool) {
+        let update = |manager: &str, old: Option<&Value>, new: &Value| {
+            let mut new = new.clone();
+            as_manager(manager, |write| apply::track_update(old, &mut new, schema(), write));
+            new
+        };
+        let [first, second, mut third] = pods;
+        let mut old = update("b", Some(&update("a", None, &first)), &second);
+        if claims_uid && old.at(&["metadata", "managedFields"]).is_some() {
+            for entry in old.at_mut(&["metadata", "managedFields"]).as_array_mut().expect("a list") {
+                entry.set(&["fieldsV1", "f:metadata", "f:uid"], object! {});
+            }
+            third.set(&["metadata", "uid"], "u");
+        }
+        let owned = |object: &Value, managers: &[&str]| {
+            let entries = object.at(&["metadata", "managedFields"]).and_then(Value::as_array).unwrap_or_default();
+            let theirs = entries.iter().filter(|entry| managers.contains(&entry.str_at(&["manager"]).expect("a name")));
+            let sets = theirs.map(|entry| FieldSet::from_value(entry.get("fieldsV1").expect("fields")).expect("a set"));
+            sets.reduce(|all, set| all.union(&set))
+        };
+        let (repeated, fresh) = (update("a", Some(&old), &third), update("c", Some(&old), &third));
+        prop_assert_eq!(owned(&repeated, &["a"]), owned(&fresh, &["a", "c"]));
+        prop_assert_eq!(owned(&repeated, &["b"]), owned(&fresh, &["b"]));
+    }
+
     #[test]
     fn sets_of_fields_are_sets(a in field_set(), b in field_set(), c in field_set()) {
         prop_assert_eq!(FieldSet::from_value(&a.to_value()), Ok(a.clone()));

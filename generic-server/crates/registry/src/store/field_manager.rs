@@ -145,6 +145,7 @@ pub(crate) async fn track(write: &Write<'_>, registry: &Registry, old: Option<&V
         tracked
     })
     .await;
+    drop(written); // lets `new` change in place
     match tracked.at(&["metadata", "managedFields"]) {
         Some(managers) => new.set(&["metadata", "managedFields"], managers.clone()),
         None => {

@@ -102,6 +102,9 @@ impl FieldSet {
 
     /// Returns the fields in either set.
     pub fn union(&self, other: &FieldSet) -> FieldSet {
+        if self.is_empty() && !other.0.contains_key(SELF) {
+            return other.clone();
+        }
         self.changed(union(&self.0, &other.0))
     }
 
@@ -246,7 +249,10 @@ fn zip(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
         };
         if !same && !changed {
             changed = true;
-            out.reserve(a.len() + 1);
+            // Most intersections are empty, and need no room.
+            if seen > 0 || combined.is_some() {
+                out.reserve(a.len() + 1);
+            }
             out.extend(a.iter().take(seen).filter(|(k, _)| k != SELF).cloned());
         }
         seen += usize::from(va.is_some());

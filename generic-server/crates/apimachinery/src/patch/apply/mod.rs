@@ -395,14 +395,14 @@ fn record_update(
     mut entry: Entry,
     now: &str,
 ) -> Result<(), Failure> {
-    entry.set = strip_set(&updater.replaced(old, new, managers)?);
+    entry.set = strip_set(&updater.replaced(old, new, managers, &entry)?);
     if entry.set.is_empty() {
         return Ok(());
     }
     entry.time = Some(now.into());
     match managers.0.iter_mut().find(|e| e.same_manager(&entry)) {
         Some(before) => {
-            entry.set = entry.set.union(&before.set);
+            entry.set = before.set.union(&entry.set);
             *before = entry;
         }
         None => managers.0.push(entry),

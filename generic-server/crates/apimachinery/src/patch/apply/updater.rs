@@ -275,12 +275,26 @@ impl<'a> Updater<'a> {
         old.json_eq(new)
     }
 
-    /// Updates the managers after `new` replaces `old`, and returns the fields the writer gains.
-    pub(super) fn replaced(&self, old: &Value, new: &Value, managers: &mut Managers) -> Result<FieldSet, Failure> {
+    /// Updates the managers after `new` replaces `old`, and returns the fields that it sets. The entry of `writer` keeps
+    /// those that it has already, so a manager that changes the same fields again keeps its stored set.
+    pub(super) fn replaced(
+        &self,
+        old: &Value,
+        new: &Value,
+        managers: &mut Managers,
+        writer: &Entry,
+    ) -> Result<FieldSet, Failure> {
         let found = self.compare(old, new)?;
         let changed = found.modified.union(&found.added).union(&found.removed);
         self.reconcile(managers, Some(&changed));
-        self.update((old, new), &found, managers, None, Claim::Forced)
+        let set = self.update((old, new), &found, managers, Some(writer), Claim::Forced)?;
+        if let Some(own) = managers.0.iter_mut().find(|entry| entry.same_manager(writer)) {
+            // A client's own managedFields may claim fields that have no owner.
+            let unowned = set.intersection(super::stripped());
+            own.set = own.set.difference(&self.reset.filter(&found.removed)).difference(&unowned);
+        }
+        managers.0.retain(|entry| !entry.set.is_empty());
+        Ok(set)
     }
 
     /// Merges a configuration into the live object, prunes fields that no manager applies anymore, and updates the
