@@ -12,7 +12,10 @@ mod malformed;
 mod normalize;
 mod seal;
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    borrow::Cow,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use apimachinery::{
     Str, Value,
@@ -426,17 +429,19 @@ fn metadata_and_fields<'a>(
 }
 
 fn labels(metadata: &scan::MetaRef<'_>) -> Labels {
-    metadata.labels.iter().map(|(k, v)| (Str::from(&**k), Str::from(&**v))).collect()
+    metadata.labels.iter().map(|(k, v)| (k, v)).collect()
 }
 
 /// Returns the first non-empty value among a selectable field's paths.
-fn select<'a>(field: &SelectableField, places: impl Iterator<Item = Option<&'a [u8]>>) -> Str {
-    let text = |raw: &[u8]| match json::decode(raw) {
-        Ok(Value::String(text)) => text,
-        Ok(Value::Null) | Err(_) => Str::default(),
-        Ok(_) => String::from_utf8_lossy(raw).into_owned().into(),
+fn select<'a>(field: &'a SelectableField, places: impl Iterator<Item = Option<&'a [u8]>>) -> Cow<'a, str> {
+    let text = |raw: &'a [u8]| {
+        scan::text(raw, &[]).unwrap_or_else(|| match json::decode(raw) {
+            Ok(Value::String(text)) => text.to_string().into(),
+            Ok(Value::Null) | Err(_) => Cow::default(),
+            Ok(_) => String::from_utf8_lossy(raw),
+        })
     };
     // Consume all of this field's values, since the next field's follow them.
-    let found = places.map(|raw| raw.map(text)).collect::<Vec<_>>();
-    found.into_iter().flatten().find(|text| !text.is_empty()).unwrap_or_else(|| field.default.clone())
+    let first = places.flatten().map(text).filter(|text| !text.is_empty()).reduce(|first, _| first);
+    first.unwrap_or(Cow::Borrowed(&field.default))
 }

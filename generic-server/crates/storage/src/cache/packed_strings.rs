@@ -7,8 +7,8 @@ use std::fmt;
 struct PackedStrings(Box<[u8]>);
 
 impl PackedStrings {
-    fn collect<'a>(texts: impl Iterator<Item = &'a str>) -> Self {
-        let mut bytes = Vec::new();
+    fn collect<'a>(texts: impl Iterator<Item = &'a str> + Clone) -> Self {
+        let mut bytes = Vec::with_capacity(texts.clone().map(|text| text.len() + 1).sum());
         for text in texts {
             // The length is a varint: seven bits per byte, lowest first, with the top bit marking continuation.
             let mut rest = text.len();
