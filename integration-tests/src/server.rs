@@ -355,9 +355,18 @@ impl Drop for Server {
     }
 }
 
-/// Returns a currently unused port.
+/// Returns a currently unused port. It is none that was returned lately, whose server may not have bound it yet.
 pub fn free_port() -> u16 {
-    TcpListener::bind(("127.0.0.1", 0)).and_then(|l| l.local_addr()).expect("a port").port()
+    static RECENT: std::sync::Mutex<[u16; 256]> = std::sync::Mutex::new([0; 256]);
+    let mut recent = RECENT.lock().expect("no caller has panicked");
+    loop {
+        let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|l| l.local_addr()).expect("a port").port();
+        if !recent.contains(&port) {
+            recent.rotate_right(1);
+            recent[0] = port;
+            return port;
+        }
+    }
 }
 
 /// Returns this machine's non-loopback source address for outbound traffic. No packets are sent.
