@@ -42,7 +42,7 @@ impl Admission for Priority {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        !creates(a, "pods") && a.row.group != "scheduling.k8s.io"
+        !super::writes_pod(a) && a.row.group != "scheduling.k8s.io"
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
@@ -53,7 +53,7 @@ impl Admission for Priority {
         if makes_group && a.subresource.is_empty() && self.groups {
             return self.resolve_group(a, object).await;
         }
-        let updates_pod = a.operation == Operation::Update && a.subresource.is_empty() && a.row.plural == "pods";
+        let updates_pod = a.operation == Operation::Update && super::writes_pod(a);
         if updates_pod && let Some(old) = a.old {
             // Preserve values set by admission even if the client omits them.
             for member in ["priority", "preemptionPolicy"] {
