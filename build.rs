@@ -15,7 +15,7 @@ const SOURCES: [&str; 9] = [
     "Cargo.lock",
     "src",
     "generic-server/src",
-    "generic-server/crates",
+    "crates",
     "kube-core/src",
     "apiextensions/src",
     "aggregator/src",

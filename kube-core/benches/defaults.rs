@@ -33,8 +33,7 @@ fn bare() -> Value {
 
 fn defaults(c: &mut Criterion) {
     let pods = row("", "pods");
-    let complete =
-        || json::decode(include_bytes!("../../generic-server/crates/apimachinery/benches/pod.json")).expect("a pod");
+    let complete = || json::decode(include_bytes!("../../crates/apimachinery/benches/pod.json")).expect("a pod");
     let apply = |row: &Resource, mut object: Value| {
         apply_defaults(&row.schema, &mut object);
         row.strategy.default(&mut object);

@@ -52,8 +52,7 @@ fn pods(c: &mut Criterion) {
         user: &user,
         features: &Default::default(),
     };
-    let typical =
-        json::decode(include_bytes!("../../generic-server/crates/apimachinery/benches/pod.json")).expect("a pod");
+    let typical = json::decode(include_bytes!("../../crates/apimachinery/benches/pod.json")).expect("a pod");
     let typical = defaulted(&row, typical);
     assert_eq!(row.strategy.validate(&cx, &typical), []);
     c.bench_function("pod, validate a new one", |b| b.iter(|| row.strategy.validate(&cx, black_box(&typical))));

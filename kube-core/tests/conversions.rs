@@ -1,7 +1,7 @@
 //! Tests that every kind served in several versions round-trips through the other version.
 
 mod edition;
-#[path = "../../generic-server/crates/apimachinery/tests/typed/mod.rs"]
+#[path = "../../crates/apimachinery/tests/typed/mod.rs"]
 mod typed;
 
 use apimachinery::{

@@ -24,7 +24,7 @@ fn collect(path: &str, constants: &mut BTreeSet<Constant>) {
             }
         }
     } else if let Some(file) = path.strip_suffix(".rs") {
-        let file = file.trim_start_matches("generic-server/crates/").replace("/src/", "/");
+        let file = file.trim_start_matches("crates/").replace("/src/", "/");
         let code = fs::read_to_string(whole).expect("a source file");
         for line in code.lines().take_while(|line| *line != "mod tests {") {
             let declared = line.split_once("const ").and_then(|(_, rest)| rest.split_once(": "));
@@ -38,7 +38,7 @@ fn collect(path: &str, constants: &mut BTreeSet<Constant>) {
 #[test]
 fn every_limit_is_classified() {
     let mut constants = BTreeSet::new();
-    for directory in ["aggregator", "apiextensions", "generic-server", "kube-core", "src", "validate"] {
+    for directory in ["aggregator", "apiextensions", "crates", "generic-server", "kube-core", "src"] {
         collect(directory, &mut constants);
     }
     let listed: BTreeSet<Constant> =

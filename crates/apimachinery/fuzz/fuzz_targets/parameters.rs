@@ -3,10 +3,10 @@
 //! files, which do not depend on the rest of the server.
 #![no_main]
 
-#[path = "../../../../src/handlers/continue_token.rs"]
+#[path = "../../../../generic-server/src/handlers/continue_token.rs"]
 #[allow(dead_code)] // this and the next: what the server alone calls
 mod continue_token;
-#[path = "../../../../src/negotiate.rs"]
+#[path = "../../../../generic-server/src/negotiate.rs"]
 #[allow(dead_code)]
 mod negotiate;
 
