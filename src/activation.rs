@@ -3,8 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context as _, Result, ensure};
-
-use crate::flags::Parsed;
+use configuration::flags::Parsed;
 
 /// Takes the socket that `LISTEN_FDS` announces, if any. This removes the variables, so it must run before any thread
 /// starts.
@@ -41,7 +40,7 @@ mod tests {
     #[test]
     fn flags_follow_the_socket() {
         let follow = |arguments: &[&str], address: &str| {
-            let flags = crate::flags::parse(arguments.iter().map(std::ffi::OsString::from)).unwrap();
+            let flags = configuration::flags::parse(arguments.iter().map(std::ffi::OsString::from)).unwrap();
             let flags = with_address(&flags, address.parse().unwrap()).map_err(|error| error.to_string())?;
             Ok::<_, String>(format!("{} {}", flags.ip("bind-address").unwrap(), flags.int("secure-port")))
         };

@@ -9,27 +9,16 @@
 //! | `jemalloc` | The binary's allocator, and the profiles at `/debug/pprof` | on |
 
 mod activation;
-mod backup;
-#[doc(hidden)]
-pub mod chain;
 mod commands;
-#[doc(hidden)]
-pub mod config;
 pub mod control_plane;
-mod files;
-mod flags;
-mod host;
-mod idle;
-mod instance;
-mod owner;
-mod pem_files;
-#[doc(hidden)]
-pub mod pki;
-mod record;
 mod run;
-mod version;
 
+#[doc(hidden)]
+pub use assembly::chain;
 pub use commands::main;
+pub use configuration::VERSION;
+#[doc(hidden)]
+pub use configuration::config;
 pub use control_plane::ControlPlane;
-use generic_server::config_files::plain_io_error;
-pub use version::VERSION;
+#[doc(hidden)]
+pub use pki;

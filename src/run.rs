@@ -3,16 +3,15 @@
 use std::{io::Write as _, net::TcpListener};
 
 use anyhow::{Context as _, Result};
-use generic_server::{logging, transport::Lifecycle};
-
-use crate::{
-    activation,
-    chain::{self, Environment},
+use assembly::{chain, chain::Environment, instance, instance::Instance};
+use configuration::{
     config::Config,
     flags::{AddedFlags, Parsed, VARIABLE},
-    instance::{self, Instance},
     record::Record,
 };
+use generic_server::{logging, transport::Lifecycle};
+
+use crate::activation;
 
 /// Runs the server until a signal or `--idle-exit` ends it. The flags include those `added` by the environment.
 pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {

@@ -3,15 +3,11 @@
 use std::{io::Write as _, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
+use backup::Verified;
+use configuration::{config, flags::Parsed, record};
 use generic_server::logging::escaped;
 
 use super::{Command, progress};
-use crate::{
-    backup::{self, Verified},
-    config,
-    flags::Parsed,
-    record,
-};
 
 pub(super) const COMMAND: Command = Command {
     name: "backup",

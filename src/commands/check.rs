@@ -8,15 +8,15 @@ mod store;
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-
-use self::report::Report;
-use super::{Command, print};
-use crate::{
+use configuration::{
     config::{Config, collect_warnings},
     flags::{AddedFlags, Parsed, VARIABLE},
     pem_files::PemFiles,
     record,
 };
+
+use self::report::Report;
+use super::{Command, print};
 
 pub(super) const COMMAND: Command = Command {
     name: "check",
@@ -56,7 +56,7 @@ fn run(given: &Parsed) -> Result<()> {
     let (config, errors) = Config::with_errors(flags);
     errors.into_iter().for_each(|error| report.error(error));
     config.warnings.iter().for_each(|warning| report.warning(warning));
-    crate::chain::authorization::fallback_warning(flags).iter().for_each(|warning| report.warning(warning));
+    assembly::chain::authorization::fallback_warning(flags).iter().for_each(|warning| report.warning(warning));
     for flag in &config.without_effect {
         report.warning(format!("--{flag} has no effect in this server"));
     }
@@ -76,7 +76,7 @@ fn run(given: &Parsed) -> Result<()> {
         report
     });
     let report = runtime.block_on(read)?;
-    crate::instance::end_runtime(runtime);
+    assembly::instance::end_runtime(runtime);
 
     let verdict = match (is_etcd, report.errors(), report.objects) {
         (false, ..) | (true, 0, 0) => "",

@@ -1,9 +1,9 @@
 //! The `completion` subcommand: shell completion scripts, generated from the tables of commands and flags.
 
 use anyhow::{Result, bail};
+use configuration::flags::{FLAGS, Flag, Parsed, ValueKind};
 
 use super::{COMMANDS, Command, print};
-use crate::flags::{FLAGS, Flag, Parsed, ValueKind};
 
 pub(super) const COMMAND: Command = Command {
     name: "completion",

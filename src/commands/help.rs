@@ -1,7 +1,11 @@
 //! The `--help` output of the server and of each subcommand.
 
+use configuration::{
+    flags,
+    flags::{width, wrap},
+};
+
 use super::{COMMANDS, Command, is_validate};
-use crate::flags::{self, width, wrap};
 
 /// One line about the program.
 pub(super) const SUMMARY: &str = "Kubernetes API server";

@@ -7,16 +7,17 @@ use apimachinery::{
     config::redact_urls,
     meta::{TimeForm, Timestamp},
 };
-use x509::{Purpose, Roots, pem::Pem};
-
-use super::Command;
-use crate::{
+use configuration::{
     config::Config,
     flags::{Flag, Parsed, ValueKind},
     pem_files::PemFiles,
-    pki::{Cluster, Pki, User},
-    plain_io_error, record,
+    record,
 };
+use generic_server::config_files::plain_io_error;
+use pki::{Cluster, Pki, User};
+use x509::{Purpose, Roots, pem::Pem};
+
+use super::Command;
 
 pub(super) const COMMAND: Command = Command {
     name: "kubeconfig",
@@ -142,7 +143,7 @@ fn cluster(flags: &Parsed, config: &Config, pki: &Pki) -> Result<Cluster> {
         cluster = Cluster { server: cluster.server, ..recorded };
     }
     if !serving.external_hostname.is_empty() || serving.advertise_address.is_some() {
-        cluster.server = format!("https://{}", crate::chain::identity::public_address(config, address));
+        cluster.server = format!("https://{}", assembly::chain::identity::public_address(config, address));
     }
     ensure!(
         !cluster.authorities.is_empty(),

@@ -12,14 +12,14 @@ mod verify;
 use std::{io::Write as _, path::Path};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-
-use self::clusters::Clusters;
-use super::Command;
-use crate::{
+use configuration::{
     config::Config,
     flags::{Flag, Parsed, ValueKind},
     record,
 };
+
+use self::clusters::Clusters;
+use super::Command;
 
 pub(super) const COMMAND: Command = Command {
     name: "migrate",
@@ -50,7 +50,7 @@ fn run(flags: &Parsed) -> Result<()> {
         config.data_dir == Path::new(&flags.text("data-dir")),
         "--data-dir is required with --cert-dir, because its default differs between the two stores"
     );
-    crate::backup::refuse_interrupted_restore(&config.data_dir)?;
+    backup::refuse_interrupted_restore(&config.data_dir)?;
     crate::run::runtime()?.block_on(async {
         let clusters = Clusters::connect(&config, remote).await?;
         let (count, next) = match is_to_etcd {

@@ -20,14 +20,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use registry::features::Versions;
-
-use crate::{
-    VERSION, config,
-    flags::{self, AddedFlags, Flag, FlagError, Parsed, VARIABLE},
+use assembly::build_info;
+use configuration::{
+    VERSION, config, flags,
+    flags::{AddedFlags, Flag, FlagError, Parsed, VARIABLE},
     owner::Handover,
-    version,
 };
+use registry::features::Versions;
 
 /// A subcommand. Each also takes the server's flags, which tell it where the data, the store and the keys are.
 pub(crate) struct Command {
@@ -115,7 +114,7 @@ fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
         return print(&help::of_server());
     }
     match flags.text("version").as_str() {
-        "raw" => print(&format!("{}\n", version::build(VERSION, Versions::default()).raw())),
+        "raw" => print(&format!("{}\n", build_info::build(VERSION, Versions::default()).raw())),
         // Either unset or the version to report.
         text if text.is_empty() || text.starts_with('v') => serve(&flags),
         _ => print(&format!("Kubernetes {VERSION}\n")),

@@ -1,15 +1,15 @@
 //! The `reference` subcommand: the man page and docs/flags.md, generated from the tables of commands and flags.
 
 use anyhow::{Result, bail};
+use configuration::{
+    VERSION, flags,
+    flags::{Flag, Parsed, wrap},
+};
 
 use super::{
     COMMANDS, Command,
     help::{Block, DESCRIPTION, ENVIRONMENT, SUMMARY, blocks},
     print,
-};
-use crate::{
-    VERSION,
-    flags::{self, Flag, Parsed, wrap},
 };
 
 pub(super) const COMMAND: Command = Command {

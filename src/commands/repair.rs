@@ -10,19 +10,19 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use assembly::chain::stores::EMBEDDED;
+use backup::Existing;
+use configuration::{
+    flags::{Flag, Parsed, ValueKind},
+    owner::Owner,
+};
+use pki::DataDirLock;
 use storage::embedded::{self, Repaired};
 
 use super::{
     Command,
     backup::{say, summary},
     progress,
-};
-use crate::{
-    backup::{self, Existing},
-    chain::stores::EMBEDDED,
-    flags::{Flag, Parsed, ValueKind},
-    owner::Owner,
-    pki::DataDirLock,
 };
 
 pub(super) const COMMAND: Command = Command {

@@ -6,17 +6,17 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
+use backup::{Existing, Keys, Restored};
+use configuration::{
+    flags::{Flag, Parsed, ValueKind},
+    record::Record,
+};
 use generic_server::logging::escaped;
 
 use super::{
     Command,
     backup::{list_files, say, summary, warn},
     progress,
-};
-use crate::{
-    backup::{self, Existing, Keys, Restored},
-    flags::{Flag, Parsed, ValueKind},
-    record::Record,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(escaped(&line), line);
         let output = std::process::Command::new("bash").arg("-c").arg(format!(r"printf '%s\0' {line}")).output();
         let words = String::from_utf8(output.unwrap().stdout).unwrap();
-        let started = crate::flags::parse(words.split('\0').map(Into::into)).unwrap();
+        let started = configuration::flags::parse(words.split('\0').map(Into::into)).unwrap();
         assert_eq!(Path::new(&started.text("data-dir")), new);
         assert_eq!(started.arguments().skip(1).collect::<Vec<_>>(), old.arguments().collect::<Vec<_>>());
     }

@@ -14,10 +14,11 @@ use ::validate::{
     output::{self, Format, Progress, Report},
 };
 use anyhow::{Context as _, Result, anyhow};
+use assembly::{chain, instance};
+use configuration::{config::Config, flags::Parsed};
 
 pub(super) use self::settings::parse;
 use super::Command;
-use crate::{backup, chain, config::Config, flags::Parsed, instance};
 
 pub(super) const COMMAND: Command = Command {
     name: "validate",

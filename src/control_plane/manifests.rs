@@ -113,7 +113,8 @@ impl Manifests {
             let directory = Directory::read(path).map_err(|error| wanted.error(Some(path), error))?;
             return directory.files().try_for_each(|(file, content)| self.add_file(wanted, file, content));
         }
-        let content = std::fs::read(path).map_err(|error| wanted.error(Some(path), crate::plain_io_error(&error)))?;
+        let content = std::fs::read(path)
+            .map_err(|error| wanted.error(Some(path), generic_server::config_files::plain_io_error(&error)))?;
         self.add_file(wanted, path, &content)
     }
 
@@ -124,7 +125,7 @@ impl Manifests {
             let parsed = Untyped::parse(document.as_bytes())
                 .map_err(|error| wanted.error(Some(file), format!("the document at line {}: {error}", offset + 1)))?;
             let parsed = parsed.after_lines(offset);
-            crate::files::warn(file, parsed.warnings());
+            configuration::files::warn(file, parsed.warnings());
             self.add(wanted, Some(file), &parsed.document);
         }
         Ok(())

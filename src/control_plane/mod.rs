@@ -29,15 +29,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+#[doc(inline)]
+pub use assembly::chain::Refusal;
 pub use error::ControlPlaneError;
 use manifests::{Source, Wanted};
 use serde::Serialize;
 use thread::{Endpoint, ServerThread};
 use webhooks::WebhookOptions;
 pub use webhooks::WebhookServing;
-
-#[doc(inline)]
-pub use crate::chain::Refusal;
 
 /// A ready kube-apiserver in this process, on threads of its own, so it works under any runtime.
 ///

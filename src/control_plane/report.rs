@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use crate::chain::{Refusal, RefusalLog};
+use assembly::chain::{Refusal, RefusalLog};
 
 /// A server's refusals, which it prints when it is dropped.
 pub(super) struct Report {

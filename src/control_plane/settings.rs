@@ -2,16 +2,17 @@
 
 use std::{ffi::OsString, fs, io};
 
+use assembly::instance;
+use configuration::{
+    config::Config,
+    flags,
+    flags::{FLAGS, Parsed},
+    record::Record,
+};
 use rcgen::KeyPair;
 use tempfile::TempDir;
 
 use super::ControlPlaneError;
-use crate::{
-    config::Config,
-    flags::{self, FLAGS, Parsed},
-    instance,
-    record::Record,
-};
 
 /// The configuration of a control plane, and its data directory unless the flags name one.
 pub(super) struct Settings {
@@ -61,8 +62,8 @@ fn process_flag(flags: &Parsed) -> Option<&'static str> {
 fn temporary_directory() -> io::Result<TempDir> {
     let directory = tempfile::Builder::new().prefix("kube-apiserver-").tempdir()?;
     fs::set_permissions(directory.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
-    crate::pki::skip_syncs();
+    pki::skip_syncs();
     let (pki, key) = (directory.path().join("pki"), KeyPair::generate().map_err(io::Error::other)?);
-    crate::pki::store_service_account_key(&pki, &key).map_err(io::Error::other)?;
+    pki::store_service_account_key(&pki, &key).map_err(io::Error::other)?;
     Ok(directory)
 }

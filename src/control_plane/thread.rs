@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, thread, time::Duration};
 
 use admission::RestMapper;
+use assembly::{chain::Environment, instance, instance::Instance};
+use configuration::config::Config;
 use generic_server::transport::Lifecycle;
+use pki::Cluster;
 use server_local::Scope;
 use tokio::{runtime::Handle, sync::oneshot};
 use tokio_util::sync::CancellationToken;
@@ -15,12 +18,6 @@ use super::{
     report::Report,
     settings::Settings,
     webhooks::{WebhookOptions, WebhookServing},
-};
-use crate::{
-    chain::Environment,
-    config::Config,
-    instance::{self, Instance},
-    pki::Cluster,
 };
 
 /// A test's requests are few, and a process may hold many servers.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use pki::User;
+
 use super::{ControlPlane, ControlPlaneError, client::STOPPED};
-use crate::pki::User;
 
 /// How long certificates and tokens are valid, in seconds.
 const LIFETIME: u32 = 365 * 24 * 3600;

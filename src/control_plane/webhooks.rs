@@ -64,7 +64,7 @@ impl WebhookServing {
     pub(super) fn new(options: &WebhookOptions, data_dir: &Path) -> io::Result<Self> {
         let port = if options.port == 0 { reserve_port()? } else { options.port };
         let directory = data_dir.join("webhooks");
-        crate::pki::ensure_local_server(&directory).map_err(io::Error::other)?;
+        pki::ensure_local_server(&directory).map_err(io::Error::other)?;
         let read = |file: &str| fs::read_to_string(directory.join(file));
         let (certificate, key, authority) = (read("tls.crt")?, read("tls.key")?, read("ca.crt")?);
         Ok(WebhookServing { address: (Ipv4Addr::LOCALHOST, port).into(), directory, certificate, key, authority })

@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 14] = [
+const LAYERS: [&[&str]; 18] = [
     &["platform", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flags", "flowcontrol", "traces", "x509"],
@@ -23,6 +23,10 @@ const LAYERS: [&[&str]; 14] = [
     &["kube-core", "apiextensions", "aggregator", "samples"],
     &["controllers", "validate"],
     &["simulation"],
+    &["configuration"],
+    &["pki"],
+    &["backup"],
+    &["assembly"],
     &["kube-apiserver", "integration-tests", "linear"],
     &["bench", "operator-tests"],
 ];
@@ -31,15 +35,20 @@ fn layer_of(name: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&name))
 }
 
-#[test]
-fn crates_depend_only_downwards() {
+/// Returns the workspace's packages, as cargo describes them.
+fn packages() -> Vec<Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .output()
         .expect("cargo runs");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    for package in metadata["packages"].as_array().expect("packages") {
+    metadata["packages"].as_array().expect("packages").clone()
+}
+
+#[test]
+fn crates_depend_only_downwards() {
+    for package in packages() {
         let name = package["name"].as_str().expect("a name");
         let layer = layer_of(name).unwrap_or_else(|| panic!("{name} has no place in the order yet"));
         for dependency in package["dependencies"].as_array().expect("dependencies") {
@@ -54,12 +63,11 @@ fn crates_depend_only_downwards() {
 #[test]
 fn modules_form_layers() {
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    let manifest = fs::read_to_string(root.join("Cargo.toml")).expect("the workspace's manifest");
-    let members = manifest.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).expect("members").0;
-    for member in members.split(',').map(|name| name.trim().trim_matches('"')).filter(|name| !name.is_empty()) {
+    for package in packages() {
         // That package has only tests.
-        if member != "integration-tests/operator" {
-            assert_layered(&root.join(member).join("src"), "crate::");
+        if package["name"] != "operator-tests" {
+            let manifest = Path::new(package["manifest_path"].as_str().expect("a path"));
+            assert_layered(&manifest.with_file_name("src"), "crate::");
         }
     }
     assert_layered(&root.join("kube-core/src/groups"), "groups::");

@@ -9,11 +9,12 @@ use apimachinery::{
     schema::{self, builtin},
 };
 use auth::User;
+use configuration::config::Config;
 use registry::{Backing, Lister, Listers, resource::WriteContext};
 use storage::{Error, KeyValue, Range, embedded};
 
 use super::report::{Report, counted};
-use crate::{commands::progress::Progress, config::Config};
+use crate::commands::progress::Progress;
 
 /// The number of values in the first page, and the most in later ones.
 const PAGE: (usize, usize) = (16, 500);

@@ -3,7 +3,6 @@
 use std::fmt::{self, Display};
 
 use apimachinery::config::redact_urls;
-
 use generic_server::logging::escaped;
 
 /// The distinct errors and warnings, in the order in which they were found.

@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use assembly::{chain::Environment, instance};
+use configuration::config::Config;
 use outbound::egress::Egress;
 use storage::encrypt::Encryption;
 
 use super::report::Report;
-use crate::{chain::Environment, config::Config, instance};
 
 /// What reading the store needs.
 pub(super) struct Opened {

@@ -8,6 +8,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use assembly::{chain, chain::stores};
+use configuration::config::Config;
 use registry::{Backing, Placement};
 use storage::{
     Store,
@@ -15,7 +17,6 @@ use storage::{
 };
 
 use super::{objects, report::Report, start::Opened};
-use crate::{chain, chain::stores, config::Config};
 
 /// How long etcd may take to answer for the first time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

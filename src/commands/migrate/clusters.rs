@@ -3,14 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
+use assembly::chain::{remotes, stores};
+use configuration::{config, config::Config};
 use storage::{
     Exported, Store as _,
     etcd::{Etcd, EtcdOptions},
-};
-
-use crate::{
-    chain::{remotes, stores},
-    config::{self, Config},
 };
 
 /// How long etcd may take to answer for the first time.

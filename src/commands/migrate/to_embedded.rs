@@ -10,6 +10,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use assembly::chain::stores::{EMBEDDED, MIGRATED, MIGRATING};
+use configuration::owner::Owner;
+use pki::DataDirLock;
 use storage::{
     Exported, Range, Revision, Store as _,
     embedded::{Embedded, Import},
@@ -19,12 +22,7 @@ use super::{
     clusters::{Clusters, SERVER_LEASES},
     note, verify,
 };
-use crate::{
-    chain::stores::{EMBEDDED, MIGRATED, MIGRATING},
-    commands::progress::Progress,
-    owner::Owner,
-    pki::DataDirLock,
-};
+use crate::commands::progress::Progress;
 
 /// The time within which a running server, this one or the Go one, renews its leases: 10 seconds and some slack.
 const RENEWAL: Duration = Duration::from_secs(12);

@@ -6,8 +6,10 @@
 use std::{fs, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use assembly::chain::stores::{EMBEDDED, MIGRATED};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use pki::DataDirLock;
 use storage::{
     Error, Expect, Exported, Revision, Store as _,
     embedded::{self, Embedded},
@@ -18,11 +20,7 @@ use super::{
     clusters::{Cluster, Clusters, SERVER_LEASES},
     note, verify,
 };
-use crate::{
-    chain::stores::{EMBEDDED, MIGRATED},
-    commands::progress::Progress,
-    pki::DataDirLock,
-};
+use crate::commands::progress::Progress;
 
 /// The number of requests in flight, with objects and without.
 const WRITERS: usize = 32;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-
-use crate::{chain::stores::EMBEDDED, owner::Owner};
+use assembly::chain::stores::EMBEDDED;
+use configuration::owner::Owner;
 
 const PKI: &str = "pki";
 /// The directories that a server needs. Others hold forks, backups or replaced installations.

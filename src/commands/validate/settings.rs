@@ -4,17 +4,16 @@ use std::ffi::OsString;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use apimachinery::meta::names;
-use flags::Parser;
-use registry::features::{BINARY, Minor, OLDEST};
-use validate::engine::{self, Options};
-
-use crate::{
+use configuration::{
     config::Config,
     flags::{
         FLAGS, Flag, Parsed,
         ValueKind::{Bool, String as Text, StringArray, Strings},
     },
 };
+use flags::Parser;
+use registry::features::{BINARY, Minor, OLDEST};
+use validate::engine::{self, Options};
 
 #[rustfmt::skip]
 pub(super) const OWN: &[Flag] = &[

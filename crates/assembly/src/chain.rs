@@ -1,0 +1,87 @@
+//! The server chain: aggregator → kube-core → apiextensions → 404, built in reverse order.
+
+mod admission_chain;
+mod assembly;
+mod auditing;
+pub mod authorization;
+mod controllers;
+pub mod encryption;
+pub mod environment;
+mod front;
+mod health;
+pub(crate) mod identity;
+pub mod offline;
+mod pages;
+mod parts;
+mod refusals;
+pub mod remotes;
+mod servers;
+pub mod stores;
+mod uncached;
+
+use std::sync::Arc;
+
+use ::controllers::PipelineSlot;
+use anyhow::Result;
+pub use assembly::settings;
+use assembly::{Assembly, Storage};
+use configuration::config::Config;
+pub use environment::Environment;
+use generic_server::{
+    server::{Builder, PreparedServer},
+    transport::Lifecycle,
+};
+use outbound::egress::Egress;
+pub use parts::{Chain, build};
+use pki::Pki;
+pub use refusals::{Refusal, RefusalLog};
+use storage::encrypt::Encryption;
+
+/// The linked servers. Every configuration file has been read, and no task has written anything.
+pub(crate) struct Assembled<'a> {
+    assembly: Assembly<'a>,
+    storage: Storage,
+    front: Builder,
+    pipeline_slot: PipelineSlot,
+}
+
+/// Opens the store, and builds and links the servers.
+pub(crate) async fn assemble<'a>(
+    config: &'a Config,
+    pki: &'a Pki,
+    lifecycle: &'a Lifecycle,
+    environment: &'a Environment,
+) -> Result<Assembled<'a>> {
+    let assembly = Assembly::new(config, pki, lifecycle, environment)?;
+    let storage = assembly.storage().await?;
+    let access = assembly.access(&storage)?;
+
+    let extensions = assembly.apiextensions(&storage, &access);
+    let (core, token_keys) = assembly.kube_core(&storage, &access, extensions.server.clone()).await?;
+    let aggregator = assembly.aggregator(&storage, &access, core.server.clone())?;
+    let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys)?;
+
+    let front = assembly
+        .front(aggregator.builder, &core.registries, &storage, access)?
+        .authentication(assembly.authentication(core.tokens))
+        .storage(storage.opened())
+        .caches(storage.caches([&extensions.definitions, &aggregator.registry]))
+        .tasks([core.tasks, extensions.tasks, aggregator.tasks, controllers].into_iter().flatten());
+    Ok(Assembled { assembly, storage, front, pipeline_slot })
+}
+
+impl Assembled<'_> {
+    /// Binds the port, and starts the background tasks.
+    pub async fn prepare(self) -> Result<PreparedServer> {
+        let Assembled { mut assembly, storage, front, pipeline_slot } = self;
+        let server = front.listener(assembly.listener()?).prepare().await?;
+        pipeline_slot.open(&server.pipeline);
+        assembly.connect(&server, &storage)?;
+        Ok(server)
+    }
+
+    /// Ends a dry run. Returns what it takes to reach the real store and to decrypt its values.
+    pub(crate) fn into_store_access(self) -> (Egress, Option<Arc<Encryption>>) {
+        (self.assembly.egress, self.storage.backing.encryption)
+    }
+}

@@ -1,0 +1,209 @@
+//! What the three servers are built from: the storage, and the components that decide about access.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use admission::{Manifests, Policies, RestMapper};
+use anyhow::{Context as _, Result};
+use apimachinery::{Str, meta::ip};
+use arc_swap::ArcSwap;
+use auth::Authorizer;
+use configuration::config::Config;
+use generic_server::{
+    flow_control::FlowControl,
+    metrics::Metrics,
+    table::ResourceTable,
+    transport::{BindOptions, Lifecycle, Listener},
+};
+use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
+use outbound::{Resolver, egress::Egress};
+use pki::Pki;
+use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission};
+use storage::cache::Cache;
+
+use super::{Environment, admission_chain, authorization, encryption, identity, remotes, stores, uncached};
+
+/// The three servers' resource tables, created before the servers and updated at runtime.
+#[derive(Default)]
+pub(crate) struct ServerTables {
+    pub(super) aggregator: Arc<ArcSwap<ResourceTable>>,
+    pub(super) core: Arc<ArcSwap<ResourceTable>>,
+    pub(super) custom: Arc<ArcSwap<ResourceTable>>,
+}
+
+impl ServerTables {
+    /// Returns the tables in chain order.
+    pub fn all(&self) -> Vec<Arc<ArcSwap<ResourceTable>>> {
+        vec![self.aggregator.clone(), self.core.clone(), self.custom.clone()]
+    }
+
+    /// Frees a stopped server. Its rows refer back to their tables through admission, so nothing else would.
+    pub fn clear(&self) {
+        self.all().iter().for_each(|table| table.store(Arc::default()));
+    }
+}
+
+/// The dependencies that every phase of the startup shares.
+pub(super) struct Assembly<'a> {
+    pub(super) config: &'a Config,
+    pub(super) pki: &'a Pki,
+    pub(super) lifecycle: &'a Lifecycle,
+    /// The address that the server will listen on.
+    pub(super) address: SocketAddr,
+    /// The port, if it was passed in or the kernel picks it.
+    bound: Option<Listener>,
+    pub(super) host: Str,
+    /// This server's identity in leases and metrics.
+    pub(super) server: String,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) egress: Egress,
+    pub(super) authorities: identity::Authorities,
+    pub(super) tables: &'a ServerTables,
+    pub(super) environment: &'a Environment,
+}
+
+/// The stores, and everything that only reads them.
+pub(super) struct Storage {
+    pub(super) stores: stores::Stores,
+    pub(super) backing: Backing,
+    pub(super) listers: Listers,
+    pub(super) resolver: Arc<Resolver>,
+}
+
+impl Storage {
+    pub(super) fn opened(&self) -> generic_server::Storage {
+        generic_server::Storage::Open { backing: Box::new(self.backing.clone()), overrides: self.stores.others() }
+    }
+
+    /// Returns the caches of the built-in groups, and of these resources of the other servers.
+    pub(super) fn caches(&self, others: [&Arc<Registry>; 2]) -> Vec<Arc<Cache>> {
+        let listers = self.listers.values().chain(others.map(|registry| registry.lister()));
+        listers.map(|lister| lister.cache().clone()).collect()
+    }
+}
+
+/// Everything that decides whether a request may proceed.
+pub(super) struct Access {
+    pub(super) authorizer: Arc<dyn Authorizer>,
+    pub(super) admission: Arc<dyn Admission>,
+    pub(super) flow_control: Option<Arc<FlowControl>>,
+}
+
+impl<'a> Assembly<'a> {
+    pub(super) fn new(
+        config: &'a Config,
+        pki: &'a Pki,
+        lifecycle: &'a Lifecycle,
+        environment: &'a Environment,
+    ) -> Result<Self> {
+        environment.step(backup::refuse_interrupted_restore(&config.data_dir))?;
+        let bind = &config.serving.bind;
+        let bound = match &environment.socket {
+            Some(socket) => Some(socket.try_clone().and_then(Listener::from_std).context("LISTEN_FDS")?),
+            // The servers publish their port, so one that the kernel picks has to be bound first.
+            None => (bind.port == 0 && !environment.is_dry_run()).then(|| listen(bind)).transpose()?,
+        };
+        let address = bound.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
+        if config.features.is_on("NativeHistograms") {
+            histograms::enable_native();
+        }
+        kube_core::capabilities::allow_privileged(config.allow_privileged);
+        generic_server::handlers::set_uncached(uncached::resources(config));
+        let metrics = Metrics::new();
+        config.features.describe(metrics.registry());
+        let host = Str::from(configuration::host::name());
+        let server = kube_core::server_name(&host);
+        let egress = environment.step(remotes::egress(config, metrics.registry()))?.unwrap_or_default();
+        let authorities = identity::authorities(config, pki, lifecycle.stopped_listening(), environment)?;
+        Ok(Assembly {
+            config,
+            pki,
+            lifecycle,
+            address,
+            bound,
+            host,
+            server,
+            metrics,
+            egress,
+            authorities,
+            tables: &environment.tables,
+            environment,
+        })
+    }
+
+    /// Binds the port, unless that is done.
+    pub(super) fn listener(&mut self) -> Result<Listener> {
+        self.bound.take().map_or_else(|| listen(&self.config.serving.bind), Ok)
+    }
+
+    pub(super) async fn storage(&self) -> Result<Storage> {
+        let Assembly { config, egress, server, metrics, lifecycle, environment, .. } = self;
+        let stores = if environment.is_dry_run() {
+            environment.step(stores::preflight(config))?;
+            stores::Stores::in_memory()
+        } else {
+            stores::open(config, egress, environment.is_disposable).await?
+        };
+        let encryption = encryption::open(config, (server, metrics.registry()), lifecycle.stopped_listening()).await;
+        let backing = Backing {
+            store: stores.main.clone(),
+            encryption: environment.step(encryption)?.flatten(),
+            root: config.storage.prefix.as_str().into(),
+            settings: settings(config, stores.placement.clone()),
+        };
+        let family =
+            config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));
+        let listers = Listers::start(&kube_core::resources_for(&backing.settings, family), &backing);
+        let resolver = listers.services(config.proxying.route_to_endpoints, egress.clone());
+        Ok(Storage { stores, backing, listers, resolver })
+    }
+
+    pub(super) fn access(&self, Storage { listers, backing, resolver, .. }: &Storage) -> Result<Access> {
+        let Assembly { config, server, metrics, tables, environment, .. } = self;
+        let (registry, stop) = (metrics.registry(), self.lifecycle.stopped_listening());
+        let rbac = Arc::new(Rbac::new(listers));
+        let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
+        let authorizer = authorization::authorizer(self, &rbac, &nodes);
+        let authorizer = environment.step(authorizer)?.unwrap_or_else(|| rbac.clone());
+        let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
+        let policies = if environment.collector.is_some() { policies.offline() } else { policies };
+        policies.register(registry);
+        let configs = config.admission.configs.clone();
+        let manifests = Manifests::new(configs, kube_core::resources(), registry, server, stop.clone());
+        let admission = admission_chain::chain(self, listers, (&policies, &manifests), (rbac, &authorizer))?;
+        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics) })
+    }
+}
+
+fn listen(bind: &BindOptions) -> Result<Listener> {
+    Listener::bind(bind).map_err(|error| {
+        anyhow::anyhow!(
+            "cannot listen on {}:{}: {}",
+            bind.address,
+            bind.port,
+            generic_server::config_files::plain_io_error(&error)
+        )
+    })
+}
+
+/// Builds flow control. Priority levels share the seats of both in-flight limits.
+fn flow_control(config: &Config, metrics: &Metrics) -> Option<Arc<FlowControl>> {
+    let requests = &config.requests;
+    let total = requests.max_reads.saturating_add(requests.max_writes);
+    let levels = || flowcontrol::Levels::new(total, flowcontrol::Metrics::new(metrics.registry()));
+    requests.priority_and_fairness.then(|| Arc::new(FlowControl::new(levels())))
+}
+
+/// Builds the settings shared by all stored resources from the flags.
+pub fn settings(config: &Config, placement: Placement) -> RegistrySettings {
+    RegistrySettings {
+        event_ttl: config.storage.event_ttl,
+        min_watch_timeout: config.requests.min_watch_timeout,
+        apis: config.apis.clone(),
+        collects_garbage: config.collects_garbage,
+        features: config.features.features(),
+        versions: config.versions,
+        placement,
+        deletes_unreadable: config.features.is_on("AllowUnsafeMalformedObjectDeletion"),
+        delete_collection_workers: usize::try_from(config.requests.delete_collection_workers).unwrap_or(usize::MAX),
+    }
+}

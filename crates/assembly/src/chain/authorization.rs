@@ -1,0 +1,82 @@
+//! Builds the authorizers from the configuration.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context as _, Result};
+use auth::{
+    Authorizer,
+    reload::{Followed, ReloadError, ReloadMetrics},
+};
+use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
+use configuration::{files, flags::Parsed};
+use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
+use outbound::egress::Network;
+use tokio_util::sync::CancellationToken;
+
+use super::assembly::Assembly;
+
+/// Returns the warning for a command line that chooses no authorizer.
+pub fn fallback_warning(flags: &Parsed) -> Option<&'static str> {
+    (!flags.is_given("authorization-mode") && flags.text("authorization-config").is_empty()).then_some(
+        "AUTHORIZATION IS OFF: --authorization-mode is not set and defaults to AlwaysAllow, so every authenticated \
+         user and service account can do anything. Start with --authorization-mode=Node,RBAC, or pass \
+         --authorization-mode=AlwaysAllow if this is intended",
+    )
+}
+
+/// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
+/// reloaded on change until the server stops.
+pub(super) fn authorizer(
+    Assembly { config, server, egress, metrics, lifecycle, environment, .. }: &Assembly<'_>,
+    rbac: &Arc<Rbac>,
+    nodes: &Arc<NodeAuthorizer>,
+) -> Result<Arc<dyn Authorizer>> {
+    let (authorization, registry, cancel) = (&config.authorization, metrics.registry(), lifecycle.stopped_listening());
+    let policies = |path| environment.step(abac(path).context("--authorization-policy-file"));
+    let authorizers = Authorizers {
+        node: nodes.clone(),
+        rbac: rbac.clone(),
+        abac: authorization.policies.as_deref().map(policies).transpose()?.map(Option::unwrap_or_default),
+        dial: egress.to(Network::ControlPlane).cloned(),
+        metrics: AuthorizerMetrics::new(registry),
+    };
+    let flag = if authorization.file.is_some() { "authorization-config" } else { "authorization-webhook-config-file" };
+    let invalid = |why: AuthorizersError| anyhow::anyhow!("--{flag}: invalid authorization config: {why}");
+    let Some((path, content)) = &authorization.file else {
+        return Ok(Arc::new(authorizers.build(&authorization.authorizers).map_err(invalid)?));
+    };
+    let reloadable = ReloadableAuthorizer::new(authorizers, &authorization.authorizers, authorization.selectors);
+    let reloadable = Arc::new(reloadable.map_err(invalid)?);
+    let metrics = ReloadMetrics::new(registry, "authorization_config_controller", server, content);
+    let followed = Followed::new("authorization configuration", path.clone(), content.clone());
+    tokio::spawn(follow((followed, path.clone()), reloadable.clone(), metrics, cancel.clone()));
+    Ok(reloadable)
+}
+
+async fn follow(
+    (followed, path): (Followed, PathBuf),
+    authorizer: Arc<ReloadableAuthorizer>,
+    metrics: ReloadMetrics,
+    cancel: CancellationToken,
+) {
+    let replace = |content: Vec<u8>| {
+        files::warn_of_skipped(&path, &content);
+        let authorizer = authorizer.clone();
+        async move {
+            // Reloading reads other files, so it can block.
+            let replaced = tokio::task::spawn_blocking(move || authorizer.replace(&content)).await;
+            let replaced = replaced.map_err(|error| error.to_string());
+            replaced.and_then(|replaced| replaced.map_err(|why| why.to_string())).map_err(ReloadError::Invalid)
+        }
+    };
+    followed.follow(Some(metrics), cancel, replace).await;
+}
+
+fn abac(path: &Path) -> Result<Arc<Abac>> {
+    let text = files::read(path).map_err(anyhow::Error::msg)?;
+    let policies = Abac::parse(&path.display().to_string(), &text);
+    policies.map(Arc::new).map_err(|why| anyhow::anyhow!("invalid authorization config: {why}"))
+}

@@ -1,0 +1,83 @@
+//! Sets up the in-process controllers (`--controllers` and `--simulate-nodes`).
+
+use std::sync::{Arc, OnceLock};
+
+use anyhow::Result;
+use apimachinery::Str;
+use arc_swap::ArcSwap;
+use configuration::config::Config;
+use controllers::{
+    Authorities, AuthorityFiles, ControllerOptions, PipelineSlot,
+    framework::{Backlog, Framework},
+};
+use generic_server::{table::ResourceTable, tasks::Task};
+use kube_core::service_accounts::KeySource;
+use pki::Pki;
+use registry::{Lister, Listers};
+
+/// Builds the controller tasks and the slot they send requests through, which is filled once the pipeline is built.
+pub(super) fn controllers(
+    config: &Config,
+    pki: &Pki,
+    (listers, definitions, tables): (&Listers, &Arc<Lister>, Vec<Arc<ArcSwap<ResourceTable>>>),
+    token_keys: KeySource,
+    (metrics, backlog): (&prometheus::Registry, &OnceLock<Backlog>),
+) -> Result<(Vec<Task>, PipelineSlot)> {
+    let pipeline_slot = PipelineSlot::default();
+    let settings = &config.controllers;
+    let simulated_nodes = config.flags.get("simulate-nodes").and_then(|count| count.parse().ok()).unwrap_or(0);
+    if settings.selection.is_empty() && simulated_nodes == 0 {
+        return Ok((Vec::new(), pipeline_slot));
+    }
+    let root_ca = pki.root_ca().follow()?;
+    let authorities = authorities(config, pki)?;
+    let options = ControllerOptions {
+        selection: &settings.selection,
+        pipeline_slot: pipeline_slot.clone(),
+        tables,
+        listers: listers.clone(),
+        definitions: definitions.clone(),
+        metrics,
+        single: config.storage.etcd.is_none(),
+        identity: identity(configuration::host::name()),
+        root_ca: root_ca.borrow().clone(),
+        authorities,
+    };
+    let framework = Framework::new(options, Some(&token_keys), &root_ca);
+    backlog.get_or_init(|| framework.backlog());
+    let (tasks, leadership) = framework.selected().unzip();
+    let mut tasks = tasks.unwrap_or_default();
+    match simulated_nodes {
+        0 => tasks.extend(leadership.map(|leadership| simulation::hint(&framework, &leadership))),
+        count => tasks.extend(simulation::tasks(&framework, count)),
+    }
+    Ok((tasks, pipeline_slot))
+}
+
+/// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client
+/// CA. A CA that cannot sign fails startup.
+fn authorities(config: &Config, pki: &Pki) -> Result<Authorities> {
+    let settings = &config.controllers;
+    if !settings.selection.has("certificatesigningrequest-signing-controller") {
+        return Ok(Authorities::default());
+    }
+    let authorities = match (&settings.authorities, &pki.signer) {
+        (Some(authorities), _) => authorities.clone(),
+        (None, Some(own)) => {
+            let files = AuthorityFiles { certificate: own.certificate.clone(), key: own.key.clone() };
+            Authorities::one(files, settings.signing_duration)
+        }
+        (None, None) => {
+            tracing::info!("CertificateSigningRequests are not signed; set --cluster-signing-cert-file to sign them");
+            Authorities::default()
+        }
+    };
+    authorities.check()?;
+    Ok(authorities)
+}
+
+/// Returns a lease holder identity: the hostname plus a suffix unique to this process.
+fn identity(host: &str) -> Str {
+    let start = apimachinery::meta::Timestamp::now();
+    format!("{host}_{}_{}{:09}", std::process::id(), start.seconds(), start.nanos()).into()
+}

@@ -1,0 +1,108 @@
+//! Sets up outbound connections: egress proxies, kubelets, peer API servers, and aggregated servers.
+
+use std::{net::SocketAddr, path::Path, sync::Arc};
+
+use anyhow::{Context as _, Result};
+use apimachinery::Str;
+use auth::User;
+use configuration::config::{Config, egress_ca_files};
+use generic_server::{pipeline::Pipeline, transport::CertificateFiles};
+use outbound::egress::{Egress, EgressMetrics, Network};
+use pki::Pki;
+use registry::Listers;
+use x509::pem::{Bundle, Pem};
+
+use super::identity::read;
+
+/// Builds the proxy selection for outbound connections, from the environment and the configuration. It must precede
+/// every client.
+pub fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress> {
+    outbound::read_environment();
+    let Some(selections) = &config.egress else { return Ok(Egress::default()) };
+    let configuration = config.flags.get("egress-selector-config-file").map(Path::new);
+    let ca_files = configuration.and_then(egress_ca_files).unwrap_or_default();
+    Egress::with_ca_files(selections, &ca_files, &EgressMetrics::registered(metrics))
+        .context("--egress-selector-config-file")
+}
+
+/// Serves the calls to webhooks at the service `default/kubernetes` in this process, as the server's own user.
+pub(crate) fn open_loopback(egress: &Egress, pipeline: &Arc<Pipeline>) {
+    let (pipeline, user) = (Arc::downgrade(pipeline), Arc::new(User::loopback()));
+    egress.set_loopback(move |request| Some(pipeline.upgrade()?.handle_as(user.clone(), request)));
+}
+
+/// Builds the kubelet connection settings.
+pub(crate) fn kubelets(
+    config: &Config,
+    pki: &Pki,
+    egress: &Egress,
+    metrics: &prometheus::Registry,
+) -> Result<kube_core::subresources::connect::KubeletSettings> {
+    Ok(kube_core::subresources::connect::KubeletSettings {
+        identity: reloading_identity(&pki.kubelet_client)?,
+        dial: egress.to(Network::Cluster).cloned(),
+        authorities: config.kubelet.ca.as_deref().map(authorities).transpose()?,
+        address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
+        default_port: config.kubelet.port,
+        streams_need_create: config.features.is_on("AuthorizePodWebsocketUpgradeCreatePermission"),
+        splits_logs: config.features.is_on("PodLogsQuerySplitStreams"),
+        websockets: kube_core::subresources::connect::Websockets {
+            translates: config.features.is_on("TranslateStreamCloseWebsocketRequests"),
+            tunnels: config.features.is_on("PortForwardWebsockets"),
+            extends: config.features.is_on("ExtendWebSocketsToKubelet"),
+        },
+        rate: config.kubelet.rate,
+        metrics: kube_core::subresources::connect::StreamMetrics::registered(metrics),
+    })
+}
+
+/// Returns the address at which other API servers reach this one, if peering is enabled.
+pub(crate) fn peer_address(config: &Config, port: u16) -> Option<SocketAddr> {
+    let public = || config.serving.public_address().map(|address| SocketAddr::new(address, port));
+    config.peers.advertised.or_else(public).filter(|_| config.peers.meets)
+}
+
+/// Builds the options for discovering peer API servers. The embedded store is never shared with peers.
+pub(crate) fn peers<'a>(
+    config: &Config,
+    listers: &Listers,
+    egress: &'a Egress,
+    (name, identity, port): (&str, &'a outbound::Identity, u16),
+    metrics: &'a prometheus::Registry,
+) -> Result<Option<aggregator::PeerOptions<'a>>> {
+    if !config.peers.meets || config.storage.etcd.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(aggregator::PeerOptions {
+        name: name.to_owned(),
+        address: peer_address(config, port),
+        leases: listers.of("coordination.k8s.io", "leases").clone(),
+        authorities: config.peers.authorities.as_deref().map(authorities).transpose()?,
+        identity,
+        dial: egress.to(Network::ControlPlane),
+        metrics,
+    }))
+}
+
+/// Loads the client certificate presented to aggregated servers.
+pub(crate) fn proxy_client(pki: &Pki) -> Result<outbound::Identity> {
+    reloading_identity(&pki.proxy_client)
+}
+
+/// Reads a client certificate that is reloaded when its files change.
+fn reloading_identity(files: &CertificateFiles) -> Result<outbound::Identity> {
+    if files.certificate.as_os_str().is_empty() {
+        return Ok(outbound::Identity::default());
+    }
+    let (certificate, key) = (read(&files.certificate)?, read(&files.key)?);
+    let (_, leaf) = Pem::parse(&certificate).chain().with_context(|| files.certificate.display().to_string())?;
+    Pem::parse(&key).key_for(&leaf, &x509::provider()).with_context(|| files.key.display().to_string())?;
+    Ok(outbound::Identity { certificate, key, files: Some((files.certificate.clone(), files.key.clone())) })
+}
+
+/// Reads the CAs that other servers' certificates must come from.
+fn authorities(path: &Path) -> Result<Vec<u8>> {
+    let content = read(path)?;
+    Pem::parse(&content).authorities(Bundle::Servers).with_context(|| path.display().to_string())?;
+    Ok(content)
+}

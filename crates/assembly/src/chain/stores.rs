@@ -1,0 +1,123 @@
+//! Opens the stores: the embedded store or etcd, plus per-resource etcd overrides.
+
+#[cfg(feature = "etcd")]
+pub mod etcd;
+mod prefix;
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, ensure};
+use configuration::config::Config;
+use outbound::egress::Egress;
+pub use prefix::check_prefix;
+use registry::Placement;
+use storage::{
+    Memory, Store,
+    embedded::{self, Embedded, UnsyncedFiles},
+};
+
+/// The embedded store's directory in the data directory.
+pub const EMBEDDED: &str = "store";
+/// The directory that a migration fills, and then renames to [`EMBEDDED`].
+pub const MIGRATING: &str = "store.migrating";
+/// The file that marks the embedded store as migrated to etcd.
+pub const MIGRATED: &str = "MIGRATED";
+
+/// The open stores.
+pub(crate) struct Stores {
+    /// The default store.
+    pub main: Arc<dyn Store>,
+    /// The default store, if it is the embedded one.
+    pub embedded: Option<Arc<Embedded>>,
+    /// Per-resource stores and the storage encoding.
+    pub placement: Placement,
+    /// The distinct per-resource stores, in the order of the flag.
+    others: Vec<Arc<dyn Store>>,
+}
+
+/// Refuses an embedded store that a migration has not finished, and warns if the data directory suggests that the
+/// cluster is in the other store. Changes nothing.
+pub(crate) fn preflight(config: &Config) -> Result<()> {
+    let [dir, migrating, migrated] = [EMBEDDED, MIGRATING, MIGRATED].map(|name| config.data_dir.join(name));
+    if config.storage.etcd.is_some() {
+        if embedded::holds_store(&dir) && !migrated.exists() {
+            tracing::warn!(
+                "THE EMBEDDED STORE IN {} IS IGNORED because --etcd-servers is set: its objects are not served. To \
+                 copy them to etcd, stop this server and run `kube-apiserver migrate --to=etcd` with the same flags. \
+                 To serve them as they are, remove --etcd-servers. If they are obsolete, move that directory away",
+                dir.display()
+            );
+        }
+        return Ok(());
+    }
+    ensure!(
+        embedded::holds_store(&dir) || !migrating.exists(),
+        "{0} holds an unfinished migration; run `kube-apiserver migrate --to=embedded` again, or start with \
+         --etcd-servers to keep using etcd, or remove {0} to start with an empty store",
+        migrating.display()
+    );
+    if migrated.exists() {
+        tracing::warn!(
+            "THE EMBEDDED STORE IS STALE: the cluster was migrated to etcd, and later changes are not served. Set \
+             --etcd-servers, or bring the cluster back with `kube-apiserver migrate --to=embedded`. To keep using \
+             this store, remove {}",
+            migrated.display()
+        );
+    }
+    Ok(())
+}
+
+/// Opens or connects to the stores. An embedded store that `is_disposable` never waits for the disk.
+#[cfg_attr(not(feature = "etcd"), allow(unused_variables, reason = "only etcd is dialed"))]
+pub async fn open(config: &Config, egress: &Egress, is_disposable: bool) -> Result<Stores> {
+    preflight(config)?;
+    #[cfg(feature = "etcd")]
+    if let Some(remote) = &config.storage.etcd {
+        return etcd::open(config, egress, remote).await;
+    }
+    let (storage, dir) = (&config.storage, config.data_dir.join(EMBEDDED));
+    let mut options = embedded::EmbeddedOptions {
+        compaction_interval: storage.compaction_interval,
+        history: storage.history,
+        from_snapshot: storage.from_snapshot.clone(),
+        key_prefix: format!("{}/", storage.prefix.trim_end_matches('/')),
+        ..embedded::EmbeddedOptions::default()
+    };
+    if is_disposable {
+        options.files = Arc::new(UnsyncedFiles);
+    }
+    let store = match &storage.from_snapshot {
+        Some(snapshot) if !embedded::holds_store(&dir) => {
+            let why = || format!("--from-snapshot: cannot start from the snapshot {}", snapshot.display());
+            let store = Embedded::open(&dir, options).with_context(why)?;
+            tracing::info!(snapshot = %snapshot.display(), "restored store from snapshot");
+            store
+        }
+        _ => Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?,
+    };
+    store.tolerate_damage();
+    match check_prefix(&storage.prefix, &*store).await {
+        Ok(None) => {}
+        Ok(Some(warning)) => tracing::warn!("{warning}"),
+        Err(error) => {
+            store.close().await;
+            return Err(error);
+        }
+    }
+    if storage.encryption.is_some() {
+        store.scrub_forks();
+    }
+    Ok(Stores { main: store.clone(), embedded: Some(store), placement: Placement::default(), others: Vec::new() })
+}
+
+impl Stores {
+    /// Returns an empty store, for a dry run.
+    pub(super) fn in_memory() -> Self {
+        Stores { main: Memory::new(), embedded: None, placement: Placement::default(), others: Vec::new() }
+    }
+
+    /// Returns the distinct per-resource stores, in the order of the flag.
+    pub fn others(&self) -> Vec<Arc<dyn Store>> {
+        self.others.clone()
+    }
+}

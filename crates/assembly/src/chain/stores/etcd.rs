@@ -1,0 +1,84 @@
+//! Connects to etcd, and to the clusters of `--etcd-servers-overrides`.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result};
+use apimachinery::meta::GroupResource;
+use configuration::{config, config::Config};
+use outbound::egress::{Egress, Network};
+use registry::Placement;
+use storage::{
+    Store,
+    etcd::{Etcd, EtcdOptions},
+};
+
+use super::{MIGRATED, Stores};
+
+/// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Refuses an etcd that a migration has not finished, and warns of an empty one where a migration has.
+async fn check_etcd(config: &Config, etcd: &Etcd) -> Result<()> {
+    etcd.check_migration().await?;
+    let namespaces = format!("{}/namespaces/", config.storage.prefix);
+    if config.data_dir.join(MIGRATED).exists() && etcd.count(&namespaces).await.is_ok_and(|count| count == 0) {
+        tracing::warn!(
+            "ETCD IS EMPTY, although `kube-apiserver migrate --to=etcd` has copied this data directory's cluster to an \
+             etcd. Check --etcd-servers and --etcd-prefix"
+        );
+    }
+    Ok(())
+}
+
+pub(super) async fn open(config: &Config, egress: &Egress, remote: &config::Etcd) -> Result<Stores> {
+    let storage = &config.storage;
+    let main = connect(config, egress, remote, remote.servers.clone()).await.context("cannot reach etcd")?;
+    tokio::select! {
+        checked = check_etcd(config, &main) => checked?,
+        () = main.unreachable() => {}
+        () = tokio::time::sleep(CHECK_TIMEOUT) => {}
+    }
+    let mut others: HashMap<GroupResource, Arc<dyn Store>> = HashMap::new();
+    let mut known: HashMap<Vec<String>, Arc<dyn Store>> = HashMap::new();
+    let mut distinct = Vec::new();
+    for place in &storage.overrides {
+        let mut servers = place.servers.clone();
+        servers.sort_unstable();
+        let store = match known.get(&servers) {
+            Some(store) => store.clone(),
+            None => {
+                let why = || format!("cannot reach the etcd of {}/{}", place.group, place.resource);
+                let store: Arc<dyn Store> =
+                    connect(config, egress, remote, place.servers.clone()).await.with_context(why)?;
+                distinct.push(store.clone());
+                store
+            }
+        };
+        known.insert(servers, store.clone());
+        others.insert(GroupResource::new(place.group.as_str(), place.resource.as_str()), store);
+    }
+    Ok(Stores { main, embedded: None, placement: Placement { protobuf: storage.protobuf, others }, others: distinct })
+}
+
+async fn connect(config: &Config, egress: &Egress, remote: &config::Etcd, servers: Vec<String>) -> Result<Arc<Etcd>> {
+    Ok(Etcd::connect(options(config, egress, remote, servers)?).await?)
+}
+
+/// Returns the settings for one etcd cluster.
+pub fn options(config: &Config, egress: &Egress, remote: &config::Etcd, servers: Vec<String>) -> Result<EtcdOptions> {
+    let storage = &config.storage;
+    let options = EtcdOptions {
+        dial: outbound::etcd_dialer(egress.to(Network::Etcd), &servers)?,
+        servers,
+        ca: remote.ca.clone(),
+        identity: remote.certificate.as_ref().map(|files| (files.certificate.clone(), files.key.clone())),
+        prefix: storage.prefix.clone(),
+        // A request's own deadline comes first. This one is for the server's tasks.
+        timeout: config.requests.timeout.max(EtcdOptions::default().timeout),
+        compaction_interval: storage.compaction_interval,
+        lease_reuse: storage.lease_reuse,
+        health_timeout: storage.health_timeout.max(storage.ready_timeout),
+        traced: config.tracing.is_some(),
+    };
+    Ok(options)
+}

@@ -1,0 +1,175 @@
+//! One server, from its flags to its shutdown, whether it has a process to itself or not.
+
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result};
+use configuration::{config::Config, flags::Parsed, pem_files::PemFiles};
+use generic_server::{
+    ApiServer,
+    config_files::plain_io_error,
+    logging,
+    pages::DebugSocket,
+    transport::{Lifecycle, Tls},
+};
+use outbound::egress::Egress;
+use pki::{DataDirLock, Expiry, Pki, Renewal, is_unset};
+use storage::encrypt::Encryption;
+
+use crate::{
+    chain,
+    chain::{
+        Environment,
+        environment::{writable, writable_with_space},
+    },
+    idle::IdleExit,
+};
+
+/// Idle timeout for blocking threads. They take turns, so with tokio's ten seconds even a little work would keep the
+/// thirty startup threads alive.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
+
+/// The longest time that connections on a passed socket wait for readiness, which a damaged object prevents for good.
+/// Go's clients give up on a handshake after ten seconds.
+const READY_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Validates the flags, and logs their warnings after `start_logging`.
+pub fn configure(flags: &Parsed, start_logging: impl FnOnce(&Config)) -> Result<Config> {
+    let pem_files = PemFiles::check(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
+    let config = Config::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
+    start_logging(&config);
+    for flag in &config.without_effect {
+        tracing::warn!(flag, "this flag has no effect in this server; it can be removed");
+    }
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+    pem_files.warn();
+    Ok(config)
+}
+
+/// Prepares a runtime whose threads can decode the most deeply nested objects.
+pub fn runtime_builder() -> tokio::runtime::Builder {
+    apimachinery::json::allow_upstream_depth();
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).thread_stack_size(apimachinery::json::DEEP_STACK);
+    runtime
+}
+
+/// Ends the runtime of a command. It joins the threads, unless one is stuck, for example in a name lookup.
+///
+/// Detaching them at once would sometimes crash: glibc's `pthread_detach` reads the stack of a thread that may just have
+/// ended (glibc bug 19951), and stacks as large as ours are unmapped instead of cached.
+pub fn end_runtime(runtime: tokio::runtime::Runtime) {
+    runtime.shutdown_timeout(Duration::from_secs(2));
+}
+
+/// What a start takes from the machine before it builds the servers. A dry run lacks what it would have to create.
+struct Files {
+    lock: Option<DataDirLock>,
+    pki: Pki,
+    tls: Option<Arc<Tls>>,
+    socket: Option<DebugSocket>,
+}
+
+impl Files {
+    fn open(config: &Config, environment: &Environment) -> Result<Self> {
+        let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
+        let acquire =
+            || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
+        let probe = || writable_with_space(&store, true).context("--data-dir");
+        let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
+        environment.step(backup::refuse_interrupted_restore(data))?;
+        let pki = certificates(config, environment)?;
+        let load = || Tls::load(pki.tls.clone()).context("cannot load the TLS configuration");
+        let tls = environment.step((!is_unset(&pki.tls.default.certificate)).then(load).transpose())?.flatten();
+        let socket = config.debug_socket.as_deref().map(|path| debug_socket(path, environment)).transpose()?.flatten();
+        if let Some(dir) = config.flags.get("backup-dir").filter(|dir| !dir.is_empty()) {
+            environment.probe(|| writable_with_space(Path::new(dir), true).context("--backup-dir"))?;
+        }
+        Ok(Files { lock, pki, tls, socket })
+    }
+}
+
+/// Loads the certificates, and generates those that are missing.
+fn certificates(config: &Config, environment: &Environment) -> Result<Pki> {
+    if !environment.is_dry_run() {
+        return Ok(Pki::ensure(config)?);
+    }
+    let (pki, errors) = Pki::inspect(config);
+    for error in errors {
+        environment.step::<()>(Err(error.into()))?;
+    }
+    if is_unset(&pki.tls.default.certificate) {
+        environment.probe(|| writable(&config.data_dir.join("pki"), true).context("--data-dir"))?;
+        if let Some(dir) = &config.serving.certificate_dir {
+            environment.probe(|| writable(dir, true).context("--cert-dir"))?;
+        }
+    }
+    Ok(pki)
+}
+
+fn debug_socket(path: &Path, environment: &Environment) -> Result<Option<DebugSocket>> {
+    let failed = |error| anyhow::anyhow!("--debug-socket-path: {}: {}", path.display(), plain_io_error(&error));
+    let dir = path.parent().filter(|dir| !is_unset(dir)).unwrap_or(Path::new("."));
+    environment.effect(
+        || DebugSocket::bind(path, logging::set_verbosity).map_err(failed),
+        || dir.metadata().map_err(failed).and_then(|_| writable(dir, true).context("--debug-socket-path")),
+    )
+}
+
+/// Runs a start up to where it would bind the port, in the environment of a dry run. Returns what it takes to reach
+/// the store and to decrypt its values.
+pub async fn dry_run(config: &Config, environment: &Environment) -> Result<(Egress, Option<Arc<Encryption>>)> {
+    let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
+    let Files { pki, .. } = Files::open(config, environment)?;
+    Ok(chain::assemble(config, &pki, &lifecycle, environment).await?.into_store_access())
+}
+
+/// A running server.
+pub struct Instance {
+    pub server: ApiServer,
+    /// The administrator's kubeconfig, unless another CA issues client certificates.
+    pub kubeconfig: Option<PathBuf>,
+    lock: Option<DataDirLock>,
+}
+
+impl Instance {
+    /// Starts a server, and returns once it accepts connections.
+    pub async fn start(config: &Config, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
+        let Files { lock, pki, tls, socket } = Files::open(config, environment)?;
+        let tls = tls.expect("only a dry run goes without it");
+        let prepared = chain::assemble(config, &pki, lifecycle, environment).await?.prepare().await?;
+        let expiry = Box::new(Expiry::new(config, &pki));
+        prepared.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
+        let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());
+        let mut renewal = Renewal::new(config.clone(), pki, address);
+        let kubeconfig = renewal.write_kubeconfig()?;
+        if environment.socket.is_some() {
+            // The client that caused this start has no way to wait for /readyz first.
+            let ready = tokio::time::timeout(READY_TIMEOUT, prepared.tasks.wait_ready());
+            lifecycle.requested().run_until_cancelled(ready).await;
+        }
+        let backlog = environment.backlog.get().cloned().unwrap_or_default();
+        if let Some(exit) = prepared.stores.first().and_then(|store| IdleExit::new(config, lifecycle, store, backlog)) {
+            tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(exit.run(prepared.tasks.clone())));
+        }
+        let server = prepared.serve(tls, config.serving.connection.clone());
+        if let Some(socket) = socket {
+            tokio::spawn(socket.serve(lifecycle.stopped_listening().clone()));
+        }
+        tokio::spawn(renewal.run(lifecycle.requested().clone()));
+        Ok(Instance { server, kubeconfig, lock })
+    }
+
+    /// Waits until the server has stopped, and then unlocks its data directory.
+    pub async fn wait(self) -> Result<()> {
+        let stopped = self.server.wait().await;
+        drop(self.lock);
+        Ok(stopped?)
+    }
+}

@@ -1,0 +1,391 @@
+//! The keys and configuration files of a backup.
+//!
+//! A file may have changed since the server read it, and the store fits what the server read. So a running server keeps
+//! [`Sources`] from its start, and they remember the contents in use. For a stopped server they are new, and read the
+//! disk.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Result, ensure};
+use auth::reload::{Content as _, Directory};
+use configuration::record::{ENCRYPTION, Record};
+use serde::{Deserialize, Serialize};
+use x509::pem::Pem;
+
+use super::{
+    MIGRATED, PKI, cannot,
+    references::{self, Reference},
+};
+
+/// The directory for the files that flags name, in a backup and in a restored data directory.
+pub(super) const FLAG_FILES: &str = "flag-files";
+/// The limits on everything but the snapshot, which is held in memory: its bytes, and its number of files.
+const MAX_BYTES: usize = 64 << 20;
+pub(super) const MAX_FILES: usize = 1000;
+
+/// The flags whose files are read once, even if another flag names the same file and reloads it.
+const READ_ONCE: [&str; 4] =
+    ["kubelet-certificate-authority", "peer-ca-file", "service-account-key-file", "service-account-signing-key-file"];
+/// How the flags begin whose files are read at each use.
+const SIGNER: &str = "cluster-signing-";
+
+/// A file or directory in a backup that belongs to a flag.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct FlagFile {
+    pub flag: String,
+    /// Where it was.
+    pub path: PathBuf,
+    /// Its name in the archive, and in a restored data directory.
+    pub name: String,
+}
+
+/// What a manifest says of the files.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Listing {
+    /// The files that flags name.
+    pub files: Vec<FlagFile>,
+    /// The files and the directories that those refer to.
+    #[serde(default)]
+    pub(crate) referred: Vec<FlagFile>,
+    #[serde(default)]
+    pub directories: Vec<FlagFile>,
+    /// The files whose content in use was not the one on disk.
+    #[serde(default)]
+    pub changed: Vec<PathBuf>,
+    /// What a restored server may need and the backup lacks.
+    pub left_out: Vec<String>,
+}
+
+impl Listing {
+    /// Returns all files and directories.
+    pub fn all(&self) -> impl Iterator<Item = &FlagFile> {
+        self.files.iter().chain(&self.referred).chain(&self.directories)
+    }
+
+    /// Returns the name in the archive of a flag's file or directory.
+    pub(super) fn name_of(&self, flag: &str, path: &Path) -> Option<&str> {
+        self.all().find(|file| file.flag == flag && file.path == path).map(|file| file.name.as_str())
+    }
+}
+
+/// Everything that a backup holds beside the snapshot.
+#[derive(Default)]
+pub(super) struct Files {
+    pub(super) record: Record,
+    /// Contents by name in the archive.
+    pub(super) contents: BTreeMap<String, Vec<u8>>,
+    pub(super) listing: Listing,
+    /// Where the contents come from.
+    pub(super) origins: Vec<PathBuf>,
+}
+
+/// Where one server's files come from.
+pub(super) struct Sources {
+    record: Record,
+    data_dir: PathBuf,
+    /// The last usable content of `pki/`, by name in the archive.
+    pki: BTreeMap<String, Vec<u8>>,
+    /// The contents that no reload replaces, by flag and path.
+    fixed: BTreeMap<(&'static str, PathBuf), Vec<u8>>,
+    reloaded: reload::InUse,
+}
+
+impl Sources {
+    pub(super) fn new(record: Record, data_dir: &Path) -> Self {
+        let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
+        Sources { record, data_dir, pki: BTreeMap::new(), fixed: BTreeMap::new(), reloaded: reload::InUse::default() }
+    }
+
+    /// Sets the encryption configuration that a running server uses, which is empty if it has none.
+    pub(super) fn set_encryption(&mut self, content: Vec<u8>) {
+        self.record.encryption_hash = Some(reload::hash(&content));
+        self.fixed.extend(self.record.files().into_iter().find(|(flag, _)| *flag == ENCRYPTION).zip(Some(content)));
+    }
+
+    /// Returns the files in use, and remembers those that it reads for the first time. Blocks.
+    pub(super) fn collect(&mut self) -> Result<Files> {
+        let mut files = Files { record: self.record.clone(), ..Files::default() };
+        self.add_pki(&mut files)?;
+        let (named, reloaded) = (self.record.files(), self.reloaded.current());
+        self.refresh_signers(&named);
+        for (flag, path) in &named {
+            let added = self.add(&mut files, &reloaded, flag, path);
+            files.listing.files.extend(added);
+        }
+        for (flag, path) in named {
+            // Its issuer is published to pods.
+            let beside = Some(path.with_file_name("ca.crt")).filter(|ca| flag == "tls-cert-file" && ca.is_file());
+            let mut pending: Vec<_> = beside.into_iter().map(Reference::File).collect();
+            pending.extend(files.references(flag, &path));
+            while let Some(reference) = pending.pop() {
+                match reference {
+                    Reference::Directory(path) => files.add_manifests(flag, &path),
+                    Reference::File(path) => {
+                        if let Some(added) = self.add(&mut files, &reloaded, flag, &path) {
+                            files.listing.referred.push(added);
+                            pending.extend(files.references(flag, &path));
+                        }
+                    }
+                }
+            }
+        }
+        let left_out = &mut files.listing.left_out;
+        if !self.record.parsed().text("service-account-signing-endpoint").is_empty() {
+            left_out.push("the keys of the signer at --service-account-signing-endpoint".to_owned());
+        }
+        if self.data_dir.join(MIGRATED).exists() {
+            left_out.push("all changes since this store was migrated to etcd; back up etcd instead".to_owned());
+        }
+        files.listing.changed.sort();
+        files.listing.changed.dedup();
+        Ok(files)
+    }
+
+    /// Adds the generated keys. Renewed certificates count; a damaged one, or another service account key, does not.
+    fn add_pki(&mut self, files: &mut Files) -> Result<()> {
+        let dir = self.data_dir.join(PKI);
+        let mut read_all = || {
+            // Renewals hold this lock while they replace a key and its certificate.
+            let lock = fs::File::open(&dir).map_err(cannot("read", &dir))?;
+            lock.lock_shared().map_err(cannot("lock", &dir))?;
+            files.add_dir(&dir, PKI)
+        };
+        match read_all() {
+            Ok(()) => {}
+            Err(_) if self.pki.is_empty() && !dir.exists() => {
+                let what = format!("generated certificates and keys: {} does not exist", dir.display());
+                files.listing.left_out.push(what);
+            }
+            Err(error) if self.pki.is_empty() => return Err(error),
+            Err(error) => files.listing.left_out.push(format!("any renewed certificates: {error}")),
+        }
+        let is_usable = |all: &BTreeMap<String, Vec<u8>>, stem: &str| match self.pki.get(&format!("{stem}.key")) {
+            Some(_) => is_pair(all.get(&format!("{stem}.crt")), all.get(&format!("{stem}.key"))),
+            None => all.get(&format!("{stem}.crt")).is_some_and(|pem| Pem::parse(pem).chain().is_ok()),
+        };
+        let stays = |name: &str| {
+            let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+            stem == "pki/sa" || is_usable(&self.pki, stem) && !is_usable(&files.contents, stem)
+        };
+        let lost = self.pki.iter().filter(|(name, old)| files.contents.get(*name) != Some(old) && stays(name));
+        for (name, old) in lost.collect::<Vec<_>>() {
+            files.listing.changed.push(self.data_dir.join(name));
+            files.contents.insert(name.clone(), old.clone());
+        }
+        self.pki = files.contents.clone();
+        Ok(())
+    }
+
+    /// Takes each signing CA from the disk, if it is usable there.
+    fn refresh_signers(&mut self, named: &[(&'static str, PathBuf)]) {
+        for certificate in named.iter().filter(|(flag, _)| flag.starts_with(SIGNER) && flag.ends_with("-cert-file")) {
+            let key_flag = certificate.0.replace("-cert-file", "-key-file");
+            let Some(key) = named.iter().find(|(flag, _)| *flag == key_flag) else { continue };
+            let contents = [certificate, key].map(|(_, path)| read(path).ok());
+            if is_pair(contents[0].as_ref(), contents[1].as_ref()) {
+                self.fixed.extend([certificate.clone(), key.clone()].into_iter().zip(contents.into_iter().flatten()));
+            }
+        }
+    }
+
+    /// Adds the content in use of a flag's file, unless it is there already or cannot be included.
+    fn add(
+        &mut self,
+        files: &mut Files,
+        reloaded: &BTreeMap<PathBuf, Vec<u8>>,
+        flag: &'static str,
+        path: &Path,
+    ) -> Option<FlagFile> {
+        if files.listing.name_of(flag, path).is_some() {
+            return None;
+        }
+        let is_fixed = flag == ENCRYPTION || flag.starts_with(SIGNER) || READ_ONCE.contains(&flag);
+        let known = if is_fixed { self.fixed.get(&(flag, path.to_owned())) } else { reloaded.get(path) };
+        let content = match (known.cloned(), read(path)) {
+            (Some(known), on_disk) => {
+                if reload::is_rereadable(path) && on_disk.ok().as_ref() != Some(&known) {
+                    files.listing.changed.push(path.to_owned());
+                }
+                Ok(known)
+            }
+            (None, on_disk) => on_disk.inspect(|content| match is_fixed {
+                true => drop(self.fixed.insert((flag, path.to_owned()), content.clone())),
+                false => self.reloaded.track(path.to_owned(), content.clone()),
+            }),
+        };
+        let added = content.and_then(|content| {
+            // The restored server goes on renewing a generated file only where it was.
+            let generated = path.strip_prefix(&self.data_dir).ok().and_then(Path::to_str);
+            if let Some(name) = generated.filter(|name| self.pki.get(*name) == Some(&content)) {
+                return Ok(name.to_owned());
+            }
+            let name = files.free_name(&format!("{FLAG_FILES}/{flag}"), path);
+            files.insert(name.clone(), path, content).map(|()| name)
+        });
+        let name = added.map_err(|error| files.listing.left_out.push(format!("a file of --{flag}: {error}"))).ok()?;
+        Some(FlagFile { flag: flag.to_owned(), path: path.to_owned(), name })
+    }
+}
+
+impl Files {
+    /// Returns what a file that has been added refers to.
+    fn references(&self, flag: &str, path: &Path) -> Vec<Reference> {
+        let content = self.listing.name_of(flag, path).and_then(|name| self.contents.get(name));
+        content.map(|content| references::find(&self.record, flag, path, content)).unwrap_or_default()
+    }
+
+    /// Adds a directory, following links. Fails unless all of it can be read.
+    fn add_dir(&mut self, dir: &Path, name: &str) -> Result<()> {
+        for entry in fs::read_dir(dir).map_err(cannot("read", dir))? {
+            let entry = entry.map_err(cannot("read", dir))?;
+            let (path, name) = (entry.path(), format!("{name}/{}", entry.file_name().to_string_lossy()));
+            if name.ends_with(".new") {
+                continue;
+            }
+            if !is_safe_name(&name) {
+                let what = format!("{}: its name is too long or has unusual characters", path.display());
+                self.listing.left_out.push(what);
+            } else if path.is_dir() {
+                self.add_dir(&path, &name)?;
+            } else if path.is_file() {
+                self.insert(name, &path, read(&path)?)?;
+            } else {
+                self.listing.left_out.push(format!("{}: it is not a regular file", path.display()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a directory of admission manifests, as it is on disk.
+    fn add_manifests(&mut self, flag: &str, dir: &Path) {
+        if self.listing.name_of(flag, dir).is_some() {
+            return;
+        }
+        let name = format!("{FLAG_FILES}/{flag}/manifests-{}.d", self.listing.directories.len());
+        let added = Directory::read(dir).map_err(cannot("read", dir)).and_then(|found| {
+            found
+                .files()
+                .try_for_each(|(path, content)| self.insert(self.free_name(&name, path), path, content.to_vec()))
+        });
+        match added {
+            Ok(()) => self.listing.directories.push(FlagFile { flag: flag.to_owned(), path: dir.to_owned(), name }),
+            Err(error) => self.listing.left_out.push(format!("a directory of --{flag}: {error}")),
+        }
+    }
+
+    /// Returns an unused name for a file in a directory of the archive.
+    fn free_name(&self, dir: &str, path: &Path) -> String {
+        let base = path.file_name().unwrap_or_default().to_string_lossy();
+        let plain = |c: char| if c.is_ascii_alphanumeric() || ".-_".contains(c) { c } else { '_' };
+        let base: String = base.chars().map(plain).collect();
+        let base = &base[base.len().saturating_sub(64)..];
+        let (mut name, mut number) = (format!("{dir}/{base}"), 0);
+        while self.contents.contains_key(&name) {
+            number += 1;
+            name = format!("{dir}/{number}-{base}");
+        }
+        name
+    }
+
+    fn insert(&mut self, name: String, origin: &Path, content: Vec<u8>) -> Result<()> {
+        let bytes = content.len() + self.contents.values().map(Vec::len).sum::<usize>();
+        ensure!(
+            bytes <= MAX_BYTES && self.contents.len() < MAX_FILES,
+            "{} exceeds the limit of {MAX_FILES} files and {} MiB for keys and configuration",
+            origin.display(),
+            MAX_BYTES >> 20
+        );
+        self.contents.insert(name, content);
+        self.origins.push(origin.to_owned());
+        Ok(())
+    }
+}
+
+/// Reads a regular file, or one byte more of it than a backup can hold.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
+    // Opening a pipe would block.
+    ensure!(fs::metadata(path).map_err(cannot("read", path))?.is_file(), "{} is not a regular file", path.display());
+    let mut content = Vec::new();
+    let read = fs::File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut content));
+    read.map(|_| content).map_err(cannot("read", path))
+}
+
+/// Returns whether there is a certificate and its key.
+fn is_pair(certificate: Option<&Vec<u8>>, key: Option<&Vec<u8>>) -> bool {
+    let leaf = certificate.and_then(|pem| Pem::parse(pem).chain().ok());
+    leaf.zip(key).is_some_and(|((_, leaf), key)| Pem::parse(key).key_for(&leaf, &x509::provider()).is_ok())
+}
+
+/// Returns whether a name stays below the directory of keys or of flag files, and fits a tar header and a line of sums.
+pub(super) fn is_safe_name(name: &str) -> bool {
+    let is_plain = |part: &str| {
+        !["", ".", ".."].contains(&part) && part.len() <= 99 && !part.chars().any(|c| c.is_control() || c == '\\')
+    };
+    let Some((top, rest)) = name.split_once('/') else { return false };
+    [PKI, FLAG_FILES].contains(&top) && name.len() <= 150 && rest.split('/').all(is_plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use configuration::{flags, flags::FLAGS};
+
+    use super::*;
+
+    fn sources(dir: &Path, arguments: impl IntoIterator<Item = String>) -> Sources {
+        Sources::new(Record::of(&flags::parse(arguments.into_iter().map(Into::into)).unwrap()), dir)
+    }
+
+    #[test]
+    fn names_cannot_escape() {
+        assert!(["pki/ca.key", "pki/etcd/ca.key", "flag-files/a/b"].into_iter().all(is_safe_name));
+        for name in ["pki", "pki/", "/pki/a", "pki/../a", "pki//a", "../pki/a", "store/LOCK", "pki/a\nb"] {
+            assert!(!is_safe_name(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn unreadable_files_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = ["a/key", "b/key", "gone"].map(|name| dir.path().join(name));
+        for path in &paths[..2] {
+            fs::create_dir(path.parent().unwrap()).unwrap();
+            fs::write(path, path.to_str().unwrap()).unwrap();
+        }
+        let flags = paths.map(|path| format!("--service-account-key-file={}", path.display()));
+        let Files { listing, contents, .. } = sources(dir.path(), flags).collect().unwrap();
+        assert_eq!(listing.files.len(), 2);
+        assert!(listing.files.iter().all(|file| contents[&file.name] == file.path.to_str().unwrap().as_bytes()));
+        assert!(
+            listing.left_out.iter().any(|line| line.contains("--service-account-key-file") && line.contains("gone"))
+        );
+    }
+
+    #[test]
+    fn only_accepted_changes_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let named = FLAGS.iter().filter(|flag| flag.name.ends_with("file"));
+        let mut sources = sources(dir.path(), named.clone().map(|flag| format!("--{}={}", flag.name, path.display())));
+        let mut check = |reloaded: &str, is_changed: bool| {
+            let Files { listing, contents, .. } = sources.collect().unwrap();
+            assert_eq!((listing.files.len(), listing.changed.len()), (named.clone().count(), is_changed.into()));
+            for FlagFile { flag, name, .. } in &listing.files {
+                let is_fixed = flag.starts_with(SIGNER) || READ_ONCE.contains(&flag.as_str());
+                assert_eq!(contents[name], if is_fixed { "first" } else { reloaded }.as_bytes(), "{flag}");
+            }
+        };
+        fs::write(&path, "first").unwrap();
+        check("first", false);
+        fs::write(&path, "second").unwrap();
+        check("first", true);
+        reload::accepted([(&*path, &b"second"[..])]);
+        fs::remove_file(&path).unwrap();
+        check("second", true);
+    }
+}

@@ -1,0 +1,171 @@
+//! Backups of a whole installation: the embedded store, certificates and keys. docs/backup.md has the file format.
+//!
+//! One function, [`archive::write`], produces every backup. The server calls it for its [`schedule`], and for the
+//! `backup` subcommand through a [`socket`]. If the server is stopped, the subcommand calls it on a copy of the store.
+
+mod archive;
+mod create;
+mod files;
+mod objects;
+mod readable;
+mod references;
+mod restore;
+mod retention;
+mod schedule;
+mod socket;
+mod verify;
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use anyhow::{Result, anyhow};
+use configuration::{
+    config::{Backups, Config},
+    record,
+    record::Record,
+};
+pub use create::backup;
+use generic_server::transport::{Lifecycle, Usage};
+pub use objects::{is_snapshot, objects};
+use pki::Pki;
+pub use restore::{Existing, Restored, refuse_interrupted_restore, restore};
+use storage::{
+    embedded::{Embedded, Snapshot},
+    encrypt::Encryption,
+};
+use tokio_util::sync::CancellationToken;
+pub use verify::{Keys, Verified, verify};
+
+use self::files::{Files, Sources};
+
+/// Entries of the data directory.
+const STORE: &str = "store";
+const PKI: &str = "pki";
+/// The note that `migrate` leaves beside a store whose objects have moved to etcd.
+const MIGRATED: &str = "MIGRATED";
+
+/// Receives the current phase and the bytes processed since the last call. An error cancels the work.
+pub(crate) type Observer<'a> = &'a mut dyn FnMut(&'static str, u64) -> io::Result<()>;
+
+/// Records the server's command line for the subcommands. With the embedded store, it also answers the `backup`
+/// subcommand, and once `ready` is canceled runs the schedule. All of it ends when shutdown is requested.
+pub fn start(
+    (config, record): (&Config, Option<&Record>),
+    pki: &Pki,
+    (store, encryption): (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
+    registry: &prometheus::Registry,
+    (ready, lifecycle): (&CancellationToken, &Lifecycle),
+) -> Result<()> {
+    let (data_dir, stop) = (&config.data_dir, lifecycle.requested());
+    let record = record.cloned().unwrap_or_else(|| Record::of_config(config));
+    let record = record.with_encryption(&encryption.as_ref().map(|it| it.content()).unwrap_or_default());
+    // A server on etcd may have no directory, or ignore the store of another server in it.
+    if (store.is_some() || data_dir.join(PKI).is_dir() && !record::is_embedded(data_dir))
+        && let Err(error) = record.save(data_dir)
+    {
+        tracing::warn!(%error, "cannot record the flags in the data directory; pass them to each subcommand");
+    }
+    let Some(store) = store else { return Ok(()) };
+    let signs_tokens = config.authentication.service_accounts.signing_endpoint.is_empty();
+    let server = Arc::new(Server {
+        store,
+        encryption,
+        data_dir: data_dir.clone(),
+        sources: Mutex::new(Sources::new(record, data_dir)),
+        has_keys: CancellationToken::new(),
+        stop: stop.clone(),
+        usage: lifecycle.usage().clone(),
+    });
+    let generating = pki.service_account_signing_key.clone().filter(|key| signs_tokens && !key.exists());
+    // This makes the sources remember what the server has just read. A backup reports any error.
+    let _ = server.files();
+    tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().wait_for_key(generating)));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
+    if let Some(backups) = Backups::of(&config.flags) {
+        let schedule = schedule::Schedule::new(server, backups, registry)?;
+        tokio::spawn(stop.clone().run_until_cancelled_owned(schedule.run(ready.clone(), lifecycle.usage().hold())));
+    }
+    Ok(())
+}
+
+/// What a running server backs up.
+struct Server {
+    store: Arc<Embedded>,
+    encryption: Option<Arc<Encryption>>,
+    data_dir: PathBuf,
+    sources: Mutex<Sources>,
+    /// Canceled once the sources have the service account signing key, which a first start generates in the background.
+    has_keys: CancellationToken,
+    stop: CancellationToken,
+    /// A backup holds the server, so that `--idle-exit` does not cut it short.
+    usage: Usage,
+}
+
+impl Server {
+    async fn wait_for_key(self: Arc<Self>, generating: Option<PathBuf>) {
+        if let Some(key) = generating {
+            while !key.exists() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            let this = self.clone();
+            let _ = tokio::task::spawn_blocking(move || this.files()).await;
+        }
+        self.has_keys.cancel();
+    }
+
+    /// Takes a snapshot, once the keys that belong with it exist.
+    async fn snapshot(&self) -> Result<Snapshot> {
+        let generated = tokio::time::timeout(Duration::from_secs(20), self.has_keys.cancelled()).await;
+        generated.map_err(|_| anyhow!("the service account signing key is missing from {PKI}/"))?;
+        Ok(self.store.read_snapshot().await?)
+    }
+
+    /// Returns the files in use. After a snapshot, they have every key that it was written with. Blocks.
+    fn files(&self) -> Result<Files> {
+        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        sources.set_encryption(self.encryption.as_ref().map(|it| it.content()).unwrap_or_default());
+        sources.collect()
+    }
+
+    /// Returns an observer that cancels the work at shutdown.
+    fn observer(&self) -> impl FnMut(&'static str, u64) -> io::Result<()> {
+        move |_, _| if self.stop.is_cancelled() { Err(io::Error::other("the server is shutting down")) } else { Ok(()) }
+    }
+}
+
+/// Returns a function that describes the failure of an action on a path.
+fn cannot<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> anyhow::Error + Copy + 'a {
+    move |error| anyhow!("cannot {action} {}: {}", path.display(), generic_server::config_files::plain_io_error(&error))
+}
+
+/// Makes a directory's entries durable.
+fn sync_dir(dir: &Path) -> Result<()> {
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(cannot("sync", dir))
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Fails unless `bytes` more fit in a directory and leave a server on the same disk some space.
+fn check_space(dir: &Path, bytes: u64) -> Result<()> {
+    use storage::embedded::{FileSystem as _, LocalFiles};
+    let needed = bytes.saturating_add(16 << 20);
+    match LocalFiles.free(dir) {
+        Ok(free) if free < needed => Err(anyhow!(
+            "not enough disk space in {}: {} MiB are free and {} MiB are needed",
+            dir.display(),
+            free >> 20,
+            needed.div_ceil(1 << 20)
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The format of times in file names.
+const STAMP: &str = "%Y%m%dT%H%M%SZ";

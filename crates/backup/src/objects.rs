@@ -1,0 +1,69 @@
+//! Reads the objects of a backup or a bare snapshot, without a server and without writing anything.
+
+use std::{fs::File, ops::ControlFlow, os::unix::fs::FileExt as _, path::Path};
+
+use anyhow::{Result, bail, ensure};
+use apimachinery::{
+    Value,
+    codec::{cbor, json, protobuf},
+};
+use storage::{KeyValue, embedded, encrypt};
+
+use super::archive;
+
+/// The size of the objects that are read from one file, in bytes as they are stored.
+const MAX_BYTES: usize = 256 << 20;
+
+/// The resources that no manifest depends on, as their keys name them.
+const LEFT_OUT: [&str; 5] = ["/events/", "/ipaddresses/", "/masterleases/", "/peerserverleases/", "/ranges/"];
+
+/// Returns whether a path names a backup or a snapshot.
+pub fn is_snapshot(path: &Path) -> bool {
+    // To open a pipe would disturb its writer.
+    let Some(file) = path.is_file().then(|| File::open(path).ok()).flatten() else { return false };
+    let mut start = [0; 12];
+    let is_read = file.read_exact_at(&mut start, 0).is_ok();
+    is_read && (start.starts_with(b"redb\x1a") || start == *b"redb records") || archive::is_backup(&file)
+}
+
+/// Returns the objects whose keys begin with `prefix`, in the versions that they are stored in. Encrypted Secrets are
+/// left out. Errors speak of the file as "it".
+pub fn objects(path: &Path, prefix: &str) -> Result<Vec<Value>> {
+    let file = File::open(path)?;
+    let part = if archive::is_backup(&file) {
+        archive::read(file, None, &mut |_, _| Ok(()))?.snapshot
+    } else {
+        embedded::verify(path)?;
+        0..file.metadata()?.len()
+    };
+    let (mut objects, mut bytes, mut failure) = (Vec::new(), 0, Ok(()));
+    let mut add = |KeyValue { key, value, .. }: &KeyValue| {
+        let rest = key.strip_prefix(prefix.trim_end_matches('/')).filter(|rest| rest.starts_with('/'));
+        let Some(rest) = rest.filter(|rest| !LEFT_OUT.iter().any(|start| rest.starts_with(start))) else {
+            return Ok(());
+        };
+        bytes += value.len();
+        ensure!(bytes <= MAX_BYTES, "it has more than {} MiB of objects; give only those that matter", MAX_BYTES >> 20);
+        match decode(value) {
+            Some(object) if object.str_at(&["kind"]).is_some() => objects.push(object),
+            _ if rest.starts_with("/secrets/") || rest.starts_with("/deletedkinds/") => {}
+            _ if encrypt::unconfigured(value).is_some() => bail!("{key} is encrypted; give the output of kubectl get"),
+            _ => bail!("{key} cannot be decoded"),
+        }
+        Ok(())
+    };
+    embedded::scan_snapshot(path, part, &mut |stored| {
+        failure = add(stored);
+        if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    failure?;
+    ensure!(!objects.is_empty(), "it has no objects under {prefix}; check --etcd-prefix");
+    Ok(objects)
+}
+
+fn decode(stored: &[u8]) -> Option<Value> {
+    match stored.starts_with(protobuf::MAGIC) {
+        true => protobuf::decode(stored).ok(),
+        false => json::decode(stored).ok().or_else(|| cbor::decode(stored).ok()),
+    }
+}

@@ -1,0 +1,244 @@
+//! Restores a verified file into a data directory.
+//!
+//! The directory may be a mount point or a link, so it is never replaced itself. The new installation is built inside
+//! it, in [`STAGING`], and moved into place entry by entry. The old store leaves first and the new store arrives last.
+//! So whenever the process is killed, the directory has either a whole installation, or [`STAGING`] and no store,
+//! which [`refuse_interrupted_restore`] recognizes.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use configuration::{
+    owner::Owner,
+    record::{CERTIFICATE_FILES, RECORD, Record},
+};
+use jiff::Timestamp;
+use pki::DataDirLock;
+use storage::{
+    Store as _,
+    embedded::{self, Embedded, EmbeddedOptions},
+};
+
+use super::{
+    MIGRATED, Observer, PKI, STAMP, STORE, Verified,
+    archive::{self, Manifest},
+    cannot, check_space,
+    files::FLAG_FILES,
+    references, sync_dir,
+};
+
+const STAGING: &str = "restore.partial";
+/// The entries of a data directory that a bare snapshot replaces, and the further ones that a backup replaces.
+const STATE: [&str; 2] = [STORE, MIGRATED];
+const KEYS: [&str; 4] = [PKI, FLAG_FILES, RECORD, "admin.kubeconfig"];
+
+/// What to do with a data directory that is not empty.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Existing {
+    Refuse,
+    MoveAside,
+}
+
+/// The outcome of a restore.
+pub struct Restored {
+    /// The directory that holds what was replaced.
+    pub replaced: Option<PathBuf>,
+    /// The user ID that owns the restored files.
+    pub owner: u32,
+    /// The command line of the restored server, unless the file was a bare snapshot.
+    pub record: Option<Record>,
+}
+
+/// Fails if a restore has left the data directory without a store, where a server would begin an empty cluster.
+pub fn refuse_interrupted_restore(data_dir: &Path) -> Result<()> {
+    ensure!(
+        !is_interrupted(data_dir),
+        "a restore into {0} is running or was interrupted; run `kube-apiserver restore` again, or remove {0}/{STAGING} \
+         to start an empty cluster",
+        data_dir.display()
+    );
+    Ok(())
+}
+
+fn is_interrupted(data_dir: &Path) -> bool {
+    data_dir.join(STAGING).exists() && !embedded::holds_store(&data_dir.join(STORE))
+}
+
+/// Restores `file`, which has been verified. Changes nothing if it fails. Blocks.
+pub fn restore(
+    file: &Path,
+    verified: &Verified,
+    data_dir: &Path,
+    existing: Existing,
+    observe: Observer<'_>,
+) -> Result<Restored> {
+    let data_dir = &std::path::absolute(data_dir).context("--data-dir")?;
+    let missing: Vec<_> = data_dir.ancestors().take_while(|dir| dir.symlink_metadata().is_err()).collect();
+    let nearest = data_dir.ancestors().nth(missing.len()).unwrap_or(data_dir);
+    ensure!(nearest.is_dir(), "{} is not a directory", nearest.display());
+    let owner = Owner::of(data_dir);
+    let _lock = DataDirLock::acquire(data_dir)?;
+    if existing == Existing::Refuse && !is_interrupted(data_dir) {
+        refuse_used(data_dir)?;
+    }
+    let mut job = Job { file, verified, data_dir, moved: Vec::new(), aside: None };
+    let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
+    let restored = job.run(owner, &missing, observe);
+    let is_consistent = restored.is_ok() || (job.undo() && !was_interrupted);
+    // The next restore removes what remains.
+    let _ = fs::remove_dir_all(if is_consistent { staging } else { staging.join("new") });
+    if restored.is_err() {
+        for dir in missing {
+            let _ = fs::remove_dir(dir);
+        }
+    }
+    restored
+}
+
+fn refuse_used(data_dir: &Path) -> Result<()> {
+    let entries = fs::read_dir(data_dir).map_err(cannot("read", data_dir))?;
+    match entries.flatten().map(|entry| entry.file_name()).find(|name| name != "lost+found") {
+        None => Ok(()),
+        Some(name) => bail!(
+            "{} is not empty (it has {}); choose another --data-dir, or pass --force to move the existing \
+             installation aside",
+            data_dir.display(),
+            name.display()
+        ),
+    }
+}
+
+/// A restore under way.
+struct Job<'a> {
+    file: &'a Path,
+    verified: &'a Verified,
+    data_dir: &'a Path,
+    /// The renames so far.
+    moved: Vec<(PathBuf, PathBuf)>,
+    aside: Option<PathBuf>,
+}
+
+impl Job<'_> {
+    fn run(&mut self, owner: Option<Owner>, created: &[&Path], observe: Observer<'_>) -> Result<Restored> {
+        let new = self.data_dir.join(STAGING).join("new");
+        if new.exists() {
+            fs::remove_dir_all(&new).map_err(cannot("remove", &new))?;
+        }
+        // A backup's snapshot is unpacked, and then expanded into the store.
+        let Verified { manifest, size, bytes, .. } = self.verified;
+        check_space(self.data_dir, size.max(bytes) + manifest.as_ref().map_or(0, |_| *size))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&new).map_err(cannot("write to", self.data_dir))?;
+        // If this process is killed, the service's user can then repeat the restore, or start on what is in place.
+        let staging = self.data_dir.join(STAGING);
+        let hand_over = || {
+            let Some(owner) = owner else { return Ok(()) };
+            let given = created.iter().try_for_each(|dir| owner.give_entry(dir)).and_then(|()| owner.give(&staging));
+            given.map_err(cannot("change the owner of", &staging))
+        };
+        hand_over()?;
+        sync_dir(self.data_dir)?;
+        let record = self.build(&new, observe)?;
+        hand_over()?;
+        sync_tree(&new)?;
+        let owner = new.metadata().map_err(cannot("read", &new))?.uid();
+        self.swap(&new)?;
+        Ok(Restored { replaced: self.aside.clone(), owner, record })
+    }
+
+    /// Builds the installation in an empty directory, and returns its command line.
+    fn build(&self, new: &Path, observe: Observer<'_>) -> Result<Option<Record>> {
+        if self.verified.manifest.is_none() {
+            return create_store(self.file, &new.join(STORE), observe).map(|()| None);
+        }
+        let file = File::open(self.file).map_err(cannot("read", self.file))?;
+        let manifest = archive::read(file, Some(new), observe)?.manifest;
+        let snapshot = new.join(archive::SNAPSHOT);
+        create_store(&snapshot, &new.join(STORE), observe)?;
+        fs::remove_file(&snapshot).map_err(cannot("remove", &snapshot))?;
+        let record = relocate(&manifest, new, self.data_dir)?;
+        record.save(new).map_err(cannot("write to", new))?;
+        Ok(Some(record))
+    }
+
+    fn swap(&mut self, new: &Path) -> Result<()> {
+        let data_dir = self.data_dir;
+        let keys = if self.verified.manifest.is_some() { &KEYS[..] } else { &[] };
+        let present = |dir: &Path| -> Vec<&str> {
+            STATE.iter().chain(keys).copied().filter(|name| dir.join(name).symlink_metadata().is_ok()).collect()
+        };
+        let old = present(data_dir);
+        if !old.is_empty() {
+            let prefix = format!("replaced-{}-", Timestamp::now().strftime(STAMP));
+            let aside = tempfile::Builder::new().prefix(&prefix).rand_bytes(4).tempdir_in(data_dir);
+            let aside = aside.map_err(cannot("write to", data_dir))?.keep();
+            self.aside = Some(aside.clone());
+            old.into_iter().try_for_each(|name| self.rename(name, data_dir, &aside))?;
+        }
+        present(new).into_iter().rev().try_for_each(|name| self.rename(name, new, data_dir))
+    }
+
+    /// Moves an entry durably, so a power failure cannot reorder the moves.
+    fn rename(&mut self, name: &str, from: &Path, to: &Path) -> Result<()> {
+        let (old, new) = (from.join(name), to.join(name));
+        fs::rename(&old, &new).map_err(cannot("move", &old))?;
+        self.moved.push((old, new));
+        sync_dir(to).and_then(|()| sync_dir(from))
+    }
+
+    /// Moves everything back, and returns whether that succeeded.
+    fn undo(&self) -> bool {
+        let is_undone = self.moved.iter().rev().all(|(old, new)| fs::rename(new, old).is_ok());
+        if let Some(aside) = &self.aside {
+            // This fails unless it is empty.
+            let _ = fs::remove_dir(aside);
+        }
+        is_undone
+    }
+}
+
+/// Makes the configuration files in `new` refer to the restored files, as they will be in `data_dir`. Returns the
+/// command line that does the same.
+fn relocate(manifest: &Manifest, new: &Path, data_dir: &Path) -> Result<Record> {
+    let (listing, record) = (&manifest.listing, manifest.record());
+    let restored = |flag: &str, path: &Path| listing.name_of(flag, path).map(|name| data_dir.join(name));
+    for path in listing.directories.iter().map(|dir| new.join(&dir.name)) {
+        DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(cannot("create", &path))?;
+    }
+    for file in listing.files.iter().chain(&listing.referred) {
+        let path = new.join(&file.name);
+        let content = fs::read(&path).map_err(cannot("read", &path))?;
+        let rewritten = references::rewrite(&record, &file.flag, &file.path, &content, |it| restored(&file.flag, it));
+        rewritten.map_or(Ok(()), |content| fs::write(&path, content)).map_err(cannot("write", &path))?;
+    }
+    Ok(record.moved(data_dir, |flag, path| match flag {
+        "cert-dir" => Some(restored(flag, &path.join(CERTIFICATE_FILES[0]))?.parent()?.to_owned()),
+        _ => restored(flag, path),
+    }))
+}
+
+/// Creates a store as `--from-snapshot` does: it skips all revisions that clients of the lost server may have seen.
+fn create_store(snapshot: &Path, dir: &Path, observe: Observer<'_>) -> Result<()> {
+    observe("creating the store", 0)?;
+    let options = EmbeddedOptions {
+        from_snapshot: Some(snapshot.to_owned()),
+        compaction_interval: Duration::ZERO,
+        ..EmbeddedOptions::default()
+    };
+    let store = Embedded::open(dir, options).context("cannot create the store")?;
+    tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(store.close());
+    Ok(())
+}
+
+fn sync_tree(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        for entry in fs::read_dir(path).map_err(cannot("read", path))? {
+            sync_tree(&entry.map_err(cannot("read", path))?.path())?;
+        }
+    }
+    File::open(path).and_then(|file| file.sync_all()).map_err(cannot("sync", path))
+}

@@ -1,0 +1,159 @@
+//! Verifies a backup or a bare snapshot without writing anything: its checksums, then every current value, which it
+//! decrypts with the backup's own keys.
+
+use std::{fs::File, io::Read as _, ops::ControlFlow, path::Path};
+
+use anyhow::{Result, bail, ensure};
+use configuration::{flags::Parsed, record, record::ENCRYPTION};
+use storage::{Revision, embedded, encrypt::Keyring};
+
+use super::{
+    Observer,
+    archive::{self, Manifest},
+    files,
+    readable::{Findings, Reader},
+};
+
+/// An intact file.
+pub struct Verified {
+    /// `None` for a bare snapshot.
+    pub manifest: Option<Manifest>,
+    /// The file's size in bytes.
+    pub size: u64,
+    pub revision: Revision,
+    /// The number of keys in the store.
+    pub objects: u64,
+    /// The uncompressed size of their values in bytes.
+    pub bytes: u64,
+    /// What a restored server may need and the file lacks.
+    pub left_out: Vec<String>,
+    pub findings: Findings,
+    pub keys: Keys,
+}
+
+/// How the encryption configuration relates to the objects.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Keys {
+    /// It decrypts all that the server could.
+    Fit,
+    /// There is none, although the server may have had one, and objects are encrypted.
+    Missing,
+    /// It is unusable for this reason.
+    Wrong(String),
+}
+
+impl Verified {
+    /// Returns whether every object can be read, as far as that can be known without a KMS plugin.
+    pub fn is_whole(&self) -> bool {
+        self.findings.unreadable == 0 && self.keys == Keys::Fit
+    }
+
+    /// Returns what an operator must know about the file.
+    pub fn warnings(&self) -> Vec<String> {
+        let Findings { unreadable, named, by_kms, .. } = &self.findings;
+        let mut warnings: Vec<_> = self.left_out.iter().map(|what| format!("not included: {what}")).collect();
+        for path in self.manifest.iter().flat_map(|manifest| &manifest.listing.changed) {
+            let what = "was changed or removed after the server read it; the backup has the content that was in use";
+            warnings.push(format!("{} {what}", path.display()));
+        }
+        if *by_kms > 0 {
+            warnings.push(format!("{by_kms} objects were not decrypted, because only their KMS plugin can do that"));
+        }
+        if self.keys != Keys::Missing {
+            warnings.extend(named.iter().map(|object| format!("unreadable: {object}")));
+            let more = unreadable - named.len() as u64;
+            warnings.extend((more > 0).then(|| format!("{more} more objects are unreadable")));
+        }
+        warnings
+    }
+}
+
+/// Verifies a file. A bare snapshot is read with a command's flags over the recorded ones, and must have keys under
+/// their prefix. Errors speak of the file as "it". Blocks.
+pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Result<Verified> {
+    let metadata = path.metadata()?;
+    ensure!(metadata.is_file(), "it is not a regular file");
+    let file = File::open(path)?;
+    let is_backup = archive::is_backup(&file);
+    let flags = flags.filter(|_| !is_backup).map(record::complete);
+    let flags = flags.as_ref();
+    let (manifest, part, encryption) = if is_backup {
+        let contents = archive::read(file, None, observe)?;
+        (Some(contents.manifest), contents.snapshot, contents.encryption)
+    } else {
+        observe("verifying checksums", 0)?;
+        verify_snapshot(file, path)?;
+        (None, 0..metadata.len(), flags.and_then(|flags| files::read(flags.text(ENCRYPTION).as_ref()).ok()))
+    };
+    let record = manifest.as_ref().map(Manifest::record);
+    let prefix = record.as_ref().map(|record| prefix(&record.parsed())).or(flags.map(prefix)).unwrap_or_default();
+    let (keyring, fault) = match encryption.as_deref().map(Keyring::parse).transpose() {
+        Ok(keyring) => (keyring, None),
+        Err(fault) => (None, Some(fault)),
+    };
+    let (mut reader, mut objects, mut has_prefix, mut observed) =
+        (Reader::new(keyring, prefix.clone()), 0, false, Ok(()));
+    let mut bytes = 0;
+    let embedded::Salvaged { revision, damaged, .. } = embedded::salvage_snapshot(path, part, &mut |stored| {
+        objects += 1;
+        bytes += stored.value.len() as u64;
+        has_prefix |= stored.key.starts_with(&prefix);
+        reader.test(stored);
+        observed = observe("verifying objects", stored.value.len() as u64);
+        if observed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    observed?;
+    ensure!(
+        manifest.is_some() || has_prefix || objects == 0,
+        "it has no keys under {prefix}: it is a snapshot of etcd, or needs another --etcd-prefix"
+    );
+    damaged.iter().for_each(|key| reader.unreadable(key, "its value was damaged in the store"));
+    let findings = reader.findings;
+    let used = record.and_then(|record| record.encryption_hash);
+    let keys = match (fault, findings.undecryptable) {
+        (Some(fault), _) => Keys::Wrong(format!("the file of --{ENCRYPTION} is invalid: {fault}")),
+        (None, 0) => Keys::Fit,
+        _ if used == Some(reload::hash(encryption.as_deref().unwrap_or_default())) => Keys::Fit,
+        _ if encryption.is_none() => Keys::Missing,
+        (None, count) => Keys::Wrong(format!("the file of --{ENCRYPTION} does not decrypt {count} objects")),
+    };
+    let left_out = left_out(manifest.as_ref(), encryption.is_some(), &findings);
+    Ok(Verified { manifest, size: metadata.len(), revision, objects, bytes, left_out, findings, keys })
+}
+
+/// Returns `--etcd-prefix` with a slash at both ends.
+fn prefix(flags: &Parsed) -> String {
+    format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'))
+}
+
+fn left_out(manifest: Option<&Manifest>, has_keys: bool, findings: &Findings) -> Vec<String> {
+    let Findings { undecryptable, by_kms, .. } = *findings;
+    let mut left_out = match manifest {
+        Some(manifest) => manifest.listing.left_out.clone(),
+        None => vec![
+            "all certificates and keys, because this is a bare snapshot. Old kubeconfigs and service account tokens \
+             work only with the old pki directory"
+                .to_owned(),
+        ],
+    };
+    if undecryptable > 0 && !has_keys {
+        left_out.push(format!("the file of --{ENCRYPTION}, without which {undecryptable} encrypted objects are lost"));
+    }
+    if by_kms > 0 {
+        left_out.push(format!("the KMS plugin's keys, without which {by_kms} encrypted objects are lost"));
+    }
+    left_out
+}
+
+fn verify_snapshot(file: File, path: &Path) -> Result<()> {
+    let mut start = Vec::new();
+    file.take(4).read_to_end(&mut start)?;
+    match start.as_slice() {
+        b"redb" => Ok(embedded::verify(path)?),
+        [] => bail!("it is empty"),
+        [0x1f, 0x8b, ..] | [0xfd, b'7', b'z', b'X'] | [0x28, 0xb5, 0x2f, 0xfd] => {
+            bail!("it is compressed; decompress it first")
+        }
+        _ => bail!("it is not a backup or snapshot of kube-apiserver, or its beginning is corrupt"),
+    }
+}

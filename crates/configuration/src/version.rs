@@ -1,0 +1,113 @@
+//! This build's version.
+
+use apimachinery::go_text::quote;
+
+/// The version of this build.
+pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
+
+/// Checks that a version to report (`--version=v1.36.2-custom`) is a semantic version of the same release.
+pub fn check(text: &str) -> Result<(), String> {
+    if text == VERSION {
+        return Ok(());
+    }
+    if parse(text)? == parse(VERSION)? {
+        return Ok(());
+    }
+    Err(format!("version {text:?} must match major/minor/patch of default version {VERSION:?}"))
+}
+
+/// Parses the leading numbers (at least two) of a version such as `1.36` or `v1.36.2-custom`. Errors match upstream.
+pub fn numbers(text: &str) -> Result<Vec<u64>, String> {
+    let (numbers, _) = split(text)?;
+    let parts: Vec<&str> = numbers.split('.').collect();
+    if parts.len() < 2 {
+        return Err(format!("illegal version string {}", quote(text)));
+    }
+    parts.into_iter().map(|part| number(part, text)).collect()
+}
+
+/// Splits a version into its numeric part and the rest.
+fn split(text: &str) -> Result<(&str, &str), String> {
+    let trimmed = text.trim_start();
+    let rest = trimmed.strip_prefix('v').unwrap_or(trimmed);
+    let (numbers, extra) = rest.split_at(numbers_end(rest));
+    if numbers.is_empty() {
+        return Err(format!("could not parse {} as version", quote(text)));
+    }
+    Ok((numbers, extra))
+}
+
+fn number(part: &str, text: &str) -> Result<u64, String> {
+    part.parse().map_err(|_| {
+        let why = format!("strconv.ParseUint: parsing {part:?}: value out of range");
+        format!("illegal non-numeric version component {} in {}: {why}", quote(part), quote(text))
+    })
+}
+
+/// Parses the numbers of a semantic version. Errors match upstream.
+fn parse(text: &str) -> Result<[u64; 3], String> {
+    let (numbers, extra) = split(text)?;
+    let parts: Vec<&str> = numbers.split('.').collect();
+    let [major, minor, patch] = parts[..] else { return Err(format!("illegal version string {}", quote(text))) };
+    let number = |part: &str| {
+        if has_leading_zero(part) {
+            return Err(format!("illegal zero-prefixed version component {} in {}", quote(part), quote(text)));
+        }
+        self::number(part, text)
+    };
+    let numbers = [number(major)?, number(minor)?, number(patch)?];
+    let refused = || format!("could not parse pre-release/metadata ({extra}) in version {}", quote(text));
+    let (before, metadata) = match extra.trim_end().split_once('+') {
+        Some((before, metadata)) => (before, Some(metadata)),
+        None => (extra.trim_end(), None),
+    };
+    let identifiers = |list: &str| {
+        list.split('.')
+            .all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-'))
+    };
+    let release = match before.strip_prefix('-') {
+        Some(release) if identifiers(release) => release,
+        None if before.is_empty() => "",
+        _ => return Err(refused()),
+    };
+    if metadata.is_some_and(|metadata| !identifiers(metadata)) {
+        return Err(refused());
+    }
+    let is_number = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    match release.split('.').filter(is_number).find(|part| has_leading_zero(part)) {
+        Some(part) => Err(format!("illegal zero-prefixed version component {} in {}", quote(part), quote(text))),
+        None => Ok(numbers),
+    }
+}
+
+fn has_leading_zero(part: &str) -> bool {
+    part.len() > 1 && part.starts_with('0')
+}
+
+/// Returns the end of a string's numeric prefix: digits, and dots between digits.
+fn numbers_end(text: &str) -> usize {
+    let bytes = text.as_bytes();
+    let digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_digit);
+    (0..).find(|at| !(digit(*at) || (*at > 0 && bytes.get(*at) == Some(&b'.') && digit(at + 1)))).expect("a text ends")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_of_the_same_release_may_be_reported() {
+        for text in ["v1.36.2", "v1.36.2-custom", "v1.36.2+build.7", "v1.36.2-rc.1+x-y.00", "v1.36.2-0a"] {
+            assert_eq!(check(text), Ok(()), "{text}");
+        }
+        let refused = |text: &str, expect: &str| assert_eq!(check(text), Err(expect.to_owned()));
+        refused("v1.36.3", r#"version "v1.36.3" must match major/minor/patch of default version "v1.36.2""#);
+        refused("v1.36", r#"illegal version string "v1.36""#);
+        refused("vx", r#"could not parse "vx" as version"#);
+        refused("v1.36.02", r#"illegal zero-prefixed version component "02" in "v1.36.02""#);
+        refused("v1.36.2-01", r#"illegal zero-prefixed version component "01" in "v1.36.2-01""#);
+        refused("v1.36.2_x", r#"could not parse pre-release/metadata (_x) in version "v1.36.2_x""#);
+        refused("v1.36.2-", r#"could not parse pre-release/metadata (-) in version "v1.36.2-""#);
+        refused("v1.36.2-a+b+c", r#"could not parse pre-release/metadata (-a+b+c) in version "v1.36.2-a+b+c""#);
+    }
+}

@@ -1,0 +1,129 @@
+//! The metric of when the server's certificates expire.
+
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+
+use configuration::config::Config;
+use generic_server::transport::CertificateFiles;
+use histograms::families::{describe, family, labels, number};
+use prometheus::{
+    core::{Collector, Desc},
+    proto::{MetricFamily, MetricType},
+};
+use reload::Stamp;
+use x509::pem::{Bundle, Pem};
+
+use super::Pki;
+
+/// Reports the expiry of each certificate in use. A scrape reads only the files that have changed.
+pub struct Expiry {
+    desc: Desc,
+    sources: Mutex<Vec<Source>>,
+}
+
+/// A certificate with its key, or a CA bundle.
+struct Source {
+    name: String,
+    certificate: PathBuf,
+    key: Option<PathBuf>,
+    stamp: Option<Stamp>,
+    /// The expiry of the last usable content, which is what the server keeps using.
+    not_after: Option<i64>,
+}
+
+impl Expiry {
+    pub fn new(config: &Config, pki: &Pki) -> Self {
+        let etcd = config.storage.etcd.as_ref();
+        let pairs = [
+            ("serving", Some(&pki.tls.default)),
+            ("loopback", pki.loopback.as_ref()),
+            ("admin", pki.admin.as_ref()),
+            ("kubelet-client", Some(&pki.kubelet_client)),
+            ("front-proxy-client", Some(&pki.proxy_client)),
+            ("etcd-client", etcd.and_then(|etcd| etcd.certificate.as_ref())),
+        ];
+        let bundles = [
+            ("ca", pki.own_ca.as_ref()),
+            ("client-ca", Some(&pki.client_ca)),
+            ("front-proxy-ca", Some(&pki.front_proxy_ca)),
+            ("etcd-ca", etcd.and_then(|etcd| etcd.ca.as_ref())),
+            ("kubelet-ca", config.kubelet.ca.as_ref()),
+            ("peer-ca", config.peers.authorities.as_ref()),
+            ("root-ca", pki.root_ca_file.as_ref()),
+        ];
+        let by_flag = config.flags.iter().filter_map(|(flag, path)| match *flag {
+            "oidc-ca-file" => Some(Source::bundle("oidc-ca", Path::new(path))),
+            _ if flag.starts_with("cluster-signing") => {
+                Some(Source::bundle(flag.strip_suffix("-cert-file")?, Path::new(path)))
+            }
+            _ => None,
+        });
+        let sni = config.serving.sni.iter().enumerate().map(|(at, sni)| Source::pair(&format!("sni-{at}"), &sni.files));
+        let sources = pairs
+            .into_iter()
+            .filter_map(|(name, files)| Some(Source::pair(name, files?)))
+            .chain(bundles.into_iter().filter_map(|(name, path)| Some(Source::bundle(name, path?))))
+            .chain(by_flag)
+            .chain(sni);
+        let desc = describe(
+            "apiserver_certificate_expiration_timestamp_seconds",
+            "When a certificate in use expires, in Unix seconds. For a chain or a CA bundle, the earliest.",
+            &["name"],
+        );
+        // A pipe cannot be read again.
+        let mut sources: Vec<_> = sources.filter(|source| source.certificate.is_file()).collect();
+        sources.iter_mut().for_each(Source::refresh);
+        Expiry { desc, sources: Mutex::new(sources) }
+    }
+}
+
+impl Collector for Expiry {
+    fn desc(&self) -> Vec<&Desc> {
+        vec![&self.desc]
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let series = sources.iter_mut().filter_map(|source| {
+            source.refresh();
+            Some(number(labels([("name", source.name.as_str())]), MetricType::GAUGE, source.not_after? as f64))
+        });
+        family(&self.desc, MetricType::GAUGE, series.collect()).into_iter().collect()
+    }
+}
+
+impl Source {
+    fn bundle(name: &str, path: &Path) -> Self {
+        Source { name: name.to_owned(), certificate: path.to_owned(), key: None, stamp: None, not_after: None }
+    }
+
+    fn pair(name: &str, files: &CertificateFiles) -> Self {
+        Source { key: Some(files.key.clone()).filter(|key| key.is_file()), ..Self::bundle(name, &files.certificate) }
+    }
+
+    fn refresh(&mut self) {
+        let stamp = Some(Stamp::of([&self.certificate].into_iter().chain(&self.key)));
+        if stamp != self.stamp {
+            self.not_after = self.read().or(self.not_after);
+            self.stamp = stamp;
+        }
+    }
+
+    fn read(&self) -> Option<i64> {
+        let found = Pem::parse(&std::fs::read(&self.certificate).ok()?).authorities(Bundle::Etcd).ok()?;
+        // The server has checked the first pair already.
+        if let Some(key) = self.key.as_ref().filter(|_| self.stamp.is_some()) {
+            Pem::parse(&std::fs::read(key).ok()?).key_for(&found.first()?.1, &x509::provider()).ok()?;
+        }
+        // A bundle may still hold the predecessor of a renewed CA.
+        let mut by_subject: HashMap<&[u8], i64> = HashMap::new();
+        for (_, certificate) in &found {
+            let latest = by_subject.entry(certificate.raw_subject()).or_insert(i64::MIN);
+            *latest = certificate.not_after().max(*latest);
+        }
+        by_subject.into_values().min()
+    }
+}

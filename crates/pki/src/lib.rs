@@ -1,0 +1,364 @@
+//! Certificates and keys. Those given by flags are used as is; the rest are generated once in the data directory,
+//! reused, and renewed before they expire. With etcd and flags for them all, nothing is written.
+
+mod authority;
+mod expiry;
+mod kubeconfig;
+mod leaf;
+mod lock;
+mod pass;
+mod renewal;
+mod store;
+mod trust;
+mod user;
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use authority::Authority;
+use configuration::config::{Config, RequestHeader};
+pub use expiry::Expiry;
+use generic_server::transport::{CertificateFiles, SniCertificate, TlsOptions};
+pub use kubeconfig::{Cluster, Credentials};
+use leaf::{Leaf, San};
+pub use lock::DataDirLock;
+use pass::{Pass, Phase};
+pub use renewal::Renewal;
+use store::Folder;
+pub use store::{PkiError, skip_syncs};
+use trust::Trust;
+pub use user::User;
+
+/// The certificate and key files for serving and authentication. The path of a CA or client certificate is empty if no
+/// flag gives it and the data directory is read-only.
+#[derive(Clone, Debug)]
+pub struct Pki {
+    /// The listener's TLS configuration.
+    pub tls: TlsOptions,
+    /// The CA bundle for client certificates.
+    pub client_ca: PathBuf,
+    /// The CA bundle for front proxies.
+    pub front_proxy_ca: PathBuf,
+    /// The front proxies trusted to identify users in headers.
+    pub request_header: RequestHeader,
+    /// The client certificate for aggregated servers and webhooks.
+    pub proxy_client: CertificateFiles,
+    /// The client certificate for kubelets.
+    pub kubelet_client: CertificateFiles,
+    /// The service account signing key; `None` if only verification keys were given. A generated key does not exist
+    /// until [`Pki::make_service_account_key`] runs, because it takes longer than everything else.
+    pub service_account_signing_key: Option<PathBuf>,
+    /// Service account verification keys (public keys, or private keys to derive them from).
+    pub service_account_keys: Vec<PathBuf>,
+    /// The CA bundle that clients need to trust the serving certificate.
+    pub server_ca: PathBuf,
+    /// The CA for certificate signing requests, if it is the server's own. This server accepts the client certificates
+    /// it issues.
+    pub signer: Option<CertificateFiles>,
+    admin: Option<CertificateFiles>,
+    /// The serving certificate for [`LOOPBACK_NAME`].
+    loopback: Option<CertificateFiles>,
+    /// The generated CA, if anything depends on it.
+    own_ca: Option<PathBuf>,
+    /// Whether any certificate is generated.
+    has_generated: bool,
+    /// `--root-ca-file`.
+    root_ca_file: Option<PathBuf>,
+    kubeconfig: PathBuf,
+}
+
+impl Pki {
+    /// Loads or generates all certificates and keys. Calling it again renews those about to expire, at the same paths.
+    ///
+    /// # Errors
+    /// A directory or file cannot be read or written, or has invalid contents.
+    pub fn ensure(config: &Config) -> Result<Self, PkiError> {
+        Self::ensure_in(config, Pass::now(Phase::Start))
+    }
+
+    /// Returns what [`Pki::ensure`] would, and why it would fail, without writing anything. Files that it would
+    /// generate have empty paths.
+    pub fn inspect(config: &Config) -> (Self, Vec<PkiError>) {
+        match Self::ensure_in(config, Pass::now(Phase::DryRun)) {
+            Ok(pki) => (pki, Vec::new()),
+            Err(error) => (Self::given(config), vec![error]),
+        }
+    }
+
+    fn ensure_in(config: &Config, pass: Pass) -> Result<Self, PkiError> {
+        let mut pki = Self::given(config);
+        if let Err(error) = pki.generate_missing(config, pass) {
+            pki = Self::without_generated(config, error)?;
+        }
+        pki.tls.client_ca_files =
+            [&pki.client_ca, &pki.front_proxy_ca].into_iter().filter(|path| !is_unset(path)).cloned().collect();
+        Ok(pki)
+    }
+
+    /// Returns the files that flags name, with empty paths for the others.
+    pub fn given(config: &Config) -> Self {
+        let or_unset = |files: Option<CertificateFiles>| {
+            files.unwrap_or(CertificateFiles { certificate: PathBuf::new(), key: PathBuf::new() })
+        };
+        let default = or_unset(given_serving_certificate(config));
+        let request_header = config.authentication.request_header.clone();
+        let (service_account_signing_key, service_account_keys) = service_account_keys(config);
+        Self {
+            server_ca: default.certificate.clone(),
+            tls: TlsOptions {
+                default,
+                sni: config.serving.sni.clone(),
+                client_ca_files: Vec::new(),
+                only_tls13: config.serving.only_tls13,
+                cipher_suites: config.serving.cipher_suites.clone(),
+                curves: config.serving.curves.clone(),
+                http2: config.serving.http2,
+            },
+            client_ca: config.authentication.client_ca.clone().unwrap_or_default(),
+            front_proxy_ca: request_header.client_ca.clone().unwrap_or_default(),
+            request_header,
+            proxy_client: or_unset(config.proxying.certificate.clone()),
+            kubelet_client: or_unset(config.kubelet.certificate.clone()),
+            service_account_signing_key,
+            service_account_keys,
+            signer: None,
+            admin: None,
+            loopback: None,
+            own_ca: None,
+            has_generated: false,
+            root_ca_file: config.controllers.root_ca.clone(),
+            kubeconfig: config.data_dir.join("admin.kubeconfig"),
+        }
+    }
+
+    /// Handles a failure to generate files. Upstream runs without them, so a read-only directory is no error if flags
+    /// give all that upstream requires and no generated CA is in use.
+    fn without_generated(config: &Config, error: PkiError) -> Result<Self, PkiError> {
+        let given = Self::given(config);
+        let accounts = &config.authentication.service_accounts;
+        let has_token_keys =
+            accounts.signing_key.is_some() || !accounts.keys.is_empty() || !accounts.signing_endpoint.is_empty();
+        let has_generated = ["ca.crt", "front-proxy-ca.crt"].iter().any(|name| folder(config).join(name).exists());
+        let suffices = config.storage.etcd.is_some() && !is_unset(&given.server_ca) && has_token_keys;
+        if !error.is_read_only || !suffices || has_generated {
+            return Err(error);
+        }
+        tracing::warn!(%error, "cannot generate certificates, using only those that flags name");
+        Ok(given)
+    }
+
+    /// Fills in the empty paths. Each CA is loaded or generated only if something depends on it.
+    fn generate_missing(&mut self, config: &Config, pass: Pass) -> Result<(), PkiError> {
+        let needs_ca =
+            [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path));
+        let needs_front_proxy = is_unset(&self.front_proxy_ca) || is_unset(&self.proxy_client.certificate);
+        self.has_generated = needs_ca || needs_front_proxy;
+        if !self.has_generated && config.storage.etcd.is_some() {
+            return Ok(());
+        }
+        // The embedded store holds secrets too, so its directory is for the owner alone.
+        let folder = pass.folder(&folder(config))?;
+        let _lock = folder.lock()?;
+        if needs_ca {
+            self.generate_with_ca(config, &folder, pass)?;
+        }
+        if needs_front_proxy {
+            self.generate_front_proxy(&folder, pass)?;
+        }
+        Ok(())
+    }
+
+    fn generate_with_ca(&mut self, config: &Config, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
+        let ca = Authority::ensure(folder, "ca", "kubernetes", pass)?;
+        self.own_ca = Some(ca.certificate_path());
+        if is_unset(&self.server_ca) {
+            let elsewhere = config.serving.certificate_dir.as_ref().map(|dir| pass.folder(dir)).transpose()?;
+            self.tls.default =
+                serving_leaf(config).ensure(elsewhere.as_ref().unwrap_or(folder), "apiserver", &ca, pass)?;
+            self.server_ca = ca.certificate_path();
+        } else if is_unset(&self.client_ca) {
+            self.generate_loopback(folder, &ca, pass)?;
+        }
+        if is_unset(&self.client_ca) {
+            self.admin = Some(Leaf::client("admin", Some("system:masters")).ensure(folder, "admin", &ca, pass)?);
+            self.signer = ca.signer();
+            self.client_ca = ca.certificate_path();
+        }
+        if is_unset(&self.kubelet_client.certificate) {
+            let leaf = Leaf::client(KUBELET_CLIENT, Some("system:masters"));
+            self.kubelet_client = leaf.ensure(folder, KUBELET_CLIENT, &ca, pass)?;
+        }
+        Ok(())
+    }
+
+    fn generate_loopback(&mut self, folder: &Folder, ca: &Authority, pass: Pass) -> Result<(), PkiError> {
+        let leaf = Leaf::server(LOOPBACK_NAME, [San::parse(LOOPBACK_NAME)].into());
+        self.loopback = match leaf.ensure(folder, "loopback", ca, pass) {
+            // Kubeconfigs can do without it.
+            Err(error) if error.is_read_only || ca.issuer().is_none() => None,
+            files => Some(files?).filter(|files| !is_unset(&files.certificate)),
+        };
+        let names = vec![LOOPBACK_NAME.to_owned()];
+        self.tls.sni.extend(self.loopback.clone().map(|files| SniCertificate { files, names }));
+        Ok(())
+    }
+
+    fn generate_front_proxy(&mut self, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
+        let ca = Authority::ensure(folder, "front-proxy-ca", "front-proxy-ca", pass)?;
+        let allowed_names = &mut self.request_header.allowed_names;
+        if is_unset(&self.front_proxy_ca) {
+            self.front_proxy_ca = ca.certificate_path();
+            if allowed_names.is_empty() {
+                allowed_names.push(FRONT_PROXY_CLIENT.to_owned());
+            }
+        }
+        if is_unset(&self.proxy_client.certificate) {
+            // Use a name that aggregated servers are configured to trust.
+            let name = allowed_names.first().map_or(FRONT_PROXY_CLIENT, String::as_str);
+            self.proxy_client = Leaf::client(name, None).ensure(folder, FRONT_PROXY_CLIENT, &ca, pass)?;
+        }
+        Ok(())
+    }
+
+    /// Generates the server's own service account signing key if missing. It uses RSA, which every relying party can
+    /// verify.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub fn make_service_account_key(config: &Config) -> Result<(), PkiError> {
+        authority::ensure_service_account_key(&Folder::open(&folder(config))?)
+    }
+
+    /// Writes the admin kubeconfig for a server listening on this address. Returns `None` if `--client-ca-file` names
+    /// another CA, which must then issue the admin certificate.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub fn write_kubeconfig(&self, address: IpAddr, port: u16) -> Result<Option<PathBuf>, PkiError> {
+        let text = self.admin_kubeconfig(SocketAddr::new(address, port))?;
+        text.map(|text| self.store_kubeconfig(&text)).transpose()
+    }
+
+    fn admin_kubeconfig(&self, address: SocketAddr) -> Result<Option<String>, PkiError> {
+        let Some(admin) = &self.admin else { return Ok(None) };
+        let (certificate, key) = (store::read(&admin.certificate)?, store::read(&admin.key)?);
+        Ok(Some(self.cluster(address)?.kubeconfig("local", "admin", &Credentials { certificate, key })))
+    }
+
+    fn store_kubeconfig(&self, text: &str) -> Result<PathBuf, PkiError> {
+        let _lock = Folder::existing(&self.kubeconfig.with_file_name("pki")).lock()?;
+        match store::write_if_changed(&self.kubeconfig, text.as_bytes()) {
+            Err(error) if error.is_read_only && self.kubeconfig.exists() => {
+                tracing::warn!(%error, "cannot update admin.kubeconfig; make the data directory writable");
+            }
+            written => written?,
+        }
+        Ok(std::path::absolute(&self.kubeconfig).unwrap_or_else(|_| self.kubeconfig.clone()))
+    }
+
+    /// Returns how a client on this machine reaches and verifies a server that listens on this address.
+    pub fn cluster(&self, mut address: SocketAddr) -> Result<Cluster, PkiError> {
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let mut authorities = self.server_trust().read()?.into_bytes();
+        if let Some(ca) = self.own_ca.as_ref().filter(|_| self.loopback.is_some()) {
+            authorities.extend(store::read(ca)?);
+        }
+        let server_name = self.loopback.as_ref().map(|_| LOOPBACK_NAME.to_owned());
+        Ok(Cluster { server: format!("https://{address}"), server_name, authorities })
+    }
+
+    /// Returns the source of the CA bundle that is published to pods.
+    pub fn root_ca(&self) -> Trust {
+        self.root_ca_file.clone().map_or_else(|| self.server_trust(), Trust::Bundle)
+    }
+
+    fn server_trust(&self) -> Trust {
+        let serving = &self.tls.default;
+        if is_unset(&self.server_ca) || self.server_ca != serving.certificate {
+            return Trust::Bundle(self.server_ca.clone());
+        }
+        // kubeadm and cert-manager keep the CA beside the certificate.
+        let candidates = vec![serving.certificate.with_file_name("ca.crt"), self.client_ca.clone()];
+        Trust::Issuers { serving: serving.clone(), declared: self.root_ca_file.clone(), candidates }
+    }
+}
+
+/// The common name of generated serving certificates. The server never replaces any others.
+const SERVER: &str = "kube-apiserver (own)";
+/// The server name that kubeconfigs ask for if the operator provides the serving certificate. A generated certificate
+/// answers to it, so they work whatever the operator's certificate names, and whoever issues its successor.
+const LOOPBACK_NAME: &str = "loopback.kube-apiserver.invalid";
+const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
+const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
+
+/// Returns the directory for generated files.
+fn folder(config: &Config) -> PathBuf {
+    config.data_dir.join("pki")
+}
+
+/// Gives a new `pki` directory its service account signing key, which a server then does not generate.
+pub fn store_service_account_key(directory: &Path, key: &rcgen::KeyPair) -> Result<(), PkiError> {
+    authority::store_service_account_key(&Folder::open(directory)?, key)
+}
+
+/// Generates `tls.crt` and `tls.key` for a server on this machine, with a CA of its own in `ca.crt`.
+pub fn ensure_local_server(directory: &Path) -> Result<(), PkiError> {
+    let (folder, pass) = (Folder::open(directory)?, Pass::now(Phase::Start));
+    let ca = Authority::ensure(&folder, "ca", "localhost-ca", pass)?;
+    let names = ["localhost", "127.0.0.1"].map(San::parse);
+    Leaf::server("localhost", names.into()).ensure(&folder, "tls", &ca, pass).map(drop)
+}
+
+/// Returns whether a path is empty, which stands for a file that is neither given nor generated.
+pub fn is_unset(path: &Path) -> bool {
+    path.as_os_str().is_empty()
+}
+
+/// Returns the certificate from the flags, or one placed in `--cert-dir` (as test environments do).
+fn given_serving_certificate(config: &Config) -> Option<CertificateFiles> {
+    if let Some(given) = &config.serving.certificate {
+        return Some(given.clone());
+    }
+    let dir = config.serving.certificate_dir.as_ref()?;
+    let files = CertificateFiles { certificate: dir.join("apiserver.crt"), key: dir.join("apiserver.key") };
+    let is_theirs = files.key.exists() && authority::common_name(&files.certificate).is_some_and(|name| name != SERVER);
+    is_theirs.then_some(files)
+}
+
+/// Describes the serving certificate: it has every name and address that the server publishes or listens on.
+fn serving_leaf(config: &Config) -> Leaf {
+    let serving = &config.serving;
+    let mut names: Vec<String> = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"]
+        .into_iter()
+        .chain(["kubernetes.default.svc.cluster.local"])
+        .map(str::to_owned)
+        .collect();
+    names.extend(configuration::host::dns_name());
+    names.extend(Some(serving.external_hostname.clone()).filter(|name| !name.is_empty()));
+    names.extend(config.tls_sans());
+    let mut addresses: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    addresses.extend(config.services.cluster_ip_ranges.iter().filter_map(|range| range.nth(1)));
+    addresses.extend(serving.public_address());
+    addresses.extend(Some(serving.bind.address).filter(|address| !address.is_unspecified()));
+    let sans = names.iter().map(|name| San::parse(name)).chain(addresses.into_iter().map(San::address));
+    // Replicas on etcd may share the file, each with names of its own.
+    Leaf { is_shared: config.storage.etcd.is_some(), ..Leaf::server(SERVER, sans.collect()) }
+}
+
+fn service_account_keys(config: &Config) -> (Option<PathBuf>, Vec<PathBuf>) {
+    let given = &config.authentication.service_accounts;
+    let signing = match &given.signing_key {
+        Some(key) => Some(key.clone()),
+        None if given.keys.is_empty() => Some(folder(config).join(authority::SERVICE_ACCOUNT_KEY)),
+        None => None,
+    };
+    let keys = if given.keys.is_empty() { signing.clone().into_iter().collect() } else { given.keys.clone() };
+    (signing, keys)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,77 @@
+//! Keeps generated certificates and `admin.kubeconfig` current while the server runs.
+
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+
+use configuration::config::Config;
+use reload::Stamp;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Pki, PkiError, folder,
+    pass::{Pass, Phase},
+    store::Folder,
+};
+
+/// Renews certificates at their paths, from which they are reloaded like any others.
+pub struct Renewal {
+    config: Config,
+    pki: Pki,
+    /// The address that the server listens on.
+    address: SocketAddr,
+    /// The kubeconfig that was written last. The file is left alone until this changes, since kubectl edits it too.
+    kubeconfig: Option<String>,
+}
+
+impl Renewal {
+    pub fn new(config: Config, pki: Pki, address: SocketAddr) -> Self {
+        Renewal { config, pki, address, kubeconfig: None }
+    }
+
+    /// Writes the admin kubeconfig if it has changed, and then returns its path.
+    pub fn write_kubeconfig(&mut self) -> Result<Option<PathBuf>, PkiError> {
+        if self.pki.admin.is_none() {
+            return Ok(None);
+        }
+        let text = {
+            // Another replica may be between writing a key and its certificate.
+            let _lock = Folder::existing(&folder(&self.config)).lock()?;
+            self.pki.admin_kubeconfig(self.address)?
+        };
+        let Some(text) = text.filter(|text| self.kubeconfig.as_ref() != Some(text)) else { return Ok(None) };
+        let path = self.pki.store_kubeconfig(&text)?;
+        self.kubeconfig = Some(text);
+        Ok(Some(path))
+    }
+
+    /// Checks the certificates when their files change, and every minute, so that a corrected clock is noticed too.
+    pub async fn run(mut self, cancel: CancellationToken) {
+        if !self.pki.has_generated {
+            return;
+        }
+        let mut paths = self.pki.server_trust().paths();
+        paths.push(self.pki.tls.default.certificate.clone());
+        paths.extend(self.pki.admin.iter().map(|admin| admin.certificate.clone()));
+        let due = Arc::new(Notify::new());
+        let notify = due.clone();
+        let _subscription = reload::on_change(move || Stamp::of(&paths), move || notify.notify_one());
+        while cancel.run_until_cancelled(due.notified()).await.is_some() {
+            let checked = tokio::task::spawn_blocking(move || {
+                if let Err(error) = self.check(Pass::now(Phase::Running)) {
+                    tracing::warn!(%error, "failed to renew certificates or admin.kubeconfig, retrying in a minute");
+                }
+                self
+            });
+            let Ok(renewal) = checked.await else { return };
+            self = renewal;
+        }
+    }
+
+    pub(super) fn check(&mut self, pass: Pass) -> Result<(), PkiError> {
+        let renewed = Pki::given(&self.config).generate_missing(&self.config, pass);
+        if let Some(path) = self.write_kubeconfig()? {
+            tracing::info!(path = %path.display(), "updated the admin kubeconfig");
+        }
+        renewed
+    }
+}

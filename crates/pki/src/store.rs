@@ -1,0 +1,158 @@
+//! Stores secret files in an owner-only directory and replaces them atomically.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use server_local::ServerLocal;
+
+/// An error with a PKI file.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {message}", path.display())]
+pub struct PkiError {
+    path: PathBuf,
+    message: String,
+    /// Whether the file system or the permissions forbid writing.
+    pub(super) is_read_only: bool,
+}
+
+impl PkiError {
+    pub(super) fn new(path: &Path, message: impl ToString) -> Self {
+        Self { path: path.to_path_buf(), message: message.to_string(), is_read_only: false }
+    }
+
+    pub(super) fn io(path: &Path, error: &io::Error) -> Self {
+        let is_read_only = matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied);
+        Self { is_read_only, ..Self::new(path, generic_server::config_files::plain_io_error(error)) }
+    }
+}
+
+/// A directory accessible only to its owner.
+#[derive(Debug)]
+pub(super) struct Folder {
+    path: PathBuf,
+    is_dry_run: bool,
+}
+
+impl Folder {
+    /// Opens the directory, creating it with mode 0700 if needed.
+    pub(super) fn open(path: &Path) -> Result<Self, PkiError> {
+        let open = || {
+            make_dirs(path)?;
+            // Files from an earlier run are about to be used, so they must survive a power loss too.
+            sync_dir(path)
+        };
+        open().map_err(|error| PkiError::io(path, &error))?;
+        Ok(Self::existing(path))
+    }
+
+    /// Refers to a directory without creating it.
+    pub(super) fn existing(path: &Path) -> Self {
+        Self { path: path.to_path_buf(), is_dry_run: false }
+    }
+
+    /// Refers to a directory that need not exist, and discards writes to it.
+    pub(super) fn dry_run(path: &Path) -> Self {
+        Self { path: path.to_path_buf(), is_dry_run: true }
+    }
+
+    /// Waits until no other replica or thread writes here, and excludes them until the result is dropped.
+    pub(super) fn lock(&self) -> Result<Option<fs::File>, PkiError> {
+        if self.is_dry_run {
+            return Ok(None);
+        }
+        let directory = fs::File::open(&self.path).map_err(|error| PkiError::io(&self.path, &error))?;
+        if let Err(error) = directory.lock() {
+            let path = self.path.display();
+            tracing::warn!(%path, %error, "cannot lock the directory; do not share it between servers");
+        }
+        Ok(Some(directory))
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
+    /// Reads a file; `None` if it does not exist.
+    pub(super) fn read(&self, name: &str) -> Result<Option<String>, PkiError> {
+        let path = self.path(name);
+        match fs::read_to_string(&path) {
+            Ok(text) => Ok(Some(text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(PkiError::io(&path, &error)),
+        }
+    }
+
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), PkiError> {
+        if self.is_dry_run { Ok(()) } else { write(&self.path(name), text.as_bytes()) }
+    }
+}
+
+/// Durably creates a directory and any missing parents.
+pub(super) fn make_dirs(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    make_dirs(parent(path))?;
+    match fs::DirBuilder::new().mode(0o700).create(path) {
+        // It may have been created concurrently. Reading it fails if it is not a directory.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            fs::read_dir(path)?;
+            sync_dir(parent(path))
+        }
+        Err(error) => Err(error),
+        Ok(()) => sync_dir(parent(path)),
+    }
+}
+
+/// Makes a directory's entries durable.
+fn sync_dir(path: &Path) -> io::Result<()> {
+    sync(&fs::File::open(path)?)
+}
+
+fn sync(file: &fs::File) -> io::Result<()> {
+    if SKIPS_SYNCS.get().load(Ordering::Relaxed) { Ok(()) } else { file.sync_all() }
+}
+
+static SKIPS_SYNCS: ServerLocal<AtomicBool> = ServerLocal::new(AtomicBool::default);
+
+/// Stops making this server's files durable, for a directory that ends with the server.
+pub fn skip_syncs() {
+    SKIPS_SYNCS.get().store(true, Ordering::Relaxed);
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Writes the file with mode 0600, atomically and durably, because a key's signatures outlive the process that
+/// generated it.
+fn write(path: &Path, content: &[u8]) -> Result<(), PkiError> {
+    let temporary = path.with_extension("new");
+    let attempt = || {
+        // A file left by a crash must not keep its mode.
+        match fs::remove_file(&temporary) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        file.write_all(content)?;
+        sync(&file)?;
+        fs::rename(&temporary, path)?;
+        sync_dir(parent(path))
+    };
+    attempt().map_err(|error| PkiError::io(path, &error))
+}
+
+/// Writes the file unless it already has this content.
+pub(super) fn write_if_changed(path: &Path, content: &[u8]) -> Result<(), PkiError> {
+    if fs::read(path).is_ok_and(|old| old == content) { Ok(()) } else { write(path, content) }
+}
+
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, PkiError> {
+    fs::read(path).map_err(|error| PkiError::io(path, &error))
+}
