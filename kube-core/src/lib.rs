@@ -1,7 +1,5 @@
 //! The built-in API groups: one directory per group and one row per resource.
 //!
-//! `cargo run -p kube-core --example registry` demonstrates a row: a config map registry over an in-memory store.
-//!
 //! ```
 //! let pods = kube_core::resources().into_iter().find(|row| row.group.is_empty() && row.plural == "pods").unwrap();
 //! assert!(pods.namespaced && pods.subresource("status").is_some());

@@ -13,7 +13,7 @@ use apimachinery::{
 };
 
 fn objects() -> Vec<Value> {
-    let pod = json::decode(include_bytes!("../benches/pod.json")).expect("a pod");
+    let pod = json::decode(include_bytes!("../tests/pod.json")).expect("a pod");
     let mut all = vec![
         pod,
         object! {

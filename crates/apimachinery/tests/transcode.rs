@@ -8,7 +8,7 @@ use apimachinery::{
     schema::{Schema, Shape, ShortForm, StringFormat, TypeId, builtin},
 };
 
-const POD: &str = include_str!("../benches/pod.json");
+const POD: &str = include_str!("pod.json");
 
 /// A deterministic source of choices.
 struct Dice(u64);

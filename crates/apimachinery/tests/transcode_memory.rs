@@ -10,7 +10,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 #[test]
 fn pod_is_transcoded_without_allocating() {
-    let pod = json::encode(&json::decode(include_bytes!("../benches/pod.json")).expect("JSON"));
+    let pod = json::encode(&json::decode(include_bytes!("pod.json")).expect("JSON"));
     let count = || {
         let region = Region::new(ALLOCATOR);
         assert!(protobuf::transcode_message(&pod, <[u8]>::len).is_some());
