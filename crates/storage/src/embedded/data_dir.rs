@@ -79,6 +79,12 @@ pub(crate) struct Opened {
     pub(crate) journal: Files,
 }
 
+impl Drop for Folder {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
 impl Folder {
     /// Locks the directory, creating it if needed. Fails with [`Error::Locked`] or [`Error::NewerFormat`].
     pub(crate) fn take(dir: &Path, files: Arc<dyn FileSystem>) -> Result<Folder, Error> {
@@ -104,7 +110,10 @@ impl Folder {
 
     /// Unlocks the directory.
     pub(crate) fn release(&self) {
-        drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+        // Closing is not enough: a child process that another thread is starting shares the lock until its exec.
+        if let Some(lock) = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            let _ = lock.unlock();
+        }
     }
 
     /// Returns whether the directory holds a store, or once did.
