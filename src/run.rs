@@ -3,7 +3,10 @@
 use std::{io::Write as _, net::TcpListener};
 
 use anyhow::{Context as _, Result};
-use assembly::{chain, chain::Environment, instance, instance::Instance};
+use assembly::{
+    chain::{self, Environment},
+    instance::{self, Instance},
+};
 use configuration::{
     config::Config,
     flags::{AddedFlags, Parsed, VARIABLE},

@@ -1,9 +1,6 @@
 //! The `--help` output of the server and of each subcommand.
 
-use configuration::{
-    flags,
-    flags::{width, wrap},
-};
+use configuration::flags::{self, width, wrap};
 
 use super::{COMMANDS, Command, is_validate};
 

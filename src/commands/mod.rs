@@ -22,8 +22,8 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, ensure};
 use assembly::build_info;
 use configuration::{
-    VERSION, config, flags,
-    flags::{AddedFlags, Flag, FlagError, Parsed, VARIABLE},
+    VERSION, config,
+    flags::{self, AddedFlags, Flag, FlagError, Parsed, VARIABLE},
     owner::Handover,
 };
 use registry::features::Versions;

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, bail};
 use configuration::{
-    VERSION, flags,
-    flags::{Flag, Parsed, wrap},
+    VERSION,
+    flags::{self, Flag, Parsed, wrap},
 };
 
 use super::{

@@ -5,8 +5,7 @@ use std::{ffi::OsString, fs, io};
 use assembly::instance;
 use configuration::{
     config::Config,
-    flags,
-    flags::{FLAGS, Parsed},
+    flags::{self, FLAGS, Parsed},
     record::Record,
 };
 use rcgen::KeyPair;

@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, thread, time::Duration};
 
 use admission::RestMapper;
-use assembly::{chain::Environment, instance, instance::Instance};
+use assembly::{
+    chain::Environment,
+    instance::{self, Instance},
+};
 use configuration::config::Config;
 use generic_server::transport::Lifecycle;
 use pki::Cluster;

@@ -21,9 +21,8 @@ use pki::{DataDirLock, Expiry, Pki, Renewal, is_unset};
 use storage::encrypt::Encryption;
 
 use crate::{
-    chain,
     chain::{
-        Environment,
+        self, Environment,
         environment::{writable, writable_with_space},
     },
     idle::IdleExit,

@@ -26,8 +26,7 @@ use std::{
 use anyhow::{Result, anyhow};
 use configuration::{
     config::{Backups, Config},
-    record,
-    record::Record,
+    record::{self, Record},
 };
 pub use create::backup;
 use generic_server::transport::{Lifecycle, Usage};

@@ -4,7 +4,10 @@
 use std::{fs::File, io::Read as _, ops::ControlFlow, path::Path};
 
 use anyhow::{Result, bail, ensure};
-use configuration::{flags::Parsed, record, record::ENCRYPTION};
+use configuration::{
+    flags::Parsed,
+    record::{self, ENCRYPTION},
+};
 use storage::{Revision, embedded, encrypt::Keyring};
 
 use super::{

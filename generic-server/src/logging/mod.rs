@@ -44,8 +44,12 @@ pub struct Logging {
 }
 
 /// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
-const CRATES: [&str; 20] = [
+const CRATES: [&str; 24] = [
     "kube_apiserver",
+    "assembly",
+    "backup",
+    "configuration",
+    "pki",
     "generic_server",
     "audit",
     "auth",

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use assembly::{chain, chain::stores};
+use assembly::chain::{self, stores};
 use configuration::config::Config;
 use registry::{Backing, Placement};
 use storage::{

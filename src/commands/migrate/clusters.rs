@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use assembly::chain::{remotes, stores};
-use configuration::{config, config::Config};
+use configuration::config::{self, Config};
 use storage::{
     Exported, Store as _,
     etcd::{Etcd, EtcdOptions},

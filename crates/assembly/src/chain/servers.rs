@@ -12,7 +12,11 @@ use apiextensions::ApiExtensions;
 use apimachinery::meta::ip::Cidr;
 use configuration::config::Config;
 use generic_server::{server::GenericServer, tasks::Task};
-use kube_core::{KubeCore, allocators, allocators::Reconciler, service_accounts::KeySource};
+use kube_core::{
+    KubeCore,
+    allocators::{self, Reconciler},
+    service_accounts::KeySource,
+};
 
 use super::{
     assembly::{Access, Assembly, Storage},

@@ -5,8 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use apimachinery::go_text::quote;
 use auth::Verdict;
 use authz::{
-    Conditions, ReviewVersion, SelectorSupport, WebhookSettings, config,
-    config::{AuthorizationRules, AuthorizerConfig, AuthorizerType},
+    Conditions, ReviewVersion, SelectorSupport, WebhookSettings,
+    config::{self, AuthorizationRules, AuthorizerConfig, AuthorizerType},
 };
 use registry::features::GateState;
 

@@ -1,10 +1,7 @@
 //! Checks that the defaults in the help are true: passing one changes nothing.
 
 use super::Config;
-use crate::{
-    flags,
-    flags::{FLAGS, Flag, ValueKind},
-};
+use crate::flags::{self, FLAGS, Flag, ValueKind};
 
 /// Flags that make the server read those that depend on them.
 const ENABLING: &[&str] = &[

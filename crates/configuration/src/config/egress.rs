@@ -6,8 +6,8 @@ use std::{
 };
 
 use apimachinery::{
-    Value, config,
-    config::{ConfigKind, field, list, pointer, root, text},
+    Value,
+    config::{self, ConfigKind, field, list, pointer, root, text},
     meta::{
         field_error::{BadValue, FieldError, aggregate},
         go_text::quote,

@@ -17,10 +17,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::paths::CERTIFICATE_FILES;
 use crate::{
-    config,
-    config::Config,
-    flags,
-    flags::{FLAGS, Parsed},
+    config::{self, Config},
+    flags::{self, FLAGS, Parsed},
 };
 
 /// The record's name in the data directory.

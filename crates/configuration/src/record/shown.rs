@@ -3,10 +3,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use crate::{
-    flags,
-    flags::{FLAGS, Parsed, ValueKind},
-};
+use crate::flags::{self, FLAGS, Parsed, ValueKind};
 
 /// Returns the flags in this form.
 pub(super) fn of(flags: &Parsed) -> BTreeMap<String, String> {

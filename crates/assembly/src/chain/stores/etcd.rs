@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use apimachinery::meta::GroupResource;
-use configuration::{config, config::Config};
+use configuration::config::{self, Config};
 use outbound::egress::{Egress, Network};
 use registry::Placement;
 use storage::{
