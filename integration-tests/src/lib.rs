@@ -15,7 +15,7 @@ mod etcd;
 mod kubelet;
 mod proxy;
 pub mod scenario;
-#[path = "../../crates/storage/tests/scratch/mod.rs"]
+#[path = "../../crates/storage/tests/integration/scratch/mod.rs"]
 mod scratch;
 mod server;
 mod tokens;

@@ -11,7 +11,7 @@ use apimachinery::{
 use auth::{Attributes, Authorizer as _, User};
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 
-#[path = "../tests/granted/mod.rs"]
+#[path = "../tests/integration/granted/mod.rs"]
 mod granted;
 
 use granted::{Granted, binding, role};

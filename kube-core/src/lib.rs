@@ -14,7 +14,7 @@ mod defaults;
 pub mod groups;
 pub mod kubelet_csr;
 #[cfg(test)]
-#[path = "../tests/late/mod.rs"]
+#[path = "../tests/integration/late/mod.rs"]
 #[allow(dead_code, reason = "other tests tell caches of changes one by one")]
 mod late;
 pub mod leader_election;

@@ -2,6 +2,7 @@
 //! apply, reports status, and cleans up through a finalizer. It runs under its own role.
 
 mod access;
+mod aggregated;
 mod webhooks;
 
 use std::{

@@ -10,7 +10,8 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 18] = [
+const LAYERS: [&[&str]; 19] = [
+    &["workspace-hack"],
     &["platform", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flags", "flowcontrol", "traces", "x509"],

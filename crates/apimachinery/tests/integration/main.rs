@@ -1,0 +1,9 @@
+//! The crate's integration tests, in one executable.
+
+mod codec;
+mod meta;
+mod patch;
+mod schema;
+mod semantic_equality;
+mod transcode;
+mod typed;

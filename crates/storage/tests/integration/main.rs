@@ -1,0 +1,18 @@
+//! The crate's integration tests, in one executable.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod conformance;
+mod crash;
+mod damage;
+mod disk_faults;
+mod encrypt;
+mod etcd;
+mod every_call;
+mod faulty;
+mod model;
+mod restores;
+mod scratch;
+mod snapshots;
+mod times;
+mod together;
+mod upkeep;

@@ -1,0 +1,4 @@
+//! The crate's integration tests, in one executable.
+
+mod allocations;
+mod commands;

@@ -1,0 +1,16 @@
+//! The crate's integration tests, in one executable.
+
+mod conversions;
+mod edition;
+mod features;
+mod granted;
+mod lagging;
+mod late;
+mod lists;
+mod pods;
+mod rbac;
+mod rows;
+mod served;
+#[path = "../../../crates/apimachinery/tests/integration/typed/mod.rs"]
+mod typed;
+mod writes;
