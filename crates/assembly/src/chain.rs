@@ -9,7 +9,7 @@ pub mod encryption;
 pub mod environment;
 mod front;
 mod health;
-pub(crate) mod identity;
+pub mod identity;
 pub mod offline;
 mod pages;
 mod parts;
@@ -72,7 +72,7 @@ pub(crate) async fn assemble<'a>(
 
 impl Assembled<'_> {
     /// Binds the port, and starts the background tasks.
-    pub async fn prepare(self) -> Result<PreparedServer> {
+    pub(crate) async fn prepare(self) -> Result<PreparedServer> {
         let Assembled { mut assembly, storage, front, pipeline_slot } = self;
         let server = front.listener(assembly.listener()?).prepare().await?;
         pipeline_slot.open(&server.pipeline);

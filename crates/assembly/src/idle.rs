@@ -31,7 +31,12 @@ pub(crate) struct IdleExit {
 
 impl IdleExit {
     /// Returns `None` without `--idle-exit`.
-    pub fn new(config: &Config, lifecycle: &Lifecycle, store: &Arc<dyn Store>, backlog: Backlog) -> Option<Self> {
+    pub(crate) fn new(
+        config: &Config,
+        lifecycle: &Lifecycle,
+        store: &Arc<dyn Store>,
+        backlog: Backlog,
+    ) -> Option<Self> {
         let (interval, history) = (config.storage.compaction_interval, config.storage.history);
         Some(IdleExit {
             timeout: config.idle_exit()?,
@@ -43,7 +48,7 @@ impl IdleExit {
     }
 
     /// Stops the server once it has been ready, and is idle.
-    pub async fn run(self, tasks: Tasks) {
+    pub(crate) async fn run(self, tasks: Tasks) {
         tasks.wait_ready().await;
         let (ready, usage) = (Instant::now(), self.lifecycle.usage());
         loop {

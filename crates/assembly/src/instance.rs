@@ -131,6 +131,7 @@ pub async fn dry_run(config: &Config, environment: &Environment) -> Result<(Egre
 
 /// A running server.
 pub struct Instance {
+    /// The front of the chain.
     pub server: ApiServer,
     /// The administrator's kubeconfig, unless another CA issues client certificates.
     pub kubeconfig: Option<PathBuf>,

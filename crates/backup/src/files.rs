@@ -36,7 +36,7 @@ const SIGNER: &str = "cluster-signing-";
 
 /// A file or directory in a backup that belongs to a flag.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct FlagFile {
+pub struct FlagFile {
     pub flag: String,
     /// Where it was.
     pub path: PathBuf,
@@ -47,7 +47,7 @@ pub(crate) struct FlagFile {
 /// What a manifest says of the files.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Listing {
+pub struct Listing {
     /// The files that flags name.
     pub files: Vec<FlagFile>,
     /// The files and the directories that those refer to.

@@ -13,7 +13,7 @@ const MAX_NAMED: usize = 100;
 
 /// What a pass over the values has found.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub struct Findings {
     /// The number of objects that cannot be read.
     pub unreadable: u64,
     /// How many of them are intact, but have no key that fits.

@@ -40,7 +40,9 @@ const KEYS: [&str; 4] = [PKI, FLAG_FILES, RECORD, "admin.kubeconfig"];
 /// What to do with a data directory that is not empty.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Existing {
+    /// Fail, and change nothing.
     Refuse,
+    /// Keep it under another name.
     MoveAside,
 }
 

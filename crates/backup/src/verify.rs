@@ -23,6 +23,7 @@ pub struct Verified {
     pub manifest: Option<Manifest>,
     /// The file's size in bytes.
     pub size: u64,
+    /// The store's revision at the backup.
     pub revision: Revision,
     /// The number of keys in the store.
     pub objects: u64,
@@ -30,7 +31,9 @@ pub struct Verified {
     pub bytes: u64,
     /// What a restored server may need and the file lacks.
     pub left_out: Vec<String>,
+    /// What reading the stored values has shown.
     pub findings: Findings,
+    /// How the encryption configuration relates to the objects.
     pub keys: Keys,
 }
 

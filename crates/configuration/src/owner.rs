@@ -39,6 +39,7 @@ const OWN_NAMES: [&str; 9] = [
 /// The user and group of the service.
 #[derive(Clone, Copy, Debug)]
 pub struct Owner {
+    /// The user ID.
     pub user: u32,
     group: u32,
 }

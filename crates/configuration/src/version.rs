@@ -6,7 +6,7 @@ use apimachinery::go_text::quote;
 pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
 /// Checks that a version to report (`--version=v1.36.2-custom`) is a semantic version of the same release.
-pub fn check(text: &str) -> Result<(), String> {
+pub(crate) fn check(text: &str) -> Result<(), String> {
     if text == VERSION {
         return Ok(());
     }
@@ -17,7 +17,7 @@ pub fn check(text: &str) -> Result<(), String> {
 }
 
 /// Parses the leading numbers (at least two) of a version such as `1.36` or `v1.36.2-custom`. Errors match upstream.
-pub fn numbers(text: &str) -> Result<Vec<u64>, String> {
+pub(crate) fn numbers(text: &str) -> Result<Vec<u64>, String> {
     let (numbers, _) = split(text)?;
     let parts: Vec<&str> = numbers.split('.').collect();
     if parts.len() < 2 {

@@ -35,6 +35,7 @@ struct Source {
 }
 
 impl Expiry {
+    /// Makes the collector for a server's certificates.
     pub fn new(config: &Config, pki: &Pki) -> Self {
         let etcd = config.storage.etcd.as_ref();
         let pairs = [

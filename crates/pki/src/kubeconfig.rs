@@ -17,7 +17,9 @@ pub struct Cluster {
 
 /// A client certificate and its key, as PEM.
 pub struct Credentials {
+    /// The client certificate, as PEM.
     pub certificate: Vec<u8>,
+    /// Its private key, as PEM.
     pub key: Vec<u8>,
 }
 

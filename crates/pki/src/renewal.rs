@@ -24,6 +24,7 @@ pub struct Renewal {
 }
 
 impl Renewal {
+    /// Prepares the renewal for a server that listens on `address`.
     pub fn new(config: Config, pki: Pki, address: SocketAddr) -> Self {
         Renewal { config, pki, address, kubeconfig: None }
     }

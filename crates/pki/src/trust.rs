@@ -18,7 +18,7 @@ use super::{
 
 /// Where the bundle comes from.
 #[derive(Clone, Debug)]
-pub(crate) enum Trust {
+pub enum Trust {
     /// A file of CAs, used as it is. An empty path stands for none.
     Bundle(PathBuf),
     /// The issuers of a serving certificate that the operator provides, so that its successors are trusted too. The

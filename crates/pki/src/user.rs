@@ -25,8 +25,11 @@ const DIGITAL_SIGNATURE: u16 = 1;
 
 /// The identity and lifetime of a client certificate.
 pub struct User {
+    /// The user name, which becomes the common name.
     pub name: String,
+    /// The groups, which become organizations.
     pub groups: Vec<String>,
+    /// How long the certificate is valid.
     pub lifetime: Duration,
 }
 

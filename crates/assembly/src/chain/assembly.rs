@@ -24,7 +24,7 @@ use super::{Environment, admission_chain, authorization, encryption, identity, r
 
 /// The three servers' resource tables, created before the servers and updated at runtime.
 #[derive(Default)]
-pub(crate) struct ServerTables {
+pub struct ServerTables {
     pub(super) aggregator: Arc<ArcSwap<ResourceTable>>,
     pub(super) core: Arc<ArcSwap<ResourceTable>>,
     pub(super) custom: Arc<ArcSwap<ResourceTable>>,

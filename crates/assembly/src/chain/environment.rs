@@ -30,11 +30,11 @@ pub struct Environment {
     /// The tables that the server fills.
     pub tables: ServerTables,
     /// The work queues of its controllers, if it has any.
-    pub(crate) backlog: OnceLock<Backlog>,
+    pub backlog: OnceLock<Backlog>,
     /// The requests that it refuses, with `--record-refusals`.
     pub refusals: Arc<RefusalLog>,
     /// What takes the answers of admission, in a control plane that checks manifests.
-    pub(crate) collector: Option<validate::engine::Collector>,
+    pub collector: Option<validate::engine::Collector>,
     /// The command line, unless a program has built the configuration.
     pub record: Option<Record>,
     /// The errors so far, if this is a dry run: a start that writes nothing, binds nothing, and goes on after a failure.

@@ -8,7 +8,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc};
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
 use authn::TokenAuthenticators;
-pub use authorities::Authorities;
+pub(crate) use authorities::Authorities;
 use configuration::config::Config;
 use generic_server::{
     metrics::Metrics,
@@ -34,7 +34,7 @@ fn texts(list: &[String]) -> Vec<Str> {
 }
 
 /// Builds client certificate, front proxy header and bearer token authentication.
-pub fn authentication(
+pub(crate) fn authentication(
     config: &Config,
     pki: &Pki,
     authorities: &Authorities,
@@ -64,7 +64,7 @@ pub fn authentication(
 }
 
 /// Loads the CAs of clients and front proxies, and reloads them until `cancel`.
-pub fn authorities(
+pub(crate) fn authorities(
     config: &Config,
     pki: &Pki,
     cancel: &CancellationToken,
@@ -83,7 +83,7 @@ pub fn authorities(
 }
 
 /// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.
-pub(crate) fn public_address(config: &Config, address: SocketAddr) -> Str {
+pub fn public_address(config: &Config, address: SocketAddr) -> Str {
     let serving = &config.serving;
     if !serving.external_hostname.is_empty() {
         let (host, port) = (&serving.external_hostname, serving.external_port.unwrap_or(address.port()));

@@ -85,7 +85,7 @@ impl fmt::Display for Refusal {
 
 /// The refusals so far, which display as one line each.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Refusals {
+pub struct Refusals {
     /// In the order in which they first happened.
     pub kept: Vec<Refusal>,
     /// The number of refused requests that found no room.
@@ -107,6 +107,7 @@ impl fmt::Display for Refusals {
 pub struct RefusalLog(Mutex<Refusals>);
 
 impl RefusalLog {
+    /// Returns a copy of the refusals so far.
     pub fn get(&self) -> Refusals {
         self.lock().clone()
     }

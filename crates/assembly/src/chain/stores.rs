@@ -24,7 +24,7 @@ pub const MIGRATING: &str = "store.migrating";
 pub const MIGRATED: &str = "MIGRATED";
 
 /// The open stores.
-pub(crate) struct Stores {
+pub struct Stores {
     /// The default store.
     pub main: Arc<dyn Store>,
     /// The default store, if it is the embedded one.

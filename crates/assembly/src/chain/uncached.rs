@@ -7,7 +7,7 @@ use configuration::config::Config;
 use registry::resource::Resource;
 
 /// Returns the test for such a resource.
-pub fn resources(config: &Config) -> impl Fn(&Resource) -> bool + use<> {
+pub(crate) fn resources(config: &Config) -> impl Fn(&Resource) -> bool + use<> {
     let flag = |name: &str| config.flags.get(name).map_or("", String::as_str);
     let (all, named) = (flag("watch-cache") == "false", by_name(flag("watch-cache-sizes")));
     move |row| {

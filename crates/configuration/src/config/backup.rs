@@ -14,7 +14,9 @@ use crate::flags::Parsed;
 
 /// The `--backup-…` flags.
 pub struct Backups {
+    /// The directory of the archives.
     pub dir: PathBuf,
+    /// The time between two backups.
     pub interval: Duration,
     /// The number of backups to keep, at least one.
     pub retention: usize,

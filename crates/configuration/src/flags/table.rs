@@ -32,7 +32,7 @@ pub(crate) enum Section {
 
 impl Section {
     /// Returns the section heading.
-    pub const fn title(self) -> &'static str {
+    pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::Ours => "Standalone",
             Self::Generic => "Generic",

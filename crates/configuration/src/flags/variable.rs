@@ -14,7 +14,7 @@ const REPLACED: &str = "authorization-mode";
 
 /// What is wrong with the variable's value.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum VariableError {
+pub enum VariableError {
     #[error("{VARIABLE}: not valid UTF-8")]
     Encoding,
     #[error("{VARIABLE}: a quote is not closed, or a backslash ends the value")]

@@ -23,6 +23,7 @@ use crate::{
 
 /// The record's name in the data directory.
 pub const RECORD: &str = "flags.json";
+/// The flag that names the configuration of encryption at rest.
 pub const ENCRYPTION: &str = "encryption-provider-config";
 
 /// The flags that say nothing about a directory that exists.
