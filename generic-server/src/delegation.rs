@@ -141,7 +141,7 @@ impl GenericServer {
             Some(Claim::NoSuchResource) | None => false,
         };
         if !is_found {
-            Box::pin(self.confirm(&request.info)).await?;
+            self.confirm(&request.info).await?;
             claim = self.route(&request);
         }
         match claim {
@@ -185,6 +185,7 @@ impl GenericServer {
     }
 
     /// Brings the chain's tables up to date for a request that has no route.
+    #[boxed::future]
     async fn confirm(&self, info: &RequestInfo) -> Result<(), Status> {
         let lookup = if info.is_resource { Some(Lookup::Resource(info.gvr())) } else { Lookup::of_path(&info.path) };
         let Some(lookup) = lookup else { return Ok(()) };

@@ -99,6 +99,7 @@ pub async fn forward(
 ///
 /// # Errors
 /// See [`forward`].
+#[boxed::future]
 pub async fn forward_at(
     client: &HttpsClient,
     request: &mut Request,

@@ -30,6 +30,7 @@ impl RestMapper {
     ///
     /// # Errors
     /// 503 if that cannot be decided now.
+    #[boxed::future]
     pub async fn find_kind(&self, kind: GvkRef<'_>) -> Result<Option<Arc<TableEntry>>, Status> {
         if let Some(entry) = self.kind(kind) {
             return Ok(Some(entry));

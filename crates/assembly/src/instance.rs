@@ -123,6 +123,7 @@ fn debug_socket(path: &Path, environment: &Environment) -> Result<Option<DebugSo
 
 /// Runs a start up to where it would bind the port, in the environment of a dry run. Returns what it takes to reach
 /// the store and to decrypt its values.
+#[boxed::future]
 pub async fn dry_run(config: &Config, environment: &Environment) -> Result<(Egress, Option<Arc<Encryption>>)> {
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     let Files { pki, .. } = Files::open(config, environment)?;
@@ -140,6 +141,7 @@ pub struct Instance {
 
 impl Instance {
     /// Starts a server, and returns once it accepts connections.
+    #[boxed::future]
     pub async fn start(config: &Config, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
         let Files { lock, pki, tls, socket } = Files::open(config, environment)?;
         let tls = tls.expect("only a dry run goes without it");

@@ -25,6 +25,7 @@ impl Auditor {
     }
 
     /// Flushes the pending events that backends accept in time. Later events are dropped and counted.
+    #[boxed::future]
     pub async fn close(&self) {
         for backend in &self.backends {
             backend.close().await;

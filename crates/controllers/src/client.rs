@@ -169,6 +169,7 @@ impl Client {
     }
 
     /// Sends a request and reads the response.
+    #[boxed::future]
     pub async fn send(
         &self,
         method: Method,

@@ -77,6 +77,7 @@ impl Events {
     }
 
     /// Records a Warning or Normal event.
+    #[boxed::future]
     pub async fn make(&self, about: &About<'_>, kind: &str, reason: &str, message: &str) {
         let namespace = if about.namespace.is_empty() { "default" } else { about.namespace };
         let events = collection(GvrRef::new("", "v1", "events"), namespace);

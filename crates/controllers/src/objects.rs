@@ -73,6 +73,7 @@ where
 }
 
 /// Returns the current object in the storage version, or `None` if it is gone.
+#[boxed::future]
 pub async fn read(shared: &ControllerContext, resource: GrRef<'static>, key: &Key) -> Result<Option<Value>, Status> {
     match shared.lister(resource.group, resource.resource).get_value(&key.namespace, &key.name).await {
         Ok(object) => Ok(Some(object)),
@@ -93,6 +94,7 @@ pub async fn delete(client: &Client, path: &str, deletion: Deletion<'_>) -> Resu
 }
 
 /// Writes the object back with a finalizer added or removed. Requests a retry if it has changed since it was read.
+#[boxed::future]
 pub async fn set_finalizer(
     client: &Client,
     path: &str,

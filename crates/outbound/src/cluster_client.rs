@@ -89,6 +89,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// The call fails.
+    #[boxed::future]
     pub async fn get(&self, path: &str, call: Call) -> Result<Option<Bytes>, CallError> {
         let deadline = Instant::now() + call.timeout;
         let response = self.root.0.get(path, deadline).await?;
@@ -102,6 +103,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// The watch cannot be opened.
+    #[boxed::future]
     pub async fn watch(&self, path: &str, call: Call, lasting: Duration) -> Result<WatchLines, CallError> {
         let deadline = Instant::now() + call.timeout;
         let response = self.root.0.get(path, deadline).await?;
@@ -117,6 +119,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// The watch cannot be opened.
+    #[boxed::future]
     pub async fn wait_for_event(&self, path: &str, timeout: Duration) -> Result<(), CallError> {
         const MAX_ERROR: usize = 64 << 10;
         let deadline = Instant::now() + timeout;

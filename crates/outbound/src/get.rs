@@ -93,6 +93,7 @@ const MAX_SHOWN: usize = 1024;
 ///
 /// # Errors
 /// The document cannot be fetched.
+#[boxed::future]
 pub async fn get(client: &HttpsClient, url: &str, token: Option<&str>, call: Call) -> Result<Fetched, GetError> {
     let deadline = Instant::now() + call.timeout;
     let first: Option<String> = authority(url);

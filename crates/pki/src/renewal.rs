@@ -46,6 +46,7 @@ impl Renewal {
     }
 
     /// Checks the certificates when their files change, and every minute, so that a corrected clock is noticed too.
+    #[boxed::future]
     pub async fn run(mut self, cancel: CancellationToken) {
         if !self.pki.has_generated {
             return;

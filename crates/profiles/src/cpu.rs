@@ -26,6 +26,7 @@ const CPU: (&str, &str) = ("cpu", "nanoseconds");
 ///
 /// # Errors
 /// Another profile is in progress, or the system denies profiling.
+#[boxed::future]
 pub async fn cpu(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let (alive, end) = mpsc::channel::<()>();
     let made = tokio::task::spawn_blocking(move || {

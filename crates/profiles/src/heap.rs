@@ -10,6 +10,7 @@ use crate::{ProfileError, symbols};
 ///
 /// # Errors
 /// Allocator profiling is off, or a temporary file cannot be created.
+#[boxed::future]
 pub async fn heap() -> Result<Vec<u8>, ProfileError> {
     tokio::task::spawn_blocking(|| symbols::released_after(dump)).await.map_err(io::Error::other)?
 }

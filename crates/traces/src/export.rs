@@ -60,6 +60,7 @@ impl Exporter {
     }
 
     /// Exports spans until canceled, then flushes the rest. `service` and `instance` identify their source.
+    #[boxed::future]
     pub async fn run(
         mut self,
         destination: Destination,

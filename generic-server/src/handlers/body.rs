@@ -184,6 +184,7 @@ pub(super) fn media_of(request: &Request) -> Result<Media, Status> {
 }
 
 /// Decodes the request body as the row's type, checks for unknown fields, and applies defaults.
+#[boxed::future]
 pub async fn read_object(
     request: &mut Request,
     row: &Resource,

@@ -32,6 +32,7 @@ pub fn set_uncached(is_uncached: impl Fn(&Resource) -> bool + Send + Sync + 'sta
 }
 
 /// Serves the request.
+#[boxed::future]
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let view = View::of_request(&target.request, &target.entry)?;
     let features = &target.registry.settings().features;

@@ -99,13 +99,14 @@ impl Target {
 pub async fn serve(request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
     // Rare branches are boxed here and below: every request allocates and copies the largest inline one.
     if is_write(&request, &entry) {
-        Box::pin(serve_by_size(request, entry)).await
+        serve_by_size(request, entry).await
     } else {
         answer(request, entry).await
     }
 }
 
 /// Serves a write, off the reactor if it is large.
+#[boxed::future]
 async fn serve_by_size(mut request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
     let stored = large_stored(&request, &entry);
     let is_large = stored.is_some() || is_large(&request, &entry);
@@ -204,7 +205,7 @@ async fn dispatch(request: Request, entry: Arc<TableEntry>) -> Result<Response, 
     let target = Target { request, registry, entry: entry.clone() };
     if let Some(kind) = entry.row.subresource(&subresource).map(|s| &s.kind) {
         return match kind {
-            SubresourceKind::Scale { .. } => Box::pin(scale::serve(target)).await,
+            SubresourceKind::Scale { .. } => scale::serve(target).await,
             _ => serve_object(target).await,
         };
     }
@@ -217,7 +218,7 @@ pub(crate) async fn serve_external(target: Target) -> Result<Response, Status> {
         return Err(Status::bad_request("at is only for resources that this server stores"));
     }
     match target.entry.row.subresource(&target.request.info.subresource).map(|s| &s.kind) {
-        Some(SubresourceKind::Scale { .. }) => Box::pin(scale::serve(target)).await,
+        Some(SubresourceKind::Scale { .. }) => scale::serve(target).await,
         _ => serve_object(target).await,
     }
 }
@@ -227,15 +228,16 @@ pub(crate) async fn serve_external(target: Target) -> Result<Response, Status> {
 async fn serve_object(target: Target) -> Result<Response, Status> {
     match target.request.info.verb {
         Verb::Get => get::serve(target).await,
-        Verb::List => Box::pin(list::serve(target)).await,
+        Verb::List => list::serve(target).await,
         Verb::Watch => {
             point_in_time::refuse(&target.request)?;
-            Box::pin(watch::serve(target)).await
+            watch::serve(target).await
         }
-        _ => Box::pin(serve_write(target)).await,
+        _ => serve_write(target).await,
     }
 }
 
+#[boxed::future]
 async fn serve_write(mut target: Target) -> Result<Response, Status> {
     let mut warnings = Vec::new();
     point_in_time::refuse(&target.request)?;

@@ -132,6 +132,7 @@ fn is_map(schema: &Schema, path: &[Str]) -> bool {
 }
 
 /// Serves the request.
+#[boxed::future]
 pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let view = ScaleView::of_request(&target)?;
     let paths = Paths::of(&target.entry.row);

@@ -39,6 +39,7 @@ use crate::{
 };
 
 /// Serves the request.
+#[boxed::future]
 pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let begun = Instant::now();
     let view = View::of_request(&target.request, &target.entry)?.compact();

@@ -57,6 +57,7 @@ impl DebugSocket {
     }
 
     /// Serves until canceled, then removes the socket.
+    #[boxed::future]
     pub async fn serve(self, ended: CancellationToken) {
         let places = Arc::new(Semaphore::new(CONNECTIONS));
         loop {

@@ -16,6 +16,7 @@ pub(super) struct Known(pub(super) Arc<User>);
 
 impl Pipeline {
     /// Handles a request from a component acting as `user`.
+    #[boxed::future]
     pub async fn handle_as(self: Arc<Self>, user: Arc<User>, request: Request<Bytes>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         parts.extensions.insert(Known(user));

@@ -41,6 +41,7 @@ impl Answer {
     ///
     /// # Errors
     /// The protocol was not switched, or the connection failed.
+    #[boxed::future]
     pub async fn connection(self) -> Result<Switched, ForwardError> {
         self.upgrade.await.map(TokioIo::new).map_err(|error| ForwardError::Broken(error.to_string()))
     }
@@ -50,6 +51,7 @@ impl Answer {
 ///
 /// # Errors
 /// The backend is unreachable.
+#[boxed::future]
 pub async fn ask(
     client: &HttpsClient,
     method: Method,

@@ -121,6 +121,7 @@ impl Builder {
     /// # Errors
     /// See [`ServerError`].
     #[doc(hidden)]
+    #[boxed::future]
     pub async fn prepare(mut self) -> Result<PreparedServer, ServerError> {
         let contents = self.take_contents()?;
         self.prepare_with(contents).await

@@ -47,6 +47,7 @@ impl Builder {
     ///
     /// # Errors
     /// See [`ServerError`]. Definitions are checked before any file is written or connection made.
+    #[boxed::future]
     pub async fn start(mut self) -> Result<ApiServer, ServerError> {
         let contents = self.take_contents()?;
         let tls = recommended::tls(&self.front.options.serving)?;
@@ -61,6 +62,7 @@ impl Builder {
     ///
     /// # Errors
     /// See [`ServerError`].
+    #[boxed::future]
     pub async fn run(mut self) -> Result<(), ServerError> {
         logging::start(&self.front.options.logging);
         outbound::read_environment();
@@ -77,7 +79,6 @@ impl Builder {
 
 impl PreparedServer {
     /// Starts accepting connections.
-    #[inline] // so that the connections' code is compiled with the program's optimization level, not this crate's
     pub fn serve(self, tls: Arc<Tls>, connection: ConnectionOptions) -> ApiServer {
         let PreparedServer { listener, pipeline, tasks, stores, caches, trust, .. } = self;
         #[cfg(feature = "tracing")]
@@ -167,6 +168,7 @@ impl ApiServer {
     ///
     /// # Errors
     /// The store failed.
+    #[boxed::future]
     pub async fn wait(mut self) -> Result<(), ServerError> {
         (&mut self.running).await?
     }

@@ -186,6 +186,7 @@ impl Lifecycle {
     }
 
     /// Runs the shutdown sequence. On return, no request is running and every connection is closed.
+    #[boxed::future]
     pub async fn shutdown(&self) {
         let Inner { options, requests, connections, .. } = &*self.0;
         self.0.requested.cancel();

@@ -170,6 +170,7 @@ impl Tls {
     }
 
     /// Reloads changed files until canceled.
+    #[boxed::future]
     pub async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
         let paths = pairs(&self.options).flat_map(|pair| [&pair.certificate, &pair.key]);
         let paths: Vec<_> = paths.chain(&self.options.client_ca_files).cloned().collect();

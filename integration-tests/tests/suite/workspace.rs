@@ -12,7 +12,7 @@ use serde_json::Value;
 /// The crate layers, bottom up. Each crate depends only on lower layers.
 const LAYERS: [&[&str]; 19] = [
     &["workspace-hack"],
-    &["platform", "server-local", "thread-safe", "tonic-prost-build"],
+    &["boxed", "platform", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flags", "flowcontrol", "traces", "x509"],
     &["audit", "cel", "storage", "streaming"],
@@ -28,7 +28,7 @@ const LAYERS: [&[&str]; 19] = [
     &["pki"],
     &["backup"],
     &["assembly"],
-    &["kube-apiserver", "integration-tests", "linear"],
+    &["kube-apiserver", "integration-tests"],
     &["bench", "operator-tests"],
 ];
 

@@ -128,6 +128,7 @@ impl ExternalSigner {
     ///
     /// # Errors
     /// The signer is not available in time, or returns an invalid response.
+    #[boxed::future]
     pub async fn connect(socket: &str, registry: &prometheus::Registry) -> Result<Arc<Self>, SignerError> {
         let metrics = ExternalMetrics::new(registry);
         let client = PluginClient::new(socket);

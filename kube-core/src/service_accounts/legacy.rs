@@ -38,6 +38,7 @@ impl KeySource {
     ///
     /// # Errors
     /// There is no signing key, or signing fails.
+    #[boxed::future]
     pub async fn legacy_token(&self, account: Meta<'_>, secret: &str) -> Result<String, Status> {
         let (namespace, name) = (account.namespace(), account.name());
         let mut claims = object! { "iss" => ISSUER, "sub" => username(namespace, name) };

@@ -22,6 +22,7 @@ use super::{
 };
 
 /// Builds the servers as a dry run does, and has them create the objects that every cluster starts with.
+#[boxed::future]
 pub async fn start(config: &Config) -> Result<Cluster> {
     let collector = Collector::default();
     if !config.admission.configs.is_empty() {

@@ -69,6 +69,7 @@ pub(crate) fn preflight(config: &Config) -> Result<()> {
 
 /// Opens or connects to the stores. An embedded store that `is_disposable` never waits for the disk.
 #[cfg_attr(not(feature = "etcd"), allow(unused_variables, reason = "only etcd is dialed"))]
+#[boxed::future]
 pub async fn open(config: &Config, egress: &Egress, is_disposable: bool) -> Result<Stores> {
     preflight(config)?;
     #[cfg(feature = "etcd")]

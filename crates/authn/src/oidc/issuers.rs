@@ -116,6 +116,7 @@ impl Issuers {
     ///
     /// # Errors
     /// A provider is unusable or does not become healthy in time. The old providers stay in use.
+    #[boxed::future]
     pub async fn replace(&self, config: Vec<JwtAuthenticator>, compiled: Authenticators) -> Result<(), IssuersError> {
         let next = Generation::new(&self.options, None, config, compiled)?;
         let well = async {

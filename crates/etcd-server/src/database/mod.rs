@@ -127,6 +127,7 @@ pub struct Database {
 
 impl Database {
     /// Opens the database in a directory, creating it if needed. Requires a multi-threaded runtime.
+    #[boxed::future]
     pub async fn open(dir: &Path, options: EmbeddedOptions, limits: Limits) -> Result<Arc<Database>, storage::Error> {
         // Clients drive compaction, and keys expire with their leases.
         let options = EmbeddedOptions { compaction_interval: std::time::Duration::ZERO, ..options };

@@ -117,6 +117,7 @@ impl Server {
     ///
     /// # Errors
     /// The data directory, an address or a certificate is unusable.
+    #[boxed::future]
     pub async fn start(config: Config) -> anyhow::Result<Server> {
         let acceptor = config.tls.as_ref().map(tls::acceptor).transpose()?;
         let mut listeners = Vec::new();
@@ -172,6 +173,7 @@ impl Server {
     ///
     /// # Errors
     /// The database stopped unexpectedly.
+    #[boxed::future]
     pub async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
         let graceful = Arc::new(GracefulShutdown::new());
         let mut accepting = JoinSet::new();

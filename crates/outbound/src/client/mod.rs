@@ -41,6 +41,7 @@ impl HttpsClient {
     ///
     /// # Errors
     /// No response arrives.
+    #[boxed::future]
     pub async fn send(&self, request: Request<OutboundBody>) -> Result<Response<ResponseBody>, Error> {
         if request.body().is_end_stream() {
             return self.send_buffered(request.map(|_| Bytes::new())).await;

@@ -197,6 +197,7 @@ impl Webhook {
         self.send(&hop, &Bytes::new(), deadline, &|_, _| ()).await
     }
 
+    #[boxed::future]
     async fn call_patiently(&self, document: Bytes, call: Call, annotate: Annotate<'_>) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + call.timeout;
         for _ in 0..MAX_RETRIES {

@@ -81,6 +81,7 @@ impl Lister {
 
     /// Rejects with 422 unless the object `name` exists and is unreadable.
     #[deprecated(note = "a deletion makes this check itself")]
+    #[boxed::future]
     pub async fn check_unreadable(&self, namespace: &str, name: &str) -> Result<(), Status> {
         self.unreadable_entry(namespace, name).await.map(drop)
     }
@@ -101,6 +102,7 @@ impl Lister {
 
 impl Registry {
     /// Deletes the unreadable object `name`, ignoring preconditions and finalizers. Rejects any other with 422.
+    #[boxed::future]
     pub async fn delete_unreadable(&self, write: &mut Write<'_>, name: &str) -> Result<Deleted, Status> {
         let key = self.key(write.namespace, name);
         // Only the revision that was found unreadable is deleted, so an object that is repaired meanwhile stays.

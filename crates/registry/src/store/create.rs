@@ -40,6 +40,7 @@ struct Creation<'a> {
 
 impl Registry {
     /// Creates an object. `object` is decoded and defaulted, in the version of `write.row`.
+    #[boxed::future]
     pub async fn create(&self, write: &mut Write<'_>, object: Value) -> Result<Written, Status> {
         match self.create_with(write, object, None).await? {
             Attempt::Done(written) => Ok(written),

@@ -65,12 +65,14 @@ fn due(object: &Value, grace: i64, now: Timestamp) -> (Timestamp, i64) {
 
 impl Registry {
     /// Deletes the object `name`.
+    #[boxed::future]
     pub async fn delete(&self, write: &mut Write<'_>, name: &str, options: &DeleteOptions) -> Result<Deleted, Status> {
         let namespace = write.namespace;
         self.delete_with(namespace, name, options, Some((write, name))).await
     }
 
     /// Deletes the object `name` as part of a collection, so admission sees no name.
+    #[boxed::future]
     pub async fn delete_item(
         &self,
         write: &mut Write<'_>,
@@ -82,6 +84,7 @@ impl Registry {
     }
 
     /// Deletes the object `name` without admission, which already ran on the document that triggered the delete.
+    #[boxed::future]
     pub async fn delete_admitted(
         &self,
         namespace: &str,

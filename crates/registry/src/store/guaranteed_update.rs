@@ -111,6 +111,7 @@ impl<'a> GuaranteedUpdate<'a> {
         Ok(None)
     }
 
+    #[boxed::future]
     async fn stored(&self) -> Result<State, Status> {
         if self.registry.external().is_some() {
             return Ok(State {

@@ -74,6 +74,7 @@ impl Registry {
     }
 
     /// Deletes an object as the server if the options' preconditions hold.
+    #[boxed::future]
     pub async fn delete_as_server_if(
         &self,
         namespace: &str,
@@ -127,6 +128,7 @@ impl Registry {
     }
 
     /// Applies a configuration (server-side apply), taking ownership of conflicting fields.
+    #[boxed::future]
     pub async fn apply_as(&self, manager: &'static str, place: Place<'_>, config: &Value) -> Result<Written, Status> {
         let (namespace, name, subresource) = place;
         let options = WriteOptions { force: true, ..options_of(manager) };

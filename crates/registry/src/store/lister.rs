@@ -174,6 +174,7 @@ impl Lister {
     }
 
     /// Reads up to `limit` stored values from the key `start` on, decrypted and bypassing the cache.
+    #[boxed::future]
     pub async fn stored_page(&self, start: Option<String>, limit: usize) -> Result<RangeResult, StoreError> {
         self.store.range(Range { prefix: self.prefix.to_string(), start, limit, at: None }).await
     }
@@ -329,13 +330,14 @@ impl Lister {
         let is_current = self.cache().is_current();
         let entry = match self.cache().synced().map(|snapshot| snapshot.get(&key).cloned()) {
             Ok(entry) if entry.is_some() || is_current => entry,
-            _ => return Box::pin(self.find_in_store(namespace, name)).await,
+            _ => return self.find_in_store(namespace, name).await,
         };
         entry.map(|entry| self.readable(&entry).cloned()).transpose()
     }
 
     /// Looks up an object in the store itself. Caches receive a transaction one after another, so only this proves that
     /// an object is missing after a change to another resource has been seen.
+    #[boxed::future]
     pub async fn find_in_store(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
         let key = self.key(namespace, name);
         let (found, _) = self.confirmed(async { self.store.get(&key).await.map_err(CacheError::Store) }).await?;
@@ -349,12 +351,14 @@ impl Lister {
     }
 
     /// Returns an object's latest state, decoded in the storage version.
+    #[boxed::future]
     pub async fn get_value(&self, namespace: &str, name: &str) -> Result<Value, Status> {
         let object = self.get(namespace, name, ReadAt::Latest).await?;
         self.decode(&object.json())
     }
 
     /// Counts the objects, querying the store if no cache is live.
+    #[boxed::future]
     pub async fn count(&self) -> Result<usize, StoreError> {
         match self.cache.get().filter(|cache| cache.is_live()).and_then(|cache| cache.synced().ok()) {
             Some(snapshot) => Ok(snapshot.len()),

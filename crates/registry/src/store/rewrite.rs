@@ -42,6 +42,7 @@ impl Registry {
     }
 
     /// Runs admission on a proxied request (exec, proxy) and its `options`.
+    #[boxed::future]
     pub async fn admit_connect(&self, write: &mut Write<'_>, name: &str, options: &mut Value) -> Result<(), Status> {
         let attributes = Attributes { dry_run: false, ..write.attributes(Operation::Connect, name, None) };
         self.admission.mutate(&attributes, options, write.warnings).await?;
@@ -73,13 +74,14 @@ impl Registry {
         }
     }
 
+    #[boxed::future]
     async fn rewrite_once(
         &self,
         (key, name): (&str, &str),
         state: &State,
         preconditions: &Preconditions,
         dry_run: bool,
-        change: &(impl Fn(&mut Value) -> Result<(), Status> + Send + Sync),
+        change: &(dyn Fn(&mut Value) -> Result<(), Status> + Send + Sync),
     ) -> Result<Attempt<Written>, Status> {
         let Some(current) = self.current(state, false)? else { return Err(self.not_found(name)) };
         // A dry run stops above the storage layer, which adds the prefix to all keys.

@@ -68,6 +68,7 @@ struct Update<'a> {
 
 impl Registry {
     /// Updates the object `name`, reapplying the change to each newer state until it is written or rejected.
+    #[boxed::future]
     pub async fn update(&self, write: &mut Write<'_>, name: &str, change: &dyn Change) -> Result<Written, Status> {
         let key = self.key(write.namespace, name);
         let place = (key.as_str(), name);

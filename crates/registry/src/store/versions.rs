@@ -108,6 +108,7 @@ impl Lister {
         }
     }
 
+    #[boxed::future]
     async fn ask_one(
         &self,
         version: &VersionForm,
@@ -151,6 +152,7 @@ impl Lister {
         stream::iter(batches).map(convert).buffered(BATCHES).boxed()
     }
 
+    #[boxed::future]
     async fn batch_in_version(&self, version: &VersionForm, batch: Batch) -> Result<Vec<Bytes>, Status> {
         let Batch { mut found, missing } = batch;
         if missing.is_empty() {
@@ -258,6 +260,7 @@ impl Lister {
         self.form.encode_bare(object).map_err(|e| Status::internal_error(e.0))
     }
 
+    #[boxed::future]
     async fn convert(&self, converter: &Converter, api_version: &str, object: Value) -> Result<Value, Status> {
         if object.str_at(&["apiVersion"]) == Some(api_version) {
             return Ok(object);

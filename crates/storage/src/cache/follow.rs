@@ -39,6 +39,7 @@ impl Cache {
 
 impl Follower {
     /// Returns the next update, or `None` once the cache has stopped. Cancel safe.
+    #[boxed::future]
     pub async fn next(&mut self) -> Option<Followed> {
         loop {
             let Some(watcher) = &mut self.watcher else {

@@ -158,6 +158,7 @@ impl Cache {
     }
 
     /// Runs the slow path of [`Cache::read`], reporting whether it queried the store.
+    #[boxed::future]
     async fn in_time(
         &self,
         at: ReadAt,
@@ -206,10 +207,10 @@ impl Cache {
             ReadAt::Latest if rereads || self.delivered().is_none() => 0,
             ReadAt::Any if self.phase() == Phase::Starting => 0,
             ReadAt::NotOlderThan(revision) if self.phase() == Phase::Starting => revision,
-            ReadAt::Exact(revision) => return Box::pin(self.get_exact(key, revision)).await,
+            ReadAt::Exact(revision) => return self.get_exact(key, revision).await,
             _ => match self.at_once(at)? {
                 Some(snapshot) => return Ok(snapshot.get(key).cloned()),
-                None => return Ok(Box::pin(self.in_time(at, None, &mut false)).await?.get(key).cloned()),
+                None => return Ok(self.in_time(at, None, &mut false).await?.get(key).cloned()),
             },
         };
         // Each get sends at most one request. While the cache keeps up with the store, concurrent ones share it.
@@ -231,7 +232,7 @@ impl Cache {
         }
         match Box::pin(latest).await {
             Ok((entry, revision)) if revision >= least => Ok(entry),
-            Ok(_) => Ok(Box::pin(self.in_time(at, None, &mut false)).await?.get(key).cloned()),
+            Ok(_) => Ok(self.in_time(at, None, &mut false).await?.get(key).cloned()),
             Err(error) => Err(CacheError::Store(error)),
         }
     }
@@ -278,6 +279,7 @@ impl Cache {
     }
 
     /// Returns a key's entry at a revision without reading other keys.
+    #[boxed::future]
     async fn get_exact(&self, key: &str, at: Revision) -> Result<Option<CacheEntry>, CacheError> {
         self.check_retained(at)?;
         if let Some(past) = self.shared.past.get(at) {
@@ -297,6 +299,7 @@ impl Cache {
     }
 
     /// Returns the revision that was current at a time; see [`Store::revision_at`].
+    #[boxed::future]
     pub async fn revision_at(&self, time: SystemTime) -> Result<Revision, CacheError> {
         self.store.revision_at(time).await.map_err(|error| CacheError::of_past(error, None))
     }

@@ -141,6 +141,7 @@ impl Cache {
     /// Opens a watch. Fails with [`CacheError::Expired`] if history since [`Start::After`] is gone, and with
     /// [`CacheError::NotReady`] if the cache has no feed. A revision that the cache has not reached is not an error, and
     /// the watch is silent until then, unless a remote store has not reached it either.
+    #[boxed::future]
     pub async fn watch(self: &Arc<Self>, start: Start, options: WatchOptions) -> Result<Watcher, CacheError> {
         let scope = self.window_scope(options.scope);
         let (snapshot, after, seat, epoch) = self.take_seat(start, scope).await?;

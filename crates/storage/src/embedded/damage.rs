@@ -80,6 +80,7 @@ impl Embedded {
     }
 
     /// Reads every value, history included, and returns the damaged ones in revision order.
+    #[boxed::future]
     pub async fn damaged_values(&self) -> Result<Vec<DamagedValue>, Error> {
         let shared = self.shared.clone();
         let search = move || {

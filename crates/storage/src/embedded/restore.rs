@@ -36,6 +36,7 @@ pub struct Restored {
 /// and then changes nothing.
 ///
 /// Interrupts every [`RestoreHold`](crate::RestoreHold), and waits until they are dropped.
+#[boxed::future]
 pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restored, Error> {
     let content = Box::new(blocking(move || Saved::verified(&snapshot)?.content()).await?);
     check_prefix(&content.index, &store.shared.options.key_prefix)?;

@@ -148,6 +148,7 @@ impl Embedded {
 
     /// Returns a snapshot to read while the store stays online. It includes all acknowledged writes. This reads the
     /// store once, to learn the snapshot's size.
+    #[boxed::future]
     pub async fn read_snapshot(&self) -> Result<Snapshot, Error> {
         let mut first = self.frost(None).await?.export();
         while !first.is_done() {
@@ -159,6 +160,7 @@ impl Embedded {
     }
 
     /// Writes a snapshot to a new file while the store stays online, and returns its revision.
+    #[boxed::future]
     pub async fn snapshot(&self, file: PathBuf) -> Result<Revision, Error> {
         self.check_room(&file)?;
         let frost = self.frost(None).await?;
@@ -186,6 +188,7 @@ impl Embedded {
 
     /// Creates a snapshot in a new file. If the file system can share blocks with the store, this takes no time or
     /// space; otherwise the data is copied. The file may not survive a power loss.
+    #[boxed::future]
     pub async fn fork(&self, file: PathBuf) -> Result<Fork, Error> {
         self.check_room(&file)?;
         let (files, partial) = (self.shared.folder.files.clone(), partial(&file));

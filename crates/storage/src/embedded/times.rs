@@ -210,6 +210,7 @@ impl Embedded {
     ///
     /// Fails with [`Error::Compacted`] if the earlier state is not, or no longer, retained, or with
     /// [`Error::FutureRevision`].
+    #[boxed::future]
     pub async fn differences(
         &self,
         prefix: String,

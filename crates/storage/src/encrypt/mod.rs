@@ -120,6 +120,7 @@ impl Encryption {
     ///
     /// # Errors
     /// The configuration is unusable. The old one stays in use.
+    #[boxed::future]
     pub async fn replace(&self, text: String) -> Result<(), EncryptionError> {
         self.replace_content(text.into_bytes()).await
     }
@@ -128,6 +129,7 @@ impl Encryption {
     ///
     /// # Errors
     /// The configuration is unusable. The old one stays in use.
+    #[boxed::future]
     pub async fn replace_content(&self, content: Vec<u8>) -> Result<(), EncryptionError> {
         let next = Loaded::read(content, self.allowed, Some(&self.current.load_full()), &self.metrics);
         let next = next.map_err(|fault| EncryptionError::File { file: self.file.clone(), fault })?;
@@ -146,6 +148,7 @@ impl Encryption {
     ///
     /// # Errors
     /// Reports a provider that is still unhealthy.
+    #[boxed::future]
     pub async fn wait_until_well(&self, patience: Duration) -> Result<(), UnwellPlugin> {
         self.current.load_full().wait_until_well(patience).await
     }
@@ -157,6 +160,7 @@ impl Encryption {
 
     /// Probes the KMS provider at an index, or all of them, unless that was done recently. Returns the index and error
     /// of each that is unhealthy.
+    #[boxed::future]
     pub async fn check_kms(&self, only: Option<usize>) -> Vec<(usize, KmsError)> {
         let current = self.current.load_full();
         let wanted = current.kms.iter().enumerate().filter(|(at, _)| only.is_none_or(|only| only == *at));

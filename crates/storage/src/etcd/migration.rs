@@ -26,6 +26,7 @@ impl Etcd {
     }
 
     /// Waits until etcd answers, and fails if it holds an unfinished migration.
+    #[boxed::future]
     pub async fn check_migration(&self) -> Result<(), Error> {
         loop {
             match self.get(&self.migration_key()).await {
@@ -63,6 +64,7 @@ pub struct Export<'a> {
 
 impl Export<'_> {
     /// Returns the next page, which may be empty, or `None` at the end.
+    #[boxed::future]
     pub async fn next_page(&mut self) -> Result<Option<Vec<Exported>>, Error> {
         let Some(from) = self.from.take() else { return Ok(None) };
         let mut answer = loop {

@@ -128,6 +128,7 @@ struct Shared {
 impl Etcd {
     /// Starts connecting to etcd. Requests wait for a member that serves. Fails with [`Error::Unavailable`] for invalid
     /// options.
+    #[boxed::future]
     pub async fn connect(options: EtcdOptions) -> Result<Arc<Etcd>, Error> {
         let dialers = dialers(&options)?;
         let shared = Arc::new(Shared {
@@ -155,6 +156,7 @@ impl Etcd {
     }
 
     /// Waits until every member refuses connections or requests.
+    #[boxed::future]
     pub async fn unreachable(&self) {
         self.shared.members.all_failing().await;
     }

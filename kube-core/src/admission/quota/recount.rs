@@ -37,6 +37,7 @@ impl Recount {
     ///
     /// # Errors
     /// 503 or similar until the caches have synced.
+    #[boxed::future]
     pub async fn read_extended_resources(&mut self, listers: &Listers, namespace: &str) -> Result<(), Status> {
         if self.used.keys().any(|name| is_extended_entry(name)) {
             self.extended = ExtendedResources::read(listers, &self.features, namespace, None).await?;

@@ -23,6 +23,7 @@ const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// These methods belong to the lister of CRDs.
 impl Lister {
     /// Leaves a tombstone for a CRD whose objects have been deleted. Does nothing if this CRD already has one.
+    #[boxed::future]
     pub async fn record_deleted_kind(&self, definition: &Value) -> Result<(), Status> {
         let text = |path: &[&str]| definition.str_at(path).unwrap_or_default();
         let (group, kind) = (text(&["spec", "group"]), text(&["status", "acceptedNames", "kind"]));
@@ -66,6 +67,7 @@ impl Lister {
     }
 
     /// Like [`Lister::is_deleted_with_kind`], given the time and the revision at which the dependent was created.
+    #[boxed::future]
     pub async fn is_deleted_with_kind_after(
         &self,
         (group, kind): (&str, &str),
