@@ -1,8 +1,8 @@
 # The commands used in the README and CONTRIBUTING.md.
-.PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
+.PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
-.PHONY: public-api agreement simulation simulation-short bench-simulation bench-validate
+.PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -28,7 +28,7 @@ ifeq ($(USES_RBAC),new)
 else ifeq ($(USES_RBAC)$(OWN_MODE),)
 	@echo "$(DATA) was created without RBAC. To turn it on, run: touch $(DATA)/use-rbac" >&2
 endif
-	$(or $(SERVER),cargo run --profile quick --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
+	$(or $(SERVER),cargo run --release --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
 
 # Builds the packages of docs/install.md, for this machine, arm64 Linux and macOS. TARGETS names the Rust targets to build
 # beside this machine's, PROFILE the cargo profile, and DIST_URL where the files will be served. Needs Debian.
@@ -61,7 +61,7 @@ test:
 NO_PROMTOOL = $(shell command -v promtool >/dev/null || echo yes)
 test-extended: deps
 	tools/run-tests extended $(if $(NO_PROMTOOL),--skip promtool)
-	unshare --map-root-user --mount cargo test --workspace --test suite --test disk_faults -- --ignored a_full_disk
+	unshare --map-root-user --mount cargo test --workspace --test suite --test integration -- --ignored a_full_disk
 ifdef KUBE_REFERENCE_DIR
 	cargo test --workspace --lib --test suite -- --ignored tests::recorded_ etcd::what_upstreams metrics::the_table_has
 endif
@@ -85,7 +85,7 @@ outside-crate:
 
 # Fails if a public Rust item of the last release, documented or hidden, is gone or changed. Not part of CI, because it
 # compiles that release.
-LAST_RELEASE = 0724b831
+LAST_RELEASE = a1d7fb7c
 public-api:
 	python3 -B -m unittest discover integration-tests/public-api
 	tools/public-api $(LAST_RELEASE)
@@ -183,6 +183,15 @@ simulation-short: deps
 interop: deps
 	cargo test --workspace --test suite -- --ignored stored_objects:: reviews::
 
+# Replays the recordings of the Go server, if they are beside the checkout.
+recordings:
+ifneq ($(wildcard ../shared/conformance),)
+	CARGO_TARGET_DIR="$(TARGET)" bash .ci/conformance
+	CARGO_TARGET_DIR="$(TARGET)" bash .ci/profiles
+else
+	@echo "SKIPPED: the recordings of the Go server, which are not beside this checkout"
+endif
+
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
 fuzz:
 	bash .ci/fuzz
@@ -191,9 +200,12 @@ fuzz:
 scenarios:
 	cargo test --workspace --test suite scenarios::
 
-# Checks that the cost of a write is linear in its list sizes (counts steps, not time).
-linear:
-	bash .ci/linear
+# Runs the checks that need builds of their own, which CI leaves out.
+release-check: docs public-api outside-crate
+	bash .ci/library
+	tools/unify-features --check
+	cargo build --locked --workspace --examples
+	bash .ci/fuzz 10
 
 lint: deps
 	bash .ci/lint-scripts
@@ -217,7 +229,7 @@ bench-cluster bench-scale bench-standalone bench-simulation bench-validate: benc
 
 # Sets the hot paths' ceilings in integration-tests/bench/tests/allocations.tsv to what is measured now.
 allocations:
-	UPDATE_CEILINGS=1 cargo test --workspace --test allocations -- --nocapture
+	UPDATE_CEILINGS=1 cargo test --workspace --test integration allocations:: -- --nocapture
 
 ci:
 	bash .ci/run
