@@ -1,4 +1,7 @@
-"""Compares the verdicts of `kube-apiserver validate` with those of `kubectl apply` on the stock Go server."""
+"""Compares the verdicts of `kube-apiserver validate` with those of `kubectl apply` on the stock Go server.
+
+Fails if any differ.
+"""
 
 import argparse
 import json
@@ -32,6 +35,8 @@ def write_bundles(arguments: argparse.Namespace) -> None:
     """Writes each bundle as a directory with a file for each document, and beside it the Go server's verdicts."""
     rng = random.Random(arguments.seed)
     documents = [each for source in arguments.sources for each in corpus.read(source, arguments.per_source, rng)]
+    if not documents:
+        sys.exit("the sources have no manifests")
     for number, bundle in enumerate(corpus.bundles(documents)):
         # What other documents need stays whole.
         used = {each.type for each in bundle}
@@ -56,7 +61,12 @@ def write_bundle(directory: Path, bundle: list[Document], peers: Path) -> None:
     print(f"{directory.name}: the Go server refuses {len(refused)} of {len(files)}", flush=True)
 
 
-def compare(server: Path, directory: Path) -> Counter[str]:
+def differ(go: str, ours: str) -> bool:
+    """Returns whether only one side refuses a document."""
+    return (ours == "invalid") != (go == "refused")
+
+
+def compare(server: Path, directory: Path) -> Counter[tuple[str, str]]:
     """Validates a bundle, prints each difference, and counts the verdicts."""
     theirs = json.loads(directory.with_suffix(".json").read_text())
     # Files in a directory could be skipped as other tools' configuration.
@@ -70,11 +80,11 @@ def compare(server: Path, directory: Path) -> Counter[str]:
     for finding in report["findings"]:
         if finding["severity"] != "warning":
             findings[finding["file"]].append(f"{finding['rule']}: {finding['field']}: {finding['message']}")
-    counts: Counter[str] = Counter()
+    counts: Counter[tuple[str, str]] = Counter()
     for file, verdict in theirs.items():
         ours, go = verdicts.get(file, "invalid"), "refused" if verdict["error"] else "applied"
-        counts[f"{go}, {ours}"] += 1
-        if (ours == "invalid") != (go == "refused"):
+        counts[go, ours] += 1
+        if differ(go, ours):
             print(f"{directory / file} from {verdict['source']}: {go}, {ours}")
             print(f"    Go: {verdict['error']}", *(f"    ours: {each[:400]}" for each in findings[file]), sep="\n")
     return counts
@@ -88,11 +98,15 @@ def main() -> int:
         peers = subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
         return subprocess.call([*ISOLATE, sys.executable, "-B", "-m", "agreement", *sys.argv[1:], f"--peers={peers}"])
     write_bundles(arguments)
+    differences = 0
     for kind in ("original", "broken"):
         bundles = sorted(arguments.out.glob(f"{kind}-*.json"))
-        counts = sum((compare(arguments.server, file.with_suffix("")) for file in bundles), Counter[str]())
-        print(f"{counts.total()} {kind} documents:", "; ".join(f"{n} {name}" for name, n in sorted(counts.items())))
-    return 0
+        counts = sum((compare(arguments.server, file.with_suffix("")) for file in bundles), Counter[tuple[str, str]]())
+        summary = "; ".join(f"{n} {go}, {ours}" for (go, ours), n in sorted(counts.items()))
+        print(f"{counts.total()} {kind} documents: {summary}")
+        differences += sum(n for verdicts, n in counts.items() if differ(*verdicts))
+    print(f"Verdicts that differ: {differences}")
+    return 1 if differences else 0
 
 
 if __name__ == "__main__":
