@@ -2,9 +2,14 @@
 
 The search is Lowe's just-in-time linearization: walk the history in time order, and keep every state that some order
 of the operations so far can reach.
+
+As a program, it checks the histories on its standard input: a JSON object with a list of operations for each name. An
+operation without an `end` has an unknown outcome. The tests of the `etcd` binary use it that way.
 """
 
+import json
 import math
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
@@ -19,6 +24,7 @@ class Action(Enum):
     DIFFERS = "differs"  # It does not have the value `expected`: 409 Conflict.
     CREATE = "create"  # It was absent, and now has `value`.
     WRITE = "write"  # It existed, and now has `value`, or is deleted if that is None.
+    PUT = "put"  # It now has `value`, whether it existed or not.
     SWAP = "swap"  # It had the value `expected`, and now has `value`.
     SNAPSHOT = "snapshot"  # The store was saved.
     RESTORE = "restore"  # The store went back to the last snapshot.
@@ -61,6 +67,8 @@ def step(state: State, operation: Operation) -> State | None:
             return written if state.value is None else None
         case Action.WRITE:
             return written if state.value is not None else None
+        case Action.PUT:
+            return written
         case Action.SWAP:
             return written if state.value == operation.expected else None
         case Action.SNAPSHOT:
@@ -102,3 +110,15 @@ def _linearize(configurations: set[Configuration], pending: dict[int, Operation]
                 seen.add(following)
                 stack.append(following)
     return reached
+
+
+def main() -> None:
+    """Fails with the first history that is not linearizable."""
+    for name, entries in json.load(sys.stdin).items():
+        history = [Operation(**{"end": math.inf, **entry, "action": Action(entry["action"])}) for entry in entries]
+        if violation := first_violation(history):
+            sys.exit("\n".join([f"no order explains {violation} in the history of {name}:", *map(str, history)]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,8 +1,12 @@
 """The checks accept correct histories and reject each kind of wrong one."""
 
+import json
 import math
+import subprocess
+import sys
 import unittest
 
+from chaos import linearizability
 from chaos.convergence import duplicates
 from chaos.ledger import Fate, Ledger
 from chaos.linearizability import Action, Operation, first_violation
@@ -16,6 +20,15 @@ def read(start, value):
 
 
 class Linearizability(unittest.TestCase):
+    def test_program_fails_only_for_a_lost_acknowledged_put(self) -> None:
+        put, absent = {"action": "put", "start": 0, "value": "a"}, {"action": "read", "start": 2, "end": 3}
+        for write, status in ((put, 0), (put | {"end": 1}, 1)):
+            text = json.dumps({"key": [write, absent]}).encode()
+            done = subprocess.run(
+                [sys.executable, linearizability.__file__], input=text, capture_output=True, check=False
+            )
+            self.assertEqual((done.returncode, done.stderr.count(b"no order explains")), (status, status))
+
     def test_concurrent_write_is_seen_or_not(self):
         write = Operation(Action.WRITE, 2, 9, "b")
         self.assertIsNone(first_violation([CREATED, write, read(3, "a"), read(5, "b")]))
