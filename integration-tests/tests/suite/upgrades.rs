@@ -1,4 +1,4 @@
-//! Stores and snapshots that earlier releases wrote, and what their clients and roles may rely on.
+//! Stores, snapshots and backups that earlier releases wrote, and what their clients and roles may rely on.
 
 use std::{
     fs,
@@ -6,16 +6,16 @@ use std::{
     process::Command,
 };
 
-use integration_tests::{Reply, Server, send};
+use integration_tests::{Reply, Server, binary, send};
 use serde_json::{Value, json};
 
 const SNAPSHOT: &str = "/debug/storage/snapshot";
 const MAPS: &str = "/api/v1/namespaces/kept/configmaps";
 
 /// Unpacks the archive of a format (see `formats/README.md`).
-fn unpack(format: u32) -> tempfile::TempDir {
+fn unpack(name: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/format{format}.tar.xz"));
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/{name}.tar.xz"));
     assert!(
         Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(dir.path()).status().expect("tar runs").success()
     );
@@ -74,10 +74,13 @@ fn check(server: &Server, expected: &Value, keeps_versions: bool) {
     }
 }
 
-fn opens_whole(format: u32, stores: &[&str]) {
-    let dir = unpack(format);
-    let expected: Value =
-        serde_json::from_slice(&fs::read(dir.path().join("expected.json")).expect("read")).expect("JSON");
+fn expected(dir: &Path) -> Value {
+    serde_json::from_slice(&fs::read(dir.join("expected.json")).expect("read")).expect("JSON")
+}
+
+fn opens_whole(archive: &str, format: u32, stores: &[&str]) {
+    let dir = unpack(archive);
+    let expected = expected(dir.path());
     for name in stores {
         let mut server = prepare(&[]);
         server.set_data(dir.path().join(name));
@@ -99,22 +102,55 @@ fn opens_whole(format: u32, stores: &[&str]) {
 
 #[test]
 fn format_1_opens_whole() {
-    opens_whole(1, &["stopped"]);
+    opens_whole("format1", 1, &["stopped"]);
 }
 
 #[test]
 fn format_2_opens_whole() {
-    opens_whole(2, &["stopped", "killed"]);
+    opens_whole("format2", 2, &["stopped", "killed"]);
 }
 
 #[test]
 fn format_3_opens_whole() {
-    opens_whole(3, &["stopped", "killed"]);
+    opens_whole("format3", 3, &["stopped", "killed"]);
+}
+
+#[test]
+fn compressed_snapshot_opens_whole() {
+    opens_whole("format3-compressed", 3, &["stopped", "killed"]);
+}
+
+fn restores_whole(archive: &str) {
+    let dir = unpack(archive);
+    let (backup, mut server) = (dir.path().join("backup.tar"), Server::prepare());
+    for flag in ["--verify-only", &format!("--data-dir={}", server.data().display())] {
+        let output = Command::new(binary()).arg("restore").arg(&backup).arg(flag).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+    // These keep the old kubeconfigs and tokens valid.
+    for name in ["pki/ca.crt", "pki/ca.key", "pki/sa.key", "pki/sa.pub"] {
+        let saved = Command::new("tar").arg("-xOf").arg(&backup).arg(name).output().expect("tar runs");
+        assert!(saved.status.success() && saved.stdout == fs::read(server.data().join(name)).expect("read"), "{name}");
+    }
+    let keys = server.data().join("flag-files/encryption-provider-config/encryption.json");
+    server.set_arguments(&[&format!("--encryption-provider-config={}", keys.display())]);
+    server.run();
+    check(&server, &expected(dir.path())["objects"], true);
+}
+
+#[test]
+fn backup_restores_whole() {
+    restores_whole("backup1");
+}
+
+#[test]
+fn compressed_backup_restores_whole() {
+    restores_whole("backup1-compressed");
 }
 
 #[test]
 fn damaged_snapshot_without_trailer_is_refused() {
-    let dir = unpack(2);
+    let dir = unpack("format2");
     let whole = fs::read(dir.path().join("snapshot")).expect("read");
     let flipped = |at: usize| {
         let mut bytes = whole.clone();
