@@ -17,6 +17,7 @@ boot() {
 
 inside() { nsenter --target="$init" --all env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
 service_property() { inside systemctl show kube-apiserver --value --property="$1"; }
+has_backup() { compgen -G 'root/var/backups/kube-apiserver/kube-apiserver-*.tar'; }
 
 # With Type=notify, the server is ready when dpkg or systemctl returns, so no request here is retried.
 new_installation() {
@@ -32,10 +33,10 @@ new_installation() {
 upgrade() {
     local before
     before=$(service_property MainPID)
-    echo 'KUBE_APISERVER_ARGS=--enable-bootstrap-token-auth' >>root/etc/default/kube-apiserver
+    echo 'KUBE_APISERVER_ARGS=--backup-dir=/var/backups/kube-apiserver' >>root/etc/default/kube-apiserver
     inside dpkg --install /package.deb
     [ "$(service_property MainPID)" != "$before" ]
-    inside grep -q enable-bootstrap-token-auth "/proc/$(service_property MainPID)/cmdline"
+    retry has_backup
     kubectl get configmap kept
 }
 
@@ -46,7 +47,8 @@ purge() {
     inside dpkg --install /package.deb
     kubectl get configmap kept
     inside dpkg --purge kube-apiserver
-    rm -r root/var/lib/kube-apiserver
+    has_backup
+    rm -r root/var/{lib,backups}/kube-apiserver
     inside userdel _kube-apiserver
 }
 

@@ -40,7 +40,7 @@ isolation() {
     local owners
     owners=$(stat -c %u root/var/lib/private/kube-apiserver-instances/{7001,7002} | sort -u | grep -cvx 0)
     [ "$owners" = 2 ]
-    [ "$(instance_property 7001 MemoryMax)" = $((512 << 20)) ]
+    [ "$(instance_property 7001 MemoryMax)" = $((768 << 20)) ]
     [ -z "$(kubectl --kubeconfig=7002.kubeconfig get configmap kept --ignore-not-found)" ]
     kubectl --kubeconfig=7001.kubeconfig --server=https://127.0.0.1:7002 get configmaps 2>refused && return 1
     grep -q 'certificate signed by unknown authority' refused
