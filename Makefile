@@ -30,8 +30,8 @@ else ifeq ($(USES_RBAC)$(OWN_MODE),)
 endif
 	$(or $(SERVER),cargo run --release --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
 
-# Builds the packages of docs/install.md, for this machine, arm64 Linux and macOS. TARGETS names the Rust targets to build
-# beside this machine's, PROFILE the cargo profile, and DIST_URL where the files will be served. Needs Debian.
+# Builds the packages of docs/install.md for this machine. TARGETS names other Rust targets to build, PROFILE the cargo
+# profile, and DIST_URL where the files will be served. Needs Debian.
 dist:
 	tools/debian-packages build-essential ca-certificates debhelper jq python3 umoci valgrind iproute2
 	command -v etcd >/dev/null || tools/debian-packages etcd-server
@@ -137,7 +137,6 @@ lifecycle-short: deps
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.
-cluster: export TARGETS ?=
 cluster: deps dist
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/swap-image
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
@@ -223,7 +222,7 @@ bench:
 # release builds.
 bench-cluster bench-scale bench-standalone bench-simulation bench-validate: bench-%: deps
 	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
-	$(if $(BENCH),,cargo build --release -p bench)
+	$(if $(BENCH),,cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
