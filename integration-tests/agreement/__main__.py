@@ -37,7 +37,7 @@ def write_bundles(arguments: argparse.Namespace) -> None:
     documents = [each for source in arguments.sources for each in corpus.read(source, arguments.per_source, rng)]
     if not documents:
         sys.exit("the sources have no manifests")
-    for number, bundle in enumerate(corpus.bundles(documents)):
+    for number, bundle in enumerate(filter(None, corpus.bundles(documents))):
         # What other documents need stays whole.
         used = {each.type for each in bundle}
         whole = [each for each in bundle if each.defines in used or each.type == ("", "Namespace")]
