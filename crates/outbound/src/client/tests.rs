@@ -196,3 +196,28 @@ async fn proxy_refusal_is_reported() {
     let error = client_with(&[("HTTPS_PROXY", &address)]).send(get("https://server.test/")).await.err();
     assert_eq!(transport(&error.expect("refused"), "", ""), "Who Are You");
 }
+
+#[tokio::test]
+async fn empty_data_frames_keep_connection() {
+    let acceptor = acceptor();
+    let (address, connections) = listen(move |stream| {
+        stream.set_nodelay(true).expect("a socket");
+        let accepting = acceptor.accept(stream);
+        async move {
+            let mut connection = h2::server::handshake(accepting.await.expect("TLS")).await.expect("HTTP/2");
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
+                let mut body = respond.send_response(Response::new(()), false).expect("a stream");
+                for (data, is_last) in [("a".repeat(100), false), (String::new(), false), (String::new(), true)] {
+                    body.send_data(Bytes::from(data), is_last).expect("it is taken");
+                }
+            }
+        }
+    })
+    .await;
+    let client = client_with(&[]);
+    for _ in 0..220 {
+        let response = client.send(get(&format!("https://{address}/"))).await.expect("a response");
+        assert_eq!(response.into_body().collect().await.expect("a body").to_bytes().len(), 100);
+    }
+    assert_eq!(connections.load(SeqCst), 1);
+}
