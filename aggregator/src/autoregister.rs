@@ -106,7 +106,7 @@ impl Local {
                 backoff = (backoff * 2).min(MAX_BACKOFF);
             }
             for wanted in due {
-                let settled = self.settle(&wanted).await.inspect_err(|error| {
+                let settled = self.reconcile(&wanted).await.inspect_err(|error| {
                     let name = format!("{}.{}", wanted.version, wanted.group);
                     tracing::warn!(apiservice = name, %error, "cannot bring a local APIService up to date, retrying");
                     cx.ready(); // requests are served without it
@@ -140,7 +140,7 @@ impl Local {
 
     /// Creates, repairs or deletes the APIService of a group version as needed. Returns false if it has to be checked
     /// again although nothing may signal a change.
-    async fn settle(&self, wanted: &GroupVersion) -> Result<bool, Status> {
+    async fn reconcile(&self, wanted: &GroupVersion) -> Result<bool, Status> {
         let GroupVersion { group, version } = wanted;
         if self.built_in.contains(wanted) {
             return self.ensure(wanted, BUILT_IN).await.map(|()| true);

@@ -356,7 +356,7 @@ impl Controller {
     }
 
     /// Syncs a CRD that a request has written, and waits for the cleanup that can be done at once.
-    async fn settle(self: &Arc<Self>, name: &str) {
+    async fn sync_and_clean_up(self: &Arc<Self>, name: &str) {
         self.sync(name).await;
         let first_pass = self.slots.lock(name).await.cleanup.as_ref().map(|cleanup| cleanup.first_pass.clone());
         if let Some(first_pass) = first_pass {
@@ -388,7 +388,7 @@ impl AfterWrite for Settle {
     async fn written(&self, _namespace: &str, name: &str) {
         // Use a separate task so that the sync survives a client disconnect.
         let (controller, name) = (self.0.clone(), Str::from(name));
-        let _ = tokio::spawn(async move { controller.settle(&name).await }).await;
+        let _ = tokio::spawn(async move { controller.sync_and_clean_up(&name).await }).await;
     }
 }
 

@@ -241,7 +241,7 @@ impl State {
                 _ => drop(metadata.insert(member.clone(), value.clone())),
             }
         }
-        (200, self.settle(key, object))
+        (200, self.store_or_remove(key, object))
     }
 
     fn delete(&mut self, key: &(String, String), options: &Value) -> (u16, Value) {
@@ -253,11 +253,11 @@ impl State {
             }
         }
         metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        (200, self.settle(key, object))
+        (200, self.store_or_remove(key, object))
     }
 
     /// Stores an object, or removes it if it is terminating and has no finalizers left.
-    fn settle(&mut self, key: &(String, String), object: Value) -> Value {
+    fn store_or_remove(&mut self, key: &(String, String), object: Value) -> Value {
         let metadata = &object["metadata"];
         let waits = metadata["finalizers"].as_array().is_some_and(|finalizers| !finalizers.is_empty());
         let goes = metadata["deletionTimestamp"].is_string() && !waits;

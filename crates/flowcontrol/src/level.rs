@@ -178,7 +178,7 @@ impl Level {
                 Err(Refusal::Rejected(Rejected { reason, retry_after, waited: Duration::ZERO }))
             }
         };
-        self.settle(inner, now);
+        self.wake_dispatched(inner, now);
         answer
     }
 
@@ -195,11 +195,11 @@ impl Level {
         inner.end(now, ticket, now.saturating_sub(execution.started()));
         let Inner { set, grants, .. } = &mut *inner;
         set.finish(now, execution, grants);
-        self.settle(inner, now);
+        self.wake_dispatched(inner, now);
     }
 
     /// Wakes the dispatched requests and records current usage.
-    fn settle(self: &Arc<Self>, mut inner: MutexGuard<'_, Inner>, now: Nanos) {
+    fn wake_dispatched(self: &Arc<Self>, mut inner: MutexGuard<'_, Inner>, now: Nanos) {
         while let Some(Grant { ticket, execution }) = inner.grants.pop() {
             let queue = execution.queue();
             let gone = match inner.waiting.remove(&ticket) {
@@ -240,7 +240,7 @@ impl Level {
             inner.timer = false;
             let Inner { set, grants, .. } = &mut *inner;
             set.release_due(now, grants);
-            level.settle(inner, now);
+            level.wake_dispatched(inner, now);
         });
     }
 
@@ -250,7 +250,7 @@ impl Level {
         let mut inner = self.lock();
         let Inner { set, grants, .. } = &mut *inner;
         set.configure(now, response, limit, grants);
-        self.settle(inner, now);
+        self.wake_dispatched(inner, now);
     }
 
     /// Ends a measurement period and returns its demand.
@@ -324,7 +324,7 @@ impl Turn<'_> {
             let Inner { set, grants, .. } = &mut *inner;
             set.cancel(now, self.ticket, self.queue, timed_out, grants);
         }
-        self.level.settle(inner, now);
+        self.level.wake_dispatched(inner, now);
         self.woken.try_recv().ok()
     }
 }

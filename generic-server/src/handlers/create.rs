@@ -27,6 +27,6 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     traces::event("About to store object in database", |_| {});
     let written = target.registry.create(&mut write, object).await?;
     traces::event("Write to database call succeeded", |_| {});
-    target.settle_written(options.dry_run, &written).await;
+    target.after_write_of(options.dry_run, &written).await;
     view.written(&target.registry, &written).await
 }

@@ -35,7 +35,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     } else {
         target.registry.delete(&mut write, &info.name, &options).await?
     };
-    target.settle(options.dry_run, &info.namespace, &info.name).await;
+    target.after_write(options.dry_run, &info.namespace, &info.name).await;
     let response = match deleted {
         // When the legacy option requests cascading deletion, report that the object still exists.
         Deleted::Marked(bytes) if options.orphan_dependents == Some(false) => {

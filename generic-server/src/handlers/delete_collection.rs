@@ -54,7 +54,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
             let result = match target_ref.registry.delete_item(&mut write, object.name(), options_ref).await {
                 Ok(_) => {
                     let namespace = object.namespace().unwrap_or("");
-                    target_ref.settle(options_ref.dry_run, namespace, object.name()).await;
+                    target_ref.after_write(options_ref.dry_run, namespace, object.name()).await;
                     Ok(())
                 }
                 Err(status) if status.is_not_found() => Ok(()), // concurrently deleted

@@ -61,7 +61,7 @@ pub struct Target {
 
 impl Target {
     /// Runs the after-write hook, which must finish before the response.
-    async fn settle(&self, dry_run: bool, namespace: &str, name: &str) {
+    async fn after_write(&self, dry_run: bool, namespace: &str, name: &str) {
         if let (false, Some(after)) = (dry_run, &self.entry.after_write) {
             after.written(namespace, name).await;
         }
@@ -86,11 +86,11 @@ impl Target {
         status
     }
 
-    /// Calls [`Target::settle`] for a written object.
-    async fn settle_written(&self, dry_run: bool, written: &Written) {
+    /// Calls [`Target::after_write`] for a written object.
+    async fn after_write_of(&self, dry_run: bool, written: &Written) {
         if self.entry.after_write.is_some() {
             let name = scan::text(&written.bytes, &["metadata", "name"]).unwrap_or_default();
-            self.settle(dry_run, &self.request.info.namespace, &name).await;
+            self.after_write(dry_run, &self.request.info.namespace, &name).await;
         }
     }
 }

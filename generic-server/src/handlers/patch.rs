@@ -112,7 +112,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         let change = Patch { document, row, versions, namespace: &info.namespace, name: &info.name };
         target.registry.update(&mut write, &info.name, &Covered::new(&change, &target.request)).await?
     };
-    target.settle_written(options.dry_run, &written).await;
+    target.after_write_of(options.dry_run, &written).await;
     traces::event("Object stored in database", |_| {});
     view.written(&target.registry, &written).await
 }

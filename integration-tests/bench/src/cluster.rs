@@ -254,7 +254,7 @@ impl Cluster {
 
     /// Waits until the controller, if there is one, has an event for each write. This also proves that each had an
     /// effect.
-    pub(crate) async fn settle(&self) -> Result<()> {
+    pub(crate) async fn wait_for_events(&self) -> Result<()> {
         match &self.controller {
             Some(watches) => watches.received(self.writes.load(Relaxed)).await,
             None => Ok(()),

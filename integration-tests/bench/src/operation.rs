@@ -159,7 +159,7 @@ impl Prepared<'_> {
             ensure!(limit.count > 0, "no pod is left to bind");
         }
         let requests = limit.drive(|i| self.request(i)).await?;
-        self.cluster.settle().await?;
+        self.cluster.wait_for_events().await?;
         Ok(requests * units)
     }
 

@@ -41,7 +41,7 @@ fn objects(schema: &'static Schema, api_version: &str, kind: &str) -> Vec<Value>
         let value = strategy.new_tree(&mut runner).expect("a value").current();
         let (mut value, unknown) = schema::decode(schema, value).expect("of its type");
         assert!(unknown.is_empty(), "{unknown:?}");
-        schema::settle(schema, &mut value);
+        schema::normalize_empty(schema, &mut value);
         value.set(&["apiVersion"], api_version);
         value.set(&["kind"], kind);
         value
@@ -106,8 +106,8 @@ fn conversions_store_the_normal_form() {
         for served in objects(served_schema(row), row.api_version().as_ref(), &row.kind) {
             let mut stored = conversion.to_storage(served);
             let (mut normal, _) = schema::decode(stored_schema, stored.clone()).expect("of its type");
-            schema::settle(stored_schema, &mut stored);
-            schema::settle(stored_schema, &mut normal);
+            schema::normalize_empty(stored_schema, &mut stored);
+            schema::normalize_empty(stored_schema, &mut normal);
             assert!(stored == normal, "{}: {}\nis decoded as {}", row.api_version(), show(&stored), show(&normal));
         }
     }

@@ -23,7 +23,7 @@ pub(crate) use builtin::named_go_type;
 pub use clamp::clamp;
 pub use custom::{prune_converted, read_applied, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
-pub use decode::{DecodeError, decode, decode_text, omit_empty, packed_base64, settle};
+pub use decode::{DecodeError, decode, decode_text, normalize_empty, omit_empty, packed_base64};
 pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
 pub use embedded::{coerce_embedded, validate_embedded};
 pub use lazy::LazySchema;
@@ -38,3 +38,9 @@ pub use validate::{
     has_format, is_format_of, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists,
     validate_update,
 };
+
+/// The former name of [`normalize_empty`].
+#[deprecated(note = "use `normalize_empty`")]
+pub fn settle(schema: &Schema, value: &mut crate::Value) {
+    normalize_empty(schema, value);
+}

@@ -99,7 +99,7 @@ proptest! {
     #[test]
     fn messages_are_read_as_they_were_written((id, value) in message()) {
         let (mut value, unknown) = schema::decode(builtin::schema(id), value).expect("of its type");
-        schema::settle(builtin::schema(id), &mut value);
+        schema::normalize_empty(builtin::schema(id), &mut value);
         prop_assert!(unknown.is_empty());
         let mut bytes = Vec::new();
         protobuf::encode_raw(id, &value, &mut bytes).expect("encodes");
@@ -122,7 +122,7 @@ fn of_every_type(check: impl Fn(TypeId, Value)) {
         for _ in 0..EACH {
             let value = typed(builtin::schema(id), 4).new_tree(&mut runner).expect("a value").current();
             let (mut value, unknown) = schema::decode(builtin::schema(id), value).expect("of its type");
-            schema::settle(builtin::schema(id), &mut value);
+            schema::normalize_empty(builtin::schema(id), &mut value);
             assert!(unknown.is_empty(), "{}: {unknown:?}", builtin::name(id));
             check(id, value);
         }

@@ -266,7 +266,7 @@ fn patched(old: &Value, patch: Patch<'_>) -> Option<(String, Vec<String>)> {
     let (mut new, unknown) = schema::decode(schema(), patch(old)?).ok()?;
     schema::apply_defaults(schema(), &mut new);
     as_manager("patcher", |write| apply::track_update(Some(old), &mut new, schema(), write));
-    schema::settle(schema(), &mut new);
+    schema::normalize_empty(schema(), &mut new);
     Some((json::encode_text(&new), unknown))
 }
 

@@ -133,7 +133,7 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let mut held = self.reserve(write, &mut object, None).await?;
         let written = self.create_reserved(write, object, creation, &mut held).await;
-        held.settle(matches!(written, Ok(Attempt::Done(_)))).await;
+        held.commit_or_roll_back(matches!(written, Ok(Attempt::Done(_)))).await;
         written
     }
 
@@ -183,7 +183,7 @@ impl Registry {
         }
         let key = self.key(write.namespace, &name);
         if self.row.built_in {
-            schema::settle(&self.row.schema, &mut object);
+            schema::normalize_empty(&self.row.schema, &mut object);
         }
         let span = if write.options.dry_run { Span::NONE } else { self.create_span(&key) };
         span.event("About to Encode", |_| {});

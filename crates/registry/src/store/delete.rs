@@ -107,7 +107,7 @@ impl Registry {
             }
             let admit = admit.as_mut().map(|(write, asked_name)| (&mut **write, *asked_name));
             let attempt = self.attempt_delete((&key, name), update.state(), options, admit).await;
-            if let Some(deleted) = update.settle(attempt).await? {
+            if let Some(deleted) = update.finish_or_refresh(attempt).await? {
                 return Ok(deleted);
             }
         }
@@ -133,7 +133,7 @@ impl Registry {
         let (object, revision) = (self.decode(&found.json())?, found.revision());
         audit.took_since(Layer::Decode, begun);
         self.check_preconditions(name, &object, options)?;
-        if self.is_settled(&object, options) {
+        if self.is_redundant(&object, options) {
             return self.state_after(&object, revision).map(Deleted::Marked).map(Attempt::Done);
         }
         if let Some((write, asked_name)) = admit {
@@ -145,7 +145,7 @@ impl Registry {
 
     /// Returns whether the object is already terminating and this request does not speed that up. The propagation
     /// policy is then fixed, and admission is skipped.
-    fn is_settled(&self, object: &Value, options: &DeleteOptions) -> bool {
+    fn is_redundant(&self, object: &Value, options: &DeleteOptions) -> bool {
         let strategy = &self.row.strategy;
         if strategy.traits().marks_deletion {
             return metadata::is_deleting(object) && !(strategy.traits().may_finish_deletion)(object);

@@ -94,7 +94,10 @@ impl<'a> GuaranteedUpdate<'a> {
     }
 
     /// Handles an attempt's outcome. Returns the result, or none if a retry is needed.
-    pub(super) async fn settle<T>(&mut self, attempt: Result<Attempt<T>, Status>) -> Result<Option<T>, Status> {
+    pub(super) async fn finish_or_refresh<T>(
+        &mut self,
+        attempt: Result<Attempt<T>, Status>,
+    ) -> Result<Option<T>, Status> {
         match attempt {
             Ok(Attempt::Done(done)) => return Ok(Some(done)),
             Ok(Attempt::Conflict(found)) => self.state = self.latest(found),

@@ -87,7 +87,7 @@ impl HeldReservation {
     }
 
     /// Commits the reservation if the write happened, and rolls it back if it did not.
-    pub(super) async fn settle(mut self, done: bool) {
+    pub(super) async fn commit_or_roll_back(mut self, done: bool) {
         let Some(reservation) = self.reservation.take() else { return };
         if done {
             reservation.commit().await;

@@ -67,7 +67,7 @@ impl Registry {
         };
         loop {
             let attempt = self.rewrite_once((&key, name), update.state(), preconditions, dry_run, &change).await;
-            if let Some(written) = update.settle(attempt).await? {
+            if let Some(written) = update.finish_or_refresh(attempt).await? {
                 return Ok(written);
             }
         }

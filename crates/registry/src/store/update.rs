@@ -93,7 +93,7 @@ impl Registry {
             let may_forget = !update.forgets_managers && !update.change.tracks_fields();
             if attempt.as_ref().is_err_and(is_too_large) && may_forget {
                 update.forgets_managers = true;
-            } else if let Some(written) = guaranteed.settle(attempt).await? {
+            } else if let Some(written) = guaranteed.finish_or_refresh(attempt).await? {
                 return Ok(written);
             }
         }
@@ -165,7 +165,7 @@ impl Registry {
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
         let attempt = self.update_reserved(write, update, (new, old), current, &mut held).await;
-        held.settle(matches!(attempt, Ok(Attempt::Done(_)))).await;
+        held.commit_or_roll_back(matches!(attempt, Ok(Attempt::Done(_)))).await;
         attempt
     }
 
@@ -183,16 +183,16 @@ impl Registry {
         // Another notation of a quantity is stored, but is no change to the generation or to an immutable field.
         let aligned = if self.row.built_in { schema::align_quantities(&self.row.schema, old, &new) } else { None };
         let comparable = aligned.as_ref().unwrap_or(old);
-        let mut settled = self.note_change(write, &mut new, old, comparable);
+        let mut to_store = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         self.validate(write, verb, (&new, comparable)).await?;
         if let Some(step) = &self.complete {
-            settled = step.complete(write, &settled, Some(Previous { shown: old, stored: &current.value })).await?;
+            to_store = step.complete(write, &to_store, Some(Previous { shown: old, stored: &current.value })).await?;
         }
         self.admission.validate(&write.attributes(Operation::Update, name, Some(old)), &new, write.warnings).await?;
-        drop(new); // lets encoding change the settled state in place
+        drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
-        let (stored, new) = self.to_be_stored(write.row, settled).await?;
+        let (stored, new) = self.to_be_stored(write.row, to_store).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
             return self.finish(write, update, &stored, current).await;
@@ -285,22 +285,22 @@ impl Registry {
     /// fields differ from the stored object until then. `comparable` is `old` with the new notation of quantities.
     fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value, comparable: &Value) -> Value {
         const MANAGERS: &[&str] = &["metadata", "managedFields"];
-        let mut settled = new.clone();
+        let mut to_store = new.clone();
         if self.row.built_in {
-            schema::settle(&self.row.schema, &mut settled);
+            schema::normalize_empty(&self.row.schema, &mut to_store);
         }
         // Status is not desired state.
-        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&settled, comparable) {
-            for object in [&mut *new, &mut settled] {
+        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&to_store, comparable) {
+            for object in [&mut *new, &mut to_store] {
                 metadata::metadata_mut(object).insert("generation", metadata::generation(old) + 1);
             }
         }
-        if keep_times_timed(old, &mut settled) == Compared::EqualSlow
-            && let Some(managers) = settled.at(MANAGERS)
+        if keep_times_timed(old, &mut to_store) == Compared::EqualSlow
+            && let Some(managers) = to_store.at(MANAGERS)
         {
             new.set(MANAGERS, managers.clone());
         }
-        settled
+        to_store
     }
 
     async fn validate(&self, write: &mut Write<'_>, verb: Verb, (new, old): (&Value, &Value)) -> Result<(), Status> {

@@ -143,5 +143,5 @@ fn compress<'a>(object: &Object, before: Option<&Object>, after: impl FnOnce() -
             best = Some(Compressed::new(before.text.make_base(base), delta));
         }
     }
-    object.text.settle(best);
+    object.text.finish_compression(best);
 }

@@ -104,7 +104,7 @@ impl Text {
     }
 
     /// Records the outcome of that comparison, unless the text has been expanded meanwhile.
-    pub(super) fn settle(&self, compressed: Option<Compressed>) {
+    pub(super) fn finish_compression(&self, compressed: Option<Compressed>) {
         let mut state = self.lock();
         if let State::New(json) = &*state {
             *state = compressed.map_or_else(|| State::Whole(json.clone()), State::Compressed);

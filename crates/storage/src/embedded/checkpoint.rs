@@ -90,7 +90,7 @@ impl Checkpoint {
 
     /// Commits the checkpoint to the open database and drops it from memory. Reopens the database after a failure,
     /// since it would otherwise reject further writes.
-    fn settle(self, shared: &Shared) -> Result<u64, Error> {
+    fn commit_and_release(self, shared: &Shared) -> Result<u64, Error> {
         // The journal is overwritten once checkpointed, so this file must still be the database after a power loss.
         shared.folder.sync()?;
         if shared.engine().is_none() {
@@ -104,7 +104,7 @@ impl Checkpoint {
         match stored {
             Ok(freed) => {
                 // Free these outside the lock.
-                let entries = shared.pending_mut().settled();
+                let entries = shared.pending_mut().end_checkpoint();
                 shared.set_applied(self.upto);
                 drop((entries, self.entries));
                 Ok(freed)
@@ -148,7 +148,7 @@ impl Task {
         match self {
             Task::Settle(checkpoint, freezes) => {
                 let upto = checkpoint.upto;
-                let settled = checkpoint.settle(shared);
+                let settled = checkpoint.commit_and_release(shared);
                 for freeze in freezes {
                     match &settled {
                         Ok(_) => freeze.act(shared, upto),
@@ -327,16 +327,16 @@ impl Writer {
     }
 
     /// Checkpoints all acknowledged writes and waits for completion.
-    pub(crate) fn settle_all(&mut self) -> Result<(), Error> {
+    pub(crate) fn checkpoint_all(&mut self) -> Result<(), Error> {
         while self.checkpoints.busy || self.shared.applied() < self.shared.index().revision {
             self.wait_for_checkpoint()?;
         }
         Ok(())
     }
 
-    /// Like [`Self::settle_all`], but also leaves no work for the next startup.
-    pub(crate) fn settle_last(&mut self) -> Result<(), Error> {
-        self.settle_all()?;
+    /// Like [`Self::checkpoint_all`], but also leaves no work for the next startup.
+    pub(crate) fn checkpoint_for_shutdown(&mut self) -> Result<(), Error> {
+        self.checkpoint_all()?;
         if self.checkpoints.due_at.is_some() || !self.checkpoints.unswept.is_empty() || self.shared.options.relaxed {
             self.wait_for_checkpoint()?;
         }
@@ -407,7 +407,7 @@ impl Writer {
     }
 
     fn start_checkpoint(&mut self) {
-        let entries = self.shared.pending_mut().settle();
+        let entries = self.shared.pending_mut().begin_checkpoint();
         let revision = self.shared.index().revision;
         let upto = entries.get_max().map_or(revision, |(last, _)| *last);
         if self.checkpoints.unswept.is_empty() && !self.checkpoints.copying {

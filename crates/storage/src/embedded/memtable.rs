@@ -73,7 +73,7 @@ impl Memtable {
     }
 
     /// Returns the entries to checkpoint next: those of a failed attempt, or else all.
-    pub(crate) fn settle(&mut self) -> Entries {
+    pub(crate) fn begin_checkpoint(&mut self) -> Entries {
         if self.settling.is_empty() {
             self.settling = std::mem::take(&mut self.fresh);
             self.bytes = [self.bytes[1], 0];
@@ -82,7 +82,7 @@ impl Memtable {
     }
 
     /// Removes the checkpointed entries and returns them, so they can be freed without blocking others.
-    pub(crate) fn settled(&mut self) -> Entries {
+    pub(crate) fn end_checkpoint(&mut self) -> Entries {
         self.bytes[0] = 0;
         std::mem::take(&mut self.settling)
     }
@@ -101,17 +101,17 @@ mod tests {
         let mut memtable = Memtable::default();
         memtable.insert(2, entry("a"));
         memtable.insert(3, entry("b"));
-        assert_eq!(memtable.settle().len(), 2);
+        assert_eq!(memtable.begin_checkpoint().len(), 2);
         memtable.insert(4, entry("c"));
         let revisions = |memtable: &Memtable, after| memtable.after(after).map(|(at, _)| at).collect::<Vec<_>>();
         assert_eq!(revisions(&memtable, 2), [3, 4]);
-        assert_eq!(memtable.settle().len(), 2, "what failed is tried again, alone");
+        assert_eq!(memtable.begin_checkpoint().len(), 2, "what failed is tried again, alone");
         let seen = memtable.clone();
-        assert_eq!(memtable.settled().len(), 2);
+        assert_eq!(memtable.end_checkpoint().len(), 2);
         assert_eq!((revisions(&memtable, 0), revisions(&seen, 0)), (vec![4], vec![2, 3, 4]));
         assert!(memtable.get(3).is_none() && seen.get(3).is_some());
-        memtable.settle();
-        memtable.settled();
+        memtable.begin_checkpoint();
+        memtable.end_checkpoint();
         assert_eq!((memtable.bytes(), revisions(&memtable, 0)), (0, vec![]));
     }
 }

@@ -50,7 +50,7 @@ impl Writer {
     pub(crate) fn restore(&mut self, content: &Content) -> Result<Restored, Error> {
         self.usable()?;
         // Drain the journal first, so that a single database commit covers the whole restore.
-        self.settle_all()?;
+        self.checkpoint_all()?;
         let (mut batch, restored) = self.shared.reading(|| self.plan(content))?;
         self.shared.stamp(&mut batch);
         if batch.planned.is_empty() {

@@ -92,7 +92,7 @@ impl Writer {
 
     /// Checkpoints the journal's contents at startup. A full disk does not prevent reads.
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
-        match self.shared.folder.sync().and_then(|()| self.settle_all()) {
+        match self.shared.folder.sync().and_then(|()| self.checkpoint_all()) {
             Err(error @ (Error::NoSpace(_) | Error::Unavailable(_))) => {
                 tracing::error!(
                     %error,
@@ -252,7 +252,7 @@ impl Writer {
         self.watchers.close(&Error::Closed);
         self.floor = self.floor.min(self.shared.index().revision);
         let renewed = if self.renew { self.renew_journal() } else { Ok(()) };
-        if let Err(error) = renewed.and_then(|()| self.settle_last()) {
+        if let Err(error) = renewed.and_then(|()| self.checkpoint_for_shutdown()) {
             tracing::warn!(%error, "final checkpoint failed; the next start replays the journal");
         }
         self.checkpoints.end();

@@ -117,7 +117,7 @@ fn check(client: &Client, served: &Served) {
     let typed = |item: &Value| {
         let (mut item, _) = schema::decode(served.schema(), item.clone())
             .unwrap_or_else(|error| panic!("{path}: {error}: {}", json::encode_text(item)));
-        schema::settle(served.schema(), &mut item);
+        schema::normalize_empty(served.schema(), &mut item);
         json::encode_text(&json::decode(&json::encode(&item)).expect("JSON"))
     };
     let expected: Vec<String> = items(&list, "items").iter().map(typed).collect();

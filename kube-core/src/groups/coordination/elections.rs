@@ -149,7 +149,7 @@ impl Elections {
                 Ok(())
             }
             Step::Settle { strategy, holder } => {
-                self.settle((namespace, lease), now, &strategy, holder.as_deref()).await.map_err(message)
+                self.write_lease((namespace, lease), now, &strategy, holder.as_deref()).await.map_err(message)
             }
         }
     }
@@ -172,7 +172,13 @@ impl Elections {
         }
     }
 
-    async fn settle(&self, place: (&str, &str), now: i64, strategy: &str, holder: Option<&str>) -> Result<(), Status> {
+    async fn write_lease(
+        &self,
+        place: (&str, &str),
+        now: i64,
+        strategy: &str,
+        holder: Option<&str>,
+    ) -> Result<(), Status> {
         let edit = |lease: &Value| Ok(election::settled(now, lease, strategy, holder).unwrap_or_else(|| lease.clone()));
         match self.leases.edit_as(NAME, (place.0, place.1, ""), edit).await {
             Ok(_) => return Ok(()),

@@ -1,15 +1,15 @@
 //! Emulates a JSON round trip through a Go type: drops unknown fields, rejects wrong types, drops the null and empty
 //! fields that Go omits, adds the fields that Go always writes, and canonicalizes special values.
 
+mod empty;
 mod place;
-mod settle;
 mod time;
 
 use std::sync::Arc;
 
+pub use self::empty::{normalize_empty, omit_empty};
 pub(crate) use self::place::go_type;
 use self::place::{Place, Step};
-pub use self::settle::{omit_empty, settle};
 use super::{Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, stored::is_normalized};
 use crate::{
     Map, Str, Value,
@@ -46,7 +46,7 @@ impl From<TooLarge> for DecodeError {
 /// Decodes a document against a schema. Also returns the paths of unknown fields (`spec.containers[0].port`) in tree
 /// order, at most 100 like upstream.
 ///
-/// Keeps empty lists and maps where Go would serialize them as empty; [`settle`] normalizes them as storage would.
+/// Keeps empty lists and maps where Go would serialize them as empty; [`normalize_empty`] gives their stored form.
 pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
     decode_text(schema, value, None)
 }

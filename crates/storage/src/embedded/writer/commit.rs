@@ -97,7 +97,7 @@ impl Writer {
     /// Writes a batch that is too large for a frame in one database commit.
     pub(crate) fn bypass_journal(&mut self, batch: &Batch) -> Result<(), Error> {
         // Drain the journal first, so that the database has no hole.
-        self.settle_all()?;
+        self.checkpoint_all()?;
         self.commit_whole(batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect())
     }
 
@@ -132,7 +132,7 @@ impl Writer {
 
     pub(super) fn renew_journal(&mut self) -> Result<(), Error> {
         self.shared.folder.sync()?;
-        self.settle_all()?;
+        self.checkpoint_all()?;
         let revision = self.shared.index().revision;
         self.journal.renew(revision, self.floor).map_err(|error| self.journal_failed(error))?;
         self.renew = false;

@@ -7,8 +7,8 @@ use crate::{
 
 /// Removes empty list and map fields of a built-in type, or sets them to `null` where Go always writes the field.
 /// Copies nothing if there are none.
-pub fn settle(schema: &Schema, value: &mut Value) {
-    SETTLE.walk(schema, value);
+pub fn normalize_empty(schema: &Schema, value: &mut Value) {
+    NORMALIZE.walk(schema, value);
 }
 
 /// Removes the empty lists and maps that Go omits when encoding the type, even where validation rules inspect them.
@@ -16,12 +16,12 @@ pub fn omit_empty(schema: &Schema, value: &mut Value) {
     OMIT.walk(schema, value);
 }
 
-const SETTLE: Settle = Settle { written: true };
-const OMIT: Settle = Settle { written: false };
+const NORMALIZE: EmptyMembers = EmptyMembers { written: true };
+const OMIT: EmptyMembers = EmptyMembers { written: false };
 
 /// How empty members are normalized.
 #[derive(Clone, Copy)]
-struct Settle {
+struct EmptyMembers {
     /// Whether empty members that are always serialized become `null`.
     written: bool,
 }
@@ -43,7 +43,7 @@ fn holds_more(schema: &Schema) -> bool {
     matches!(schema.shape, Shape::Ref(_) | Shape::Object(_) | Shape::Map(_) | Shape::List(_) | Shape::SchemaOr(_))
 }
 
-impl Settle {
+impl EmptyMembers {
     fn walk(self, schema: &Schema, value: &mut Value) {
         if self.has_empty(schema, value) {
             self.make_absent(schema, value);
@@ -122,7 +122,7 @@ mod tests {
         let check = |(group, version, kind): (&str, &str, &str), text: &str, want: &str| {
             let schema = builtin::schema_of(GvkRef::new(group, version, kind)).expect("a kind");
             let mut value = json::decode(text.as_bytes()).expect("JSON");
-            settle(schema, &mut value);
+            normalize_empty(schema, &mut value);
             assert_eq!(String::from_utf8(json::encode(&value)).expect("UTF-8"), want);
         };
         let role = ("rbac.authorization.k8s.io", "v1", "Role");
