@@ -75,6 +75,5 @@ impl KnownResources {
 
 /// Returns the OS error message without its code.
 pub fn plain_io_error(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split_once(" (os error").map_or(text.clone(), |(plain, _)| plain.to_owned())
+    apimachinery::go_text::io_message(error)
 }

@@ -10,6 +10,18 @@ pub fn counted_len(text: &str) -> usize {
     if text.is_ascii() { text.len() } else { text.len() - 2 * text.matches(char::REPLACEMENT_CHARACTER).count() }
 }
 
+/// Returns an I/O error's message without the code that Rust appends: `Permission denied`.
+pub fn io_message(error: &std::io::Error) -> String {
+    let mut text = error.to_string();
+    text.truncate(text.find(" (os error").unwrap_or(text.len()));
+    text
+}
+
+/// Formats an I/O error as Go does: `permission denied`.
+pub fn io_error(error: &std::io::Error) -> String {
+    io_message(error).to_lowercase()
+}
+
 /// Quotes a string like Go's `%q`: double quotes, with Go's escapes for control and unprintable characters.
 pub fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);

@@ -20,6 +20,7 @@
 pub mod base64;
 pub mod codec;
 pub mod config;
+pub mod fnv;
 pub mod go_text;
 pub mod json;
 pub mod jsonpath;

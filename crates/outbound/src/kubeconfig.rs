@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, codec::base64};
+use apimachinery::{Value, codec::base64, go_text::io_error};
 pub use error::{KubeconfigError, KubeconfigFault};
 
 use crate::{exec_plugin::ExecConfig, forward_proxy::ProxyUrl};
@@ -191,7 +191,7 @@ impl Settings {
 /// Calls `read` with the decoded file and the base directory for its relative paths.
 fn load<T>(path: &Path, read: impl FnOnce(&Value, &Path) -> Result<T, KubeconfigFault>) -> Result<T, KubeconfigError> {
     let text = std::fs::read(path);
-    let text = text.map_err(|error| KubeconfigError::Open { path: path.to_owned(), why: plain(&error) })?;
+    let text = text.map_err(|error| KubeconfigError::Open { path: path.to_owned(), why: io_error(&error) })?;
     let directory = path.parent().unwrap_or(Path::new(""));
     let found = file::decode(path, &text).and_then(|document| read(&document, directory));
     found.map_err(|fault| KubeconfigError::Load { path: path.to_owned(), fault })
@@ -255,17 +255,11 @@ impl<'a> Part<'a> {
         }
         let path = self.directory.join(path);
         if let Err(error) = std::fs::File::open(&path) {
-            let (field, name, why) = (file.to_owned(), self.of.to_owned(), plain(&error));
+            let (field, name, why) = (file.to_owned(), self.of.to_owned(), io_error(&error));
             return Err(KubeconfigFault::File { field, path, name, why });
         }
         Ok(Some(ContentSource::File(path)))
     }
-}
-
-/// Formats an OS error as Go does.
-fn plain(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or_default().to_lowercase()
 }
 
 #[cfg(test)]

@@ -29,8 +29,7 @@ pub(super) struct Segment {
 impl Segment {
     /// Creates the entry for `name`.
     pub(super) fn new(name: &str, text: Vec<u8>) -> Arc<Self> {
-        // FNV-1a
-        let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+        let hash: u32 = apimachinery::fnv::fnv1a(name.as_bytes());
         Arc::new(Segment { text, ends: (hash >> 8) % ABOUT == 0 })
     }
 }

@@ -79,7 +79,7 @@ impl Shard {
     }
 
     fn has(&self, value: &str) -> bool {
-        let hash = u128::from(fnv1a(value.as_bytes()));
+        let hash = u128::from(apimachinery::fnv::fnv1a::<u64>(value.as_bytes()));
         self.ranges.iter().any(|range| range.numbers.contains(&hash))
     }
 
@@ -97,11 +97,6 @@ impl Key {
             Key::Namespace => "object.metadata.namespace",
         }
     }
-}
-
-/// Computes the 64-bit FNV-1a hash.
-fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// Collects the ranges of one or more `shardRange` calls joined by `||`.
@@ -222,8 +217,6 @@ mod tests {
         for uid in ["", "a", "f8f61e6b-74b1-4e2c-b1f5-5a8b0a0f6d2b", "00000000-0000-0000-0000-000000000000"] {
             assert!(first.has(uid) != second.has(uid), "{uid}");
         }
-        // The FNV-1a hashes of the empty string and "a".
-        assert_eq!((fnv1a(b""), fnv1a(b"a")), (0xcbf2_9ce4_8422_2325, 0xaf63_dc4c_8601_ec8c));
     }
 
     #[test]

@@ -56,13 +56,8 @@ fn name(parameter: &Value) -> String {
         json::encode_into(&mut text, value);
     }
     text.push(b'}');
-    let hash = fnv1(&text).to_be_bytes();
+    let hash = apimachinery::fnv::fnv1::<u64>(&text).to_be_bytes();
     format!("{}-{}", parameter.str_at(&["name"]).unwrap_or("param"), URL_SAFE.encode(&hash[..6]))
-}
-
-/// Computes the 64-bit FNV-1 hash.
-fn fnv1(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| hash.wrapping_mul(0x0100_0000_01b3) ^ u64::from(*byte))
 }
 
 #[cfg(test)]

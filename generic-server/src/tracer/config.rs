@@ -64,7 +64,7 @@ impl Tracing {
         }
         let invalid = |reason| TracingError::Invalid { path: path.to_owned(), reason };
         let content = std::fs::read(path).map_err(|error| {
-            let why = error.to_string().split(" (os error").next().unwrap_or_default().to_lowercase();
+            let why = apimachinery::go_text::io_error(&error);
             let from = format!("unable to read tracing configuration from {}", go_text::quote(&path.to_string_lossy()));
             invalid(format!("failed to read tracing config: {from}: open {}: {why}", path.display()))
         })?;

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::go_text::quote;
+use apimachinery::{go_text::io_error, go_text::quote};
 
 use super::{Content, Stamp, hash};
 
@@ -45,7 +45,7 @@ impl Content for Directory {
     fn read(path: &Path) -> io::Result<Self> {
         let said = |what: &str, path: &Path, error: &io::Error| {
             let (quoted, path) = (quote(&path.to_string_lossy()), path.display());
-            io::Error::new(error.kind(), format!("failed to read {what} {quoted}: open {path}: {}", plain(error)))
+            io::Error::new(error.kind(), format!("failed to read {what} {quoted}: open {path}: {}", io_error(error)))
         };
         let mut files = Vec::new();
         for file in Directory::paths(path).map_err(|error| said("manifest directory", path, &error))? {
@@ -65,12 +65,6 @@ impl Content for Directory {
         let all = self.0.iter().flat_map(|(_, content)| [content.as_slice(), &[0]]);
         hash(&all.collect::<Vec<_>>().concat())
     }
-}
-
-/// Returns the plain OS message for an error.
-fn plain(error: &io::Error) -> String {
-    let text = error.to_string().to_lowercase();
-    text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
 #[cfg(test)]

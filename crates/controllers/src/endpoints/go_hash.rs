@@ -7,12 +7,9 @@ use apimachinery::Value;
 
 use super::{items, text};
 
-const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
-const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
-
 /// Hashes a string.
 pub(super) fn hash(text: &str) -> u128 {
-    text.bytes().fold(OFFSET, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME))
+    apimachinery::fnv::fnv1a(text.as_bytes())
 }
 
 fn pointer(value: Option<&Value>, kind: &str) -> String {

@@ -13,6 +13,7 @@ use std::{
     time::Instant,
 };
 
+use apimachinery::go_text::io_error;
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper_util::rt::TokioIo;
@@ -266,7 +267,7 @@ impl Dialer {
     /// Connects to the proxy itself.
     async fn reach(&self) -> io::Result<Reached> {
         let unix = |error: io::Error, path: &PathBuf| {
-            failed(format!("dial unix {}: connect: {}", path.display(), go_io_error(&error)))
+            failed(format!("dial unix {}: connect: {}", path.display(), io_error(&error)))
         };
         Ok(match &self.proxy {
             Proxy::ConnectTcp { address, .. } => {
@@ -297,12 +298,6 @@ impl Dialer {
 enum Reached {
     Proxy(Box<dyn Stream>, String),
     Tunnel(Box<tunnel::Tunnel>),
-}
-
-/// Formats an OS error as Go does.
-fn go_io_error(error: &io::Error) -> String {
-    let text = error.to_string();
-    text.split_once(" (os error").map_or(text.clone(), |(plain, _)| plain.to_lowercase())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use apimachinery::{Value, codec::json, schema, schema::builtin};
+use apimachinery::{Value, codec::json, fnv::fnv1a_from as hash, schema, schema::builtin};
 use registry::resource::{Converter, Resource};
 
 /// Each `EDITION`, with the digest of its behavior. Add entries; never change one.
@@ -16,11 +16,6 @@ const EACH: u64 = 24;
 
 /// Strings that defaults look for, in fields that have no enum.
 const WORDS: [&str; 8] = ["", "a", "a:1", "a:latest", "None", "User", "ServiceAccount", "Container"];
-
-/// FNV-1a, which unlike the standard library's hashers is the same in every version.
-fn hash(seed: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(seed, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
-}
 
 /// Returns a number below `bound` that depends only on the seed.
 fn pick(seed: u64, bound: usize) -> usize {

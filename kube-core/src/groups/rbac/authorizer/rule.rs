@@ -201,10 +201,7 @@ fn first_segment(resource: &str) -> &str {
 
 /// Selects one of 64 bits by a string's FNV-1a hash.
 fn hash_bit(text: &str) -> u64 {
-    let hash = text
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-    1 << (hash >> 58)
+    1 << (apimachinery::fnv::fnv1a::<u64>(text.as_bytes()) >> 58)
 }
 
 /// Strings formatted as in Go: `["a" "b"]`.
