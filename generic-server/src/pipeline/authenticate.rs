@@ -36,7 +36,8 @@ pub struct Authentication {
     pub certificates_name_uids: bool,
     /// Bearer tokens.
     pub tokens: Arc<TokenAuthenticators>,
-    /// The token for the server's loopback clients.
+    /// The token for the server's loopback clients; empty for none.
+    #[deprecated(note = "leave it empty, and use `Pipeline::handle_as` or an authenticator in `tokens`")]
     pub loopback_token: Str,
     /// Which unauthenticated requests are admitted as system:anonymous.
     pub anonymous: Anonymous,
@@ -173,6 +174,7 @@ impl Authentication {
             }
         }
         if let Some(token) = request.header(AUTHORIZATION).and_then(bearer_token) {
+            #[allow(deprecated, reason = "programs may still set it")]
             if !self.loopback_token.is_empty() && constant_time_eq(token.as_bytes(), self.loopback_token.as_bytes()) {
                 return Ok(Some(Arc::new(User::loopback())));
             }

@@ -560,20 +560,33 @@ fn long_lists_merge_soon() {
     let name = |i: usize| Value::from(format!("example.com/{i}"));
     let path = ["metadata", "finalizers"];
     let many = pod_with(&path, numbered(20_000, name));
-    let mut patch = many.clone();
-    patch.set(&["metadata", "$deleteFromPrimitiveList/finalizers"], numbered(20_000, |i| name(i * 2)));
-    patch.set(&["metadata", "$setElementOrder/finalizers"], numbered(20_000, |i| name(19_999 - i)));
-    let _ = soon(|| strategic::apply(&many, &patch, schema()));
+    let mut patch = pod_with(&path, numbered(10_000, |i| name(29_999 - i)));
+    let order = numbered(20_000, |i| name(29_999 - i));
+    patch.set(&["metadata", "$deleteFromPrimitiveList/finalizers"], numbered(10_000, name));
+    patch.set(&["metadata", "$setElementOrder/finalizers"], order.clone());
+    let merged = soon(|| strategic::apply(&many, &patch, schema())).expect("a valid patch");
+    assert!(merged.at(&path) == Some(&order));
     let container = |i: usize| object! { "name" => format!("c{i}"), "image" => "i" };
-    let many = pod_with(&["spec", "containers"], numbered(20_000, container));
-    let mut patch = pod_with(&["spec", "containers"], numbered(20_000, |i| container(i + 10_000)));
-    patch.set(&["spec", "$setElementOrder/containers"], numbered(30_000, |i| container(29_999 - i)));
-    let _ = soon(|| strategic::apply(&many, &patch, schema()));
+    let path = ["spec", "containers"];
+    let many = pod_with(&path, numbered(20_000, container));
+    let mut patch = pod_with(&path, numbered(20_000, |i| container(29_999 - i)));
+    let order = numbered(30_000, |i| container(29_999 - i));
+    patch.set(&["spec", "$setElementOrder/containers"], order.clone());
+    let merged = soon(|| strategic::apply(&many, &patch, schema())).expect("a valid patch");
+    assert!(merged.at(&path) == Some(&order));
     let applied =
         soon(|| apply_pod(Some(&many), &pod_with(&["spec", "containers"], numbered(20_000, container)), "a", true));
     let applied = applied.expect("it fits the type");
     let other = pod_with(&["spec", "containers"], numbered(20_000, |i| container(20_000 - i)));
-    soon(|| apply_pod(Some(&applied), &other, "b", false)).expect("the same values");
+    assert!(applied.at(&path) == many.at(&path));
+    let shared = soon(|| apply_pod(Some(&applied), &other, "b", false)).expect("the same values");
+    assert_eq!(shared.at(&path).and_then(Value::as_array).map(<[Value]>::len), Some(20_001));
     let mut updated = pod_with(&["spec", "containers"], numbered(20_000, |i| container(i + 5)));
     soon(|| as_manager("c", |write| apply::track_update(Some(&applied), &mut updated, schema(), write)));
+    let managers = updated.at(&["metadata", "managedFields"]).and_then(Value::as_array).expect("managers");
+    let owned = |manager: &str| {
+        let entry = managers.iter().find(|entry| entry.str_at(&["manager"]) == Some(manager))?;
+        Some(entry.at(&["fieldsV1", "f:spec", "f:containers"])?.as_object()?.len())
+    };
+    assert_eq!([owned("a"), owned("c")], [Some(19_995), Some(5)]);
 }

@@ -57,6 +57,7 @@ pub(crate) fn authentication(
         client_certificates: authorities.clients.clone(),
         certificates_name_uids: config.features.is_on("AllowParsingUserUIDFromCertAuth"),
         tokens,
+        #[allow(deprecated, reason = "the field has no default")]
         loopback_token: Str::default(),
         anonymous: config.authentication.anonymous.clone(),
         metrics: AuthenticationMetrics::new(metrics.registry()),
