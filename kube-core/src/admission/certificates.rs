@@ -41,7 +41,7 @@ impl Admission for Approval {
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let Some(old) = a.old.filter(|_| writes(a, Operation::Update, "approval")) else { return Ok(()) };
+        let Some(old) = a.old else { return Ok(()) };
         let signer = signer(old);
         if may(&*self.0, a.user, "approve", signer).await? {
             return Ok(());
@@ -64,7 +64,7 @@ impl Admission for Signing {
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let Some(old) = a.old.filter(|_| writes(a, Operation::Update, "status")) else { return Ok(()) };
+        let Some(old) = a.old else { return Ok(()) };
         let same = |member: &str| object.at(&["status", member]) == old.at(&["status", member]);
         let signer = signer(old);
         if (same("certificate") && same("conditions")) || may(&*self.0, a.user, "sign", signer).await? {
@@ -90,7 +90,7 @@ impl Admission for SubjectRestriction {
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if !writes(a, Operation::Create, "") || signer(object) != API_CLIENT {
+        if signer(object) != API_CLIENT {
             return Ok(());
         }
         let pem = object.str_at(&["spec", "request"]).unwrap_or_default();

@@ -24,15 +24,11 @@ impl Admission for ClaimResize {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        !a.is_of("", "persistentvolumeclaims")
+        a.operation != Operation::Update || !a.is_of("", "persistentvolumeclaims") || !a.subresource.is_empty()
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let is_claim = a.row.group.is_empty() && a.row.plural == "persistentvolumeclaims";
-        let Some(old) = a.old.filter(|_| is_claim && a.operation == Operation::Update && a.subresource.is_empty())
-        else {
-            return Ok(());
-        };
+        let Some(old) = a.old else { return Ok(()) };
         if asked(object) <= asked(old) {
             return Ok(());
         }

@@ -23,13 +23,12 @@ impl Admission for DeclaredFeatures {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        !a.is_of("", "pods") || !matches!(a.subresource, "" | "resize")
+        a.operation != Operation::Update || !a.is_of("", "pods") || !matches!(a.subresource, "" | "resize")
     }
 
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let changes = a.operation == Operation::Update && a.is_of("", "pods") && matches!(a.subresource, "" | "resize");
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
-        let Some(old) = a.old.filter(|_| changes && !node.is_empty()) else { return Ok(()) };
+        let Some(old) = a.old.filter(|_| !node.is_empty()) else { return Ok(()) };
         let generation = |pod: &Value| pod.at(&["metadata", "generation"]).and_then(Value::as_i64);
         if generation(pod) == generation(old) {
             return Ok(());

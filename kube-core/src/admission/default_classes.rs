@@ -57,15 +57,11 @@ impl Admission for DefaultClass {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        !a.is_of(self.kind.group, self.kind.plural)
+        a.operation != Operation::Create || !a.is_of(self.kind.group, self.kind.plural) || !a.subresource.is_empty()
     }
 
-    async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
+    async fn mutate(&self, _a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let kind = self.kind;
-        let is_ours = a.row.group == kind.group && a.row.plural == kind.plural && a.subresource.is_empty();
-        if a.operation != Operation::Create || !is_ours {
-            return Ok(());
-        }
         let is_named = object.at(&["spec", kind.member]).is_some_and(|name| !name.is_null())
             || object.at(&["metadata", "annotations", kind.annotation]).is_some();
         if is_named {

@@ -9,6 +9,7 @@ mod default_classes;
 mod event_rate;
 mod extended_resources;
 mod external_ips;
+mod guarded;
 mod image_policy;
 mod limit_ranger;
 mod mountable_secrets;
@@ -137,7 +138,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
     let writer = |group: &str, plural: &str| {
         Arc::new(Registry::new(lister(group, plural), Arc::new(surroundings.chain.clone())))
     };
-    Some(match name {
+    let plugin: Arc<dyn Admission> = match name {
         "AlwaysPullImages" => Arc::new(always_pull_images::AlwaysPullImages),
         "NamespaceLifecycle" => Arc::new(NamespaceLifecycle::new(lister("", "namespaces"))),
         "NamespaceAutoProvision" => Arc::new(namespaces::AutoProvision(writer("", "namespaces"))),
@@ -211,7 +212,8 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
             classes: settings.features.is_on("VolumeAttributesClass"),
         }),
         _ => return None,
-    })
+    };
+    Some(Arc::new(guarded::Guarded(plugin)))
 }
 
 /// Returns whether a write creates an object of this core resource.

@@ -29,17 +29,13 @@ impl Admission for PodResize {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        a.subresource != "resize"
+        a.operation != Operation::Update || a.subresource != "resize" || !a.is_of("", "pods")
     }
 
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let resizes = a.operation == Operation::Update
-            && a.subresource == "resize"
-            && a.row.group.is_empty()
-            && a.row.plural == "pods";
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
         let unchanged = a.old.is_some_and(|old| Meta::of(old).generation() == Meta::of(pod).generation());
-        if !resizes || node.is_empty() || unchanged {
+        if node.is_empty() || unchanged {
             return Ok(());
         }
         let Some(node) = self.nodes.value_in_store("", node).await? else {

@@ -10,8 +10,6 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-use super::creates;
-
 /// The built-in priority classes for cluster-critical and node-critical pods.
 const SYSTEM: [(&str, i64, &str); 2] = [
     (
@@ -42,33 +40,34 @@ impl Admission for Priority {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        !super::writes_pod(a) && a.row.group != "scheduling.k8s.io"
+        let is_class = a.is_of("scheduling.k8s.io", "priorityclasses");
+        let is_group = self.groups && a.is_of("scheduling.k8s.io", "podgroups");
+        !match (a.operation, a.subresource) {
+            (Operation::Create, "") => a.is_of("", "pods") || is_class || is_group,
+            (Operation::Update, "") => a.is_of("", "pods") || is_class,
+            _ => false,
+        }
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if creates(a, "pods") {
-            return self.resolve(a, object).await;
-        }
-        let makes_group = a.operation == Operation::Create && a.is_of("scheduling.k8s.io", "podgroups");
-        if makes_group && a.subresource.is_empty() && self.groups {
-            return self.resolve_group(a, object).await;
-        }
-        let updates_pod = a.operation == Operation::Update && super::writes_pod(a);
-        if updates_pod && let Some(old) = a.old {
-            // Preserve values set by admission even if the client omits them.
-            for member in ["priority", "preemptionPolicy"] {
-                if let (None, Some(value)) = (object.at(&["spec", member]), old.at(&["spec", member])) {
-                    object.set(&["spec", member], value.clone());
+        match (a.row.plural.as_str(), a.old) {
+            ("pods", None) => self.resolve(a, object).await?,
+            ("podgroups", _) => self.resolve_group(a, object).await?,
+            ("pods", Some(old)) => {
+                // Preserve values set by admission even if the client omits them.
+                for member in ["priority", "preemptionPolicy"] {
+                    if let (None, Some(value)) = (object.at(&["spec", member]), old.at(&["spec", member])) {
+                        object.set(&["spec", member], value.clone());
+                    }
                 }
             }
+            _ => {}
         }
         Ok(())
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let is_class = a.row.group == "scheduling.k8s.io" && a.row.plural == "priorityclasses";
-        let writes = matches!(a.operation, Operation::Create | Operation::Update);
-        if !is_class || !writes || !is_default(object) {
+        if a.row.plural != "priorityclasses" || !is_default(object) {
             return Ok(());
         }
         match self.default_class().await? {

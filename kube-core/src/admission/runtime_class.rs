@@ -30,9 +30,6 @@ impl Admission for RuntimeClass {
     }
 
     async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if !creates(a, "pods") {
-            return Ok(());
-        }
         let Some(class) = self.class_of(a, pod).await? else { return Ok(()) };
         if let Some(fixed) = fixed(&class) {
             match pod.at(&["spec", "overhead"]).filter(|own| !crate::defaults::is_empty(Some(own))) {
@@ -49,9 +46,6 @@ impl Admission for RuntimeClass {
     }
 
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if !creates(a, "pods") {
-            return Ok(());
-        }
         let class = self.class_of(a, pod).await?;
         let own = pod.at(&["spec", "overhead"]).filter(|own| !own.is_null());
         match (class.as_ref().and_then(fixed), own) {

@@ -14,7 +14,7 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-use super::{creates, is_mirror, mountable_secrets};
+use super::{is_mirror, mountable_secrets};
 use crate::node_authorizer::references_of;
 
 /// The token's mount path in containers.
@@ -40,12 +40,16 @@ impl Admission for ServiceAccount {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        !creates(a, "pods") && a.subresource != "ephemeralcontainers"
+        !a.is_of("", "pods")
+            || !matches!(
+                (a.operation, a.subresource),
+                (Operation::Create, "") | (Operation::Update, "ephemeralcontainers")
+            )
     }
 
     async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if !creates(a, "pods") {
-            return Ok(());
+        if a.operation == Operation::Update {
+            return Ok(()); // ephemeral containers are only validated
         }
         // A kubelet discards a mirror pod whose spec differs from the one it sent.
         if is_mirror(pod) {
@@ -75,19 +79,16 @@ impl Admission for ServiceAccount {
 
     /// Repeats the checks after all plugins have mutated the pod.
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if creates(a, "pods") {
+        if a.operation == Operation::Create {
             if is_mirror(pod) {
                 return check_mirror(a, pod);
             }
             let account = self.account_of(a, pod).await?;
             return mountable_secrets::check_pod(&account, pod).map_err(|why| a.forbidden(pod, why));
         }
-        if a.operation == Operation::Update && a.is_of("", "pods") && a.subresource == "ephemeralcontainers" {
-            let account = self.account_of(a, pod).await?;
-            // Upstream does not report this as Forbidden.
-            return mountable_secrets::check_ephemeral(&account, pod).map_err(|why| Status::new(500, "", why));
-        }
-        Ok(())
+        let account = self.account_of(a, pod).await?;
+        // Upstream does not report this as Forbidden.
+        mountable_secrets::check_ephemeral(&account, pod).map_err(|why| Status::new(500, "", why))
     }
 }
 

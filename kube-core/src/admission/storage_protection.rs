@@ -22,22 +22,15 @@ impl Admission for StorageProtection {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        a.operation != Operation::Create
+        let creates_class = a.operation == Operation::Create && a.is_of("storage.k8s.io", "volumeattributesclasses");
+        !(creates(a, "persistentvolumeclaims") || creates(a, "persistentvolumes") || self.classes && creates_class)
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let finalizer = if creates(a, "persistentvolumeclaims") {
-            "kubernetes.io/pvc-protection"
-        } else if creates(a, "persistentvolumes") {
-            "kubernetes.io/pv-protection"
-        } else if self.classes
-            && a.operation == Operation::Create
-            && a.row.group == "storage.k8s.io"
-            && a.row.plural == "volumeattributesclasses"
-        {
-            "kubernetes.io/vac-protection"
-        } else {
-            return Ok(());
+        let finalizer = match a.row.plural.as_str() {
+            "persistentvolumeclaims" => "kubernetes.io/pvc-protection",
+            "persistentvolumes" => "kubernetes.io/pv-protection",
+            _ => "kubernetes.io/vac-protection",
         };
         MetaMut::of(object).add_finalizer(finalizer);
         Ok(())

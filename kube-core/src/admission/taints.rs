@@ -19,10 +19,7 @@ impl Admission for TaintNodes {
         !creates(a, "nodes")
     }
 
-    async fn mutate(&self, a: &Attributes<'_>, node: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if !creates(a, "nodes") {
-            return Ok(());
-        }
+    async fn mutate(&self, _a: &Attributes<'_>, node: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let taint = object! { "key" => "node.kubernetes.io/not-ready", "effect" => "NoSchedule" };
         let mut taints = node.at(&["spec", "taints"]).and_then(Value::as_array).unwrap_or_default().to_vec();
         let same = |t: &Value| ["key", "effect"].iter().all(|k| t.get(k) == taint.get(k));

@@ -31,10 +31,7 @@ impl Admission for DefaultTolerations {
         !super::writes_pod(a)
     }
 
-    async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if self.is_noop_for(a) {
-            return Ok(());
-        }
+    async fn mutate(&self, _a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let mut tolerations = pod.at(&["spec", "tolerations"]).and_then(Value::as_array).unwrap_or_default().to_vec();
         let before = tolerations.len();
         for (key, seconds) in [

@@ -24,17 +24,14 @@ impl Admission for TopologyLabels {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        a.operation != Operation::Create
+        let may_bind = matches!((a.row.plural.as_str(), a.subresource), ("pods", "" | "binding") | ("bindings", ""));
+        a.operation != Operation::Create || !a.row.group.is_empty() || !may_bind
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if a.operation != Operation::Create || !a.row.group.is_empty() {
-            return Ok(());
-        }
         let node = match (a.row.plural.as_str(), a.subresource) {
             ("pods", "") => object.str_at(&["spec", "nodeName"]),
-            ("pods", "binding") | ("bindings", "") => object.str_at(&["target", "name"]),
-            _ => return Ok(()),
+            _ => object.str_at(&["target", "name"]),
         };
         let Some(node) = node.filter(|name| !name.is_empty()) else { return Ok(()) };
         let Some(node) = self.nodes.find("", node).await? else { return Ok(()) };

@@ -166,8 +166,8 @@ pub trait Admission: Send + Sync {
     /// Returns the steps the plugin takes part in. It is neither called nor timed in others.
     fn steps(&self) -> Steps;
 
-    /// Returns true if the plugin would do nothing for this write, so that a chain need not call or time it. A debug
-    /// build calls it anyway, and panics if it does something.
+    /// The plugin's guard: returns true if the write is none of its concern. A chain then neither calls nor times it, so
+    /// `mutate` and `validate` do not repeat the condition.
     #[doc(hidden)]
     fn is_noop_for(&self, _a: &Attributes<'_>) -> bool {
         false
@@ -225,7 +225,6 @@ impl Chain {
         let mut clock = Clock::start();
         for Measured { plugin, times } in &self.mutating {
             if plugin.is_noop_for(a) {
-                debug_assert!(mutates_nothing(&**plugin, a, object).await, "a skipped plugin has an effect");
                 continue;
             }
             let answer = plugin.mutate(a, object, warnings).await;
@@ -243,7 +242,6 @@ impl Chain {
         let mut clock = Clock::start();
         for Measured { plugin, times } in &self.validating {
             if plugin.is_noop_for(a) {
-                debug_assert!(accepts_silently(&**plugin, a, object).await, "a skipped plugin has an effect");
                 continue;
             }
             let answer = plugin.validate(a, object, warnings).await;
@@ -251,16 +249,6 @@ impl Chain {
         }
         Ok(())
     }
-}
-
-async fn mutates_nothing(plugin: &dyn Admission, a: &Attributes<'_>, object: &Value) -> bool {
-    let (mut copy, mut warnings) = (object.clone(), Vec::new());
-    plugin.mutate(a, &mut copy, &mut warnings).await.is_ok() && warnings.is_empty() && copy == *object
-}
-
-async fn accepts_silently(plugin: &dyn Admission, a: &Attributes<'_>, object: &Value) -> bool {
-    let mut warnings = Vec::new();
-    plugin.validate(a, object, &mut warnings).await.is_ok() && warnings.is_empty()
 }
 
 /// A lap timer: each measurement starts where the previous one ended.

@@ -55,38 +55,9 @@ impl Item {
     }
 }
 
-/// The kind of object being limited.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Bounded {
-    Pod,
-    Claim,
-}
-
-impl Bounded {
-    /// Returns what limit ranges bound in a write, if anything.
-    fn by(a: &Attributes<'_>) -> Option<Self> {
-        let (creates, updates) = (a.operation == Operation::Create, a.operation == Operation::Update);
-        match a.subresource {
-            "" if creates && a.is_of("", "pods") => Some(Bounded::Pod),
-            "resize" if updates && a.is_of("", "pods") => Some(Bounded::Pod),
-            "" if (creates || updates) && a.is_of("", "persistentvolumeclaims") => Some(Bounded::Claim),
-            _ => None,
-        }
-    }
-}
-
 impl LimitRanger {
     pub(super) fn new(ranges: Arc<Lister>) -> Self {
         LimitRanger { ranges: Parsed::new(ranges, Item::all_of) }
-    }
-
-    /// Returns the limit ranges that apply to a write: a pod create, a pod resize or a claim write.
-    async fn ranges(&self, a: &Attributes<'_>) -> Result<Option<(Bounded, Vec<Arc<Vec<Item>>>)>, Status> {
-        let Some(bounded) = Bounded::by(a) else { return Ok(None) };
-        if a.old.is_some_and(|old| Meta::of(old).is_terminating()) {
-            return Ok(None);
-        }
-        Ok(Some((bounded, self.ranges.in_namespace(a.namespace).await?)))
     }
 }
 
@@ -97,11 +68,18 @@ impl Admission for LimitRanger {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
-        Bounded::by(a).is_none()
+        let is_limited = match (a.operation, a.subresource) {
+            (Operation::Create, "") => a.is_of("", "pods") || a.is_of("", "persistentvolumeclaims"),
+            (Operation::Update, "") => a.is_of("", "persistentvolumeclaims"),
+            (Operation::Update, "resize") => a.is_of("", "pods"),
+            _ => false,
+        };
+        !is_limited || a.old.is_some_and(|old| Meta::of(old).is_terminating())
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if let Some((Bounded::Pod, ranges)) = self.ranges(a).await? {
+        if a.is_of("", "pods") {
+            let ranges = self.ranges.in_namespace(a.namespace).await?;
             let left = ranges.iter().try_fold(MAX_DEFAULTS, |budget, range| fill(range, object, budget));
             if left.is_none() {
                 return Err(a.forbidden(object, format!("LimitRange defaults exceed {MAX_DEFAULTS} bytes")));
@@ -111,12 +89,9 @@ impl Admission for LimitRanger {
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        let Some((bounded, ranges)) = self.ranges(a).await? else { return Ok(()) };
-        for range in ranges {
-            let found = match bounded {
-                Bounded::Pod => bounds::of_pod(&range, object),
-                Bounded::Claim => bounds::of_claim(&range, object),
-            };
+        for range in self.ranges.in_namespace(a.namespace).await? {
+            let found =
+                if a.is_of("", "pods") { bounds::of_pod(&range, object) } else { bounds::of_claim(&range, object) };
             if !found.is_empty() {
                 return Err(a.forbidden(object, aggregated(found)));
             }
