@@ -13,7 +13,7 @@ use registry::{
     options::{IGNORE_READ_ERROR, WriteOptions, refuse},
 };
 
-use super::{Target, delete_options::read_options, list::read_page, list_options::ListOptions, transform::View};
+use super::{Target, collection, delete_options::read_options, list_options::ListOptions, transform::View};
 use crate::response::{Response, document};
 
 /// Serves the request, returning the list of deleted objects.
@@ -31,7 +31,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // even with no objects
     }
     let info = &target.request.info;
-    let page = read_page(&target.registry, &view, &info.namespace, &list).await?;
+    let page = collection::of(&target.registry).page(target, &view, &list).await?;
     view.convert_all(target.registry.lister(), &page.objects).await?;
     let write_options = WriteOptions { dry_run: options.dry_run, ..WriteOptions::default() };
     let target_ref = &*target;

@@ -12,9 +12,9 @@ use server_local::ServerLocal;
 use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
 
 use super::{
-    Target,
+    Target, collection,
     continue_token::ContinueToken,
-    converted, external,
+    converted,
     list_options::ListOptions,
     point_in_time, span,
     transform::{ListMeta, View},
@@ -36,16 +36,10 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let view = View::of_request(&target.request, &target.entry)?;
     let features = &target.registry.settings().features;
     let options = ListOptions::read(&target.request, &target.entry.row, false, features)?;
-    if let Some(keeper) = target.registry.external() {
-        let page = Box::pin(external::read_page(keeper, &target, &view, &options)).await?;
-        return Box::pin(view.list(target.registry.lister(), page.objects, &page.meta)).await;
-    }
-    let namespace = target.request.info.namespace.clone();
+    let collection = collection::of(&target.registry);
     let audit = &target.request.audit;
     let span = span::of_cache("cacher.GetList", &target.request, || target.registry.group_resource());
-    let page = audit
-        .timed(Layer::Storage, span.within(pin!(read_page(&target.registry, &view, &namespace, &options))))
-        .await?;
+    let page = audit.timed(Layer::Storage, span.within(pin!(collection.page(&target, &view, &options)))).await?;
     span.event("Filtered items", |a| a.int("count", page.objects.len()));
     drop(span);
     audit.timed(Layer::Transform, view.list(target.registry.lister(), page.objects, &page.meta)).await
@@ -61,7 +55,7 @@ pub(super) struct Page {
     pub search: (FoundBy, usize),
 }
 
-/// Reads the requested page.
+/// Reads the requested page from the watch cache.
 pub(super) async fn read_page(
     registry: &Arc<Registry>,
     view: &View,

@@ -2,6 +2,7 @@
 //! negotiated format.
 
 mod body;
+mod collection;
 pub mod computed;
 mod continue_token;
 mod converted;

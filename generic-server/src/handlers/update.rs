@@ -20,9 +20,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let info = &target.request.info;
     check_namespace(&object, &info.namespace, row.namespaced)?;
     check_name(&object, &info.name)?;
-    if let Some(external) = target.registry.external() {
-        external.assume(&object);
-    }
+    target.registry.assume(&object);
     let mut write = Write {
         row,
         namespace: &info.namespace,

@@ -13,14 +13,16 @@ use apimachinery::{
     object, schema,
 };
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream;
 use http::StatusCode;
-use registry::{Lister, read_error};
-use storage::cache::{CacheError, EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions, Watcher};
+use registry::Lister;
+use storage::cache::{EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions};
 use streaming::websocket::is_websocket;
 
 use super::{
-    Target, converted, external,
+    Target,
+    collection::{self, Feed},
+    converted,
     list_options::{ListOptions, Selection},
     span,
     transform::View,
@@ -53,8 +55,10 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         return Err(Status::bad_request("fieldSelector metadata.name doesn't match requested name"));
     }
     let start = start_of(&options)?;
-    let keeper = target.registry.external();
-    let selected = keeper.is_none() && view.remote_version().is_some() && options.selection.looks_into_objects();
+    let registry = target.registry.clone();
+    let collection = collection::of(&registry);
+    let selected =
+        !collection.selects_converted() && view.remote_version().is_some() && options.selection.looks_into_objects();
     let selection = selected.then(|| options.selection.clone());
     let options = match &selection {
         Some(selection) => ListOptions { selection: Arc::new(selection.of_names()), ..options },
@@ -85,21 +89,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let frames = Frames { view, entry, lister, selection, columns: true, failed: false };
     frames.prepare(start, &watch.scope).await;
     let span = span::of_cache("cacher.Watch", &target.request, || target.registry.group_resource());
-    // The request was well-formed, so an unusable starting point is reported as an event, as upstream does.
-    let feed = match keeper {
-        Some(keeper) => {
-            let opened = external::open(keeper, (&target, &frames.view), &options.selection, (start, watch));
-            match Box::pin(opened).await {
-                Err(status) if status.code != 410 => return Err(status),
-                opened => opened.map(Feed::External),
-            }
-        }
-        None => match span.within(pin!(target.registry.cache().watch(start, watch))).await {
-            Ok(watcher) => Ok(Feed::Cache(watcher)),
-            Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Err(read_error(&error)),
-            Err(error) => return Err(read_error(&error)),
-        },
-    };
+    let opened = collection.watch((&target, &frames.view), &options.selection, (start, watch));
+    let feed = span.within(pin!(opened)).await?;
     drop(span);
     let body = match feed {
         Ok(feed) => events(feed, frames, &target.request, listing),
@@ -151,25 +142,6 @@ fn scope(target: &Target, options: &ListOptions) -> Scope {
             Some((field, value)) => Scope::Field { field, value: value.into() },
             None => Scope::All,
         },
-    }
-}
-
-/// The source of a watch's events.
-#[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
-enum Feed {
-    Cache(Watcher),
-    External(external::Events),
-}
-
-impl Feed {
-    /// Returns the next event. A failure has a status if the client must be told.
-    async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
-        Some(match self {
-            Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
-                watcher.is_void().then(|| Status::expired("the storage was restored to an earlier state"))
-            }),
-            Feed::External(events) => events.next().await?.map_err(Some),
-        })
     }
 }
 

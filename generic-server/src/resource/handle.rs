@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use apimachinery::{Value, meta::status::Status};
-use registry::{Registry, Written, external::ListQuery};
+use registry::{Registry, Written};
 
 use super::codec::{Codecs, Object};
 
@@ -56,7 +56,7 @@ impl<T: Object> Handle<T> {
     pub async fn list(&self, namespace: &str) -> Result<Vec<T>, Status> {
         let (registry, codecs) = self.parts()?;
         let mut objects = Vec::new();
-        for_each(&registry, namespace, &mut |object| codecs.read(&object).map(|object| objects.push(object))).await?;
+        registry.for_each(namespace, &mut |object| codecs.read(&object).map(|object| objects.push(object))).await?;
         Ok(objects)
     }
 
@@ -131,29 +131,4 @@ async fn edit(
     change: &(dyn Fn(&Value) -> Result<Value, Status> + Send + Sync),
 ) -> Result<Written, Status> {
     registry.edit(namespace, name, subresource, change).await
-}
-
-async fn for_each(
-    registry: &Registry,
-    namespace: &str,
-    visit: &mut (dyn FnMut(Value) -> Result<(), Status> + Send),
-) -> Result<(), Status> {
-    let Some(external) = registry.external() else {
-        let snapshot = registry.current().await?;
-        return registry.objects(&snapshot, namespace).try_for_each(|object| visit(registry.decode(&object?.json())?));
-    };
-    let mut query = ListQuery::default();
-    loop {
-        let page = external.list(query.clone()).await?;
-        for object in page.items {
-            let object = object?;
-            if namespace.is_empty() || object.str_at(&["metadata", "namespace"]) == Some(namespace) {
-                visit(object)?;
-            }
-        }
-        if page.next.is_none() || page.next == query.cursor {
-            return Ok(());
-        }
-        query.cursor = page.next;
-    }
 }

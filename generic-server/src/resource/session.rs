@@ -260,8 +260,8 @@ pub(super) struct BackendEndpoint {
 impl Endpoint for BackendEndpoint {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
         let registry = self.objects.registry_for(&RequestContext::of(&request));
-        if let Some(external) = registry.external().filter(|_| request.info.verb == Verb::Delete) {
-            external.assume(&Value::Null);
+        if request.info.verb == Verb::Delete {
+            registry.assume(&Value::Null);
         }
         serve_external(Target { request, entry: self.entry.clone(), registry }).await
     }

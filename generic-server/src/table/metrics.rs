@@ -79,7 +79,7 @@ impl StorageMetrics {
         let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
         for registry in tables.iter().flat_map(|table| table.entries()).filter_map(|entry| entry.registry.as_ref()) {
             let name = registry.row.qualified();
-            if registry.external().is_none() && seen.insert(name.clone()) {
+            if registry.is_in_store() && seen.insert(name.clone()) {
                 let count = registry.count().await.map_or(FAILED, |count| count as f64);
                 self.objects.with_label_values(&[name.as_str()]).set(count);
             }

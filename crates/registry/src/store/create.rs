@@ -11,13 +11,17 @@ use apimachinery::{
 };
 use audit::Layer;
 use storage::{
-    Error as StoreError, Expect, KeyValue,
+    Expect, KeyValue,
     cache::{CacheEntry, ReadAt},
 };
 use traces::Span;
 
 use super::{
-    Change, Registry, Write, Written, guaranteed_update::Attempt, is_too_large, metadata, reserve::HeldReservation,
+    Change, Registry, Write, Written,
+    backend::{Put, Subject},
+    guaranteed_update::Attempt,
+    is_too_large, metadata,
+    reserve::HeldReservation,
     validate,
 };
 use crate::{
@@ -116,7 +120,7 @@ impl Registry {
         if metadata::text(object, "name").is_empty() {
             let mut base = metadata::text(object, "generateName").to_owned();
             // What can only be created is a request, such as a review, and clients give it no name.
-            if base.is_empty() && self.external().is_some() && self.row.verbs == Verbs::CREATE {
+            if base.is_empty() && !self.row.built_in && self.row.verbs == Verbs::CREATE {
                 base = format!("{}-", self.row.singular);
             }
             if !base.is_empty() {
@@ -198,38 +202,17 @@ impl Registry {
                 None => Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true })),
             };
         }
-        if let Some(external) = self.external() {
-            let put = Box::pin(self.put_external(external, (&key, &stored), Expect::Absent)).await?;
-            return Ok(put.map(|kept| Written { bytes: kept.json(), created: true }));
-        }
         let then = self.encode_sequel(held.sequel(&object).await, object).await;
         held.writing();
-        let put = if then.is_empty() {
-            let put = self.store.put(&key, stored.clone(), Expect::Absent, self.ttl());
-            let put = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
-            put.map(|revision| (revision, revision))
-        } else {
-            let put = self.store.put_series(&key, stored.clone(), then, Expect::Absent);
-            let put = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
-            put.map(|all| (all.first().copied().unwrap_or(0), all.last().copied().unwrap_or(0)))
-        };
-        match put {
-            Ok((revision, last)) => {
-                held.written(last);
-                span.event("Txn call succeeded", |_| {});
-                self.written(&key, &stored, revision, true).map(Attempt::Done)
-            }
-            Err(StoreError::Conflict { current }) => {
-                held.refused();
-                Ok(Attempt::Conflict(current.map(|kv| *kv)))
-            }
-            Err(error) => {
-                if matches!(error, StoreError::TooLarge { .. }) {
-                    held.refused();
-                }
-                Err(self.store_error(error, "create", &name))
-            }
-        }
+        let put = Put { value: stored.clone(), then, expect: Expect::Absent, ttl: self.ttl() };
+        let put = self.backend.put(self, Subject { key: &key, name: &name, verb: "create" }, put);
+        let answer = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
+        held.answered(&answer);
+        answer?.try_map(|committed| {
+            held.written(committed.last);
+            span.event("Txn call succeeded", |_| {});
+            self.written(&key, &stored, committed, true)
+        })
     }
 
     /// Returns the error for a name already in use.

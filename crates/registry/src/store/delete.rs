@@ -10,10 +10,10 @@ use apimachinery::{
 };
 use audit::Layer;
 use bytes::Bytes;
-use storage::{Error as StoreError, Expect};
 
 use super::{
     Registry, VersionForm, Write,
+    backend::{Put, Subject},
     guaranteed_update::{Attempt, GuaranteedUpdate, State},
     metadata,
 };
@@ -291,19 +291,14 @@ impl Registry {
                 Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
             }
         }
-        if let Some(external) = self.external() {
-            let gone = Deleted::Gone(self.state_after(object, revision)?);
-            return Ok(Box::pin(self.delete_external(external, key, revision)).await?.map(|()| gone));
-        }
-        match self.store.delete(key, revision).await {
-            Ok(removed) => {
+        match self.backend.delete(self, Subject { key, name, verb: "delete" }, revision).await? {
+            Attempt::Done(removed) => {
                 revision = removed;
                 self.release(object).await;
             }
             // Once the object is marked, the component responsible for it may remove it first.
-            Err(StoreError::Conflict { current: None }) if !is_marked => {}
-            Err(StoreError::Conflict { current }) => return Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => return Err(self.store_error(error, "delete", name)),
+            Attempt::Conflict(None) if !is_marked => {}
+            Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
         }
         self.state_after(object, revision).map(Deleted::Gone).map(Attempt::Done)
     }
@@ -311,15 +306,8 @@ impl Registry {
     /// Writes an object marked for deletion and returns the revision.
     async fn write_mark(&self, (key, name): (&str, &str), marked: &Value, at: u64) -> Result<Attempt<u64>, Status> {
         let (span, stored) = (self.update_span(key), self.form.encode_normalized(&mut marked.clone()));
-        if let Some(external) = self.external() {
-            let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(at))).await?;
-            return Ok(put.map(|kept| kept.revision()));
-        }
-        match span.within(pin!(self.store.put(key, stored, Expect::Revision(at), None))).await {
-            Ok(revision) => Ok(Attempt::Done(revision)),
-            Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => Err(self.store_error(error, "delete", name)),
-        }
+        let put = self.backend.put(self, Subject { key, name, verb: "delete" }, Put::replacing(at, stored));
+        span.within(pin!(put)).await?.try_map(|committed| Ok(committed.revision))
     }
 
     /// Encodes an object as it is, or would be, at a revision.

@@ -17,10 +17,16 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use storage::{
     Expect, KeyValue, Revision,
-    cache::{CacheEntry, Decode, DecodeError, Decoded, Object},
+    cache::{Decode, DecodeError, Decoded, Object},
 };
 
-use super::{Lister, Registry, codec, guaranteed_update::Attempt, metadata};
+use super::{
+    Lister, Registry,
+    backend::{Backend, Committed, Put, Subject, Visitor},
+    codec,
+    guaranteed_update::Attempt,
+    metadata,
+};
 use crate::resource::SelectableField;
 
 /// The keeper of a resource's objects, on behalf of one requester. Objects are in the storage version. A version is a
@@ -152,19 +158,6 @@ impl Lister {
         let place = key.strip_prefix(self.prefix()).unwrap_or(key);
         place.split_once('/').filter(|_| self.row.namespaced).unwrap_or(("", place))
     }
-
-    pub(super) async fn get_external(&self, external: &dyn External, key: &str) -> Result<Option<KeyValue>, Status> {
-        let (namespace, name) = self.place_of(key);
-        Ok(external.get(namespace, name).await?.map(|object| self.key_value(&object)))
-    }
-
-    pub(super) async fn external_entry(
-        &self,
-        external: &dyn External,
-        key: &str,
-    ) -> Result<Option<CacheEntry>, Status> {
-        Ok(self.get_external(external, key).await?.map(|found| self.cache().entry_of(found)))
-    }
 }
 
 impl Registry {
@@ -173,56 +166,83 @@ impl Registry {
     pub fn with_external(&self, external: Arc<dyn External>) -> Self {
         Registry { lister: Arc::new(self.lister.with_external(external)), ..self.clone() }
     }
+}
 
-    /// Creates or replaces an external object.
-    pub(super) async fn put_external(
-        &self,
-        external: &dyn External,
-        (key, stored): (&str, &Bytes),
-        expect: Expect,
-    ) -> Result<Attempt<Arc<Object>>, Status> {
-        let mut object = self.decode(stored)?;
-        let (kept, expected) = match expect {
-            Expect::Absent => (external.create(object).await, None),
+/// An [`External`] as the write path's backend.
+pub(super) struct Adapter(pub(super) Arc<dyn External>);
+
+#[async_trait]
+impl Backend for Adapter {
+    async fn get(&self, lister: &Lister, subject: Subject<'_>) -> Result<Option<KeyValue>, Status> {
+        let (namespace, name) = lister.place_of(subject.key);
+        Ok(self.0.get(namespace, name).await?.map(|object| lister.key_value(&object)))
+    }
+
+    async fn for_each(&self, _lister: &Lister, namespace: &str, visit: &mut Visitor<'_>) -> Result<(), Status> {
+        let mut query = ListQuery::default();
+        loop {
+            let page = self.0.list(query.clone()).await?;
+            for object in page.items {
+                let object = object?;
+                if namespace.is_empty() || Meta::of(&object).namespace() == namespace {
+                    visit(object)?;
+                }
+            }
+            if page.next.is_none() || page.next == query.cursor {
+                return Ok(());
+            }
+            query.cursor = page.next;
+        }
+    }
+
+    async fn put(&self, lister: &Lister, subject: Subject<'_>, put: Put) -> Result<Attempt<Committed>, Status> {
+        let mut object = lister.decode(&put.value)?;
+        let (kept, expected) = match put.expect {
+            Expect::Absent => (self.0.create(object).await, None),
             Expect::Revision(version) => {
                 if version > 0 {
                     metadata::metadata_mut(&mut object).insert("resourceVersion", version.to_string());
                 }
-                (external.update(object, version).await, Some(version))
+                (self.0.update(object, version).await, Some(version))
             }
         };
-        match kept {
-            Ok(kept) => self.object_of(&kept).map(Attempt::Done),
-            Err(status) => self.refused(external, key, expected, status).await,
+        let kept = match kept {
+            Ok(kept) => lister.object_of(&kept)?,
+            Err(status) => return self.refused(lister, subject, expected, status).await,
+        };
+        Ok(Attempt::Done(Committed { revision: kept.revision(), last: kept.revision(), json: Some(kept.json()) }))
+    }
+
+    async fn delete(&self, lister: &Lister, subject: Subject<'_>, at: Revision) -> Result<Attempt<Revision>, Status> {
+        let (namespace, name) = lister.place_of(subject.key);
+        match self.0.delete(namespace, name, at).await {
+            Ok(()) => Ok(Attempt::Done(at)),
+            Err(status) => self.refused(lister, subject, Some(at), status).await,
         }
     }
 
-    /// Removes an external object.
-    pub(super) async fn delete_external(
-        &self,
-        external: &dyn External,
-        key: &str,
-        version: Revision,
-    ) -> Result<Attempt<()>, Status> {
-        let (namespace, name) = self.place_of(key);
-        match external.delete(namespace, name, version).await {
-            Ok(()) => Ok(Attempt::Done(())),
-            Err(status) => self.refused(external, key, Some(version), status).await,
-        }
+    fn assume(&self, sent: &Value) {
+        self.0.assume(sent);
     }
 
+    fn external(&self) -> Option<&dyn External> {
+        Some(&*self.0)
+    }
+}
+
+impl Adapter {
     /// Turns a refusal into a conflict if the object has changed. Otherwise another attempt would fail in the same way.
     async fn refused<T>(
         &self,
-        external: &dyn External,
-        key: &str,
+        lister: &Lister,
+        subject: Subject<'_>,
         expected: Option<Revision>,
         status: Status,
     ) -> Result<Attempt<T>, Status> {
         if !matches!(status.code, 404 | 409) {
             return Err(status);
         }
-        match self.get_external(external, key).await? {
+        match self.get(lister, subject).await? {
             found if found.as_ref().map(|found| found.mod_revision) == expected => Err(status),
             found => Ok(Attempt::Conflict(found)),
         }

@@ -12,7 +12,7 @@ use storage::{
     cache::{CacheEntry, ReadAt},
 };
 
-use super::Registry;
+use super::{Registry, backend::Subject};
 
 /// The outcome of one write attempt.
 #[derive(Debug)]
@@ -24,10 +24,10 @@ pub(super) enum Attempt<T> {
 }
 
 impl<T> Attempt<T> {
-    pub(super) fn map<U>(self, done: impl FnOnce(T) -> U) -> Attempt<U> {
+    pub(super) fn try_map<U>(self, done: impl FnOnce(T) -> Result<U, Status>) -> Result<Attempt<U>, Status> {
         match self {
-            Attempt::Done(result) => Attempt::Done(done(result)),
-            Attempt::Conflict(found) => Attempt::Conflict(found),
+            Attempt::Done(result) => done(result).map(Attempt::Done),
+            Attempt::Conflict(found) => Ok(Attempt::Conflict(found)),
         }
     }
 }
@@ -55,9 +55,7 @@ pub(super) struct Current {
 /// An in-progress write to one key.
 pub(super) struct GuaranteedUpdate<'a> {
     registry: &'a Registry,
-    key: &'a str,
-    name: &'a str,
-    verb: &'static str,
+    subject: Subject<'a>,
     state: State,
 }
 
@@ -71,7 +69,7 @@ impl<'a> GuaranteedUpdate<'a> {
         #[allow(clippy::disallowed_methods, reason = "the store is read before a stale entry causes a refusal")]
         let (entry, is_latest) = registry.cache().peek(key);
         let state = State { is_latest, entry };
-        let mut update = GuaranteedUpdate { registry, key, name, verb, state };
+        let mut update = GuaranteedUpdate { registry, subject: Subject { key, name, verb }, state };
         if update.state.entry.is_none() && !is_latest {
             update.state = update.stored().await?;
         }
@@ -85,7 +83,7 @@ impl<'a> GuaranteedUpdate<'a> {
         verb: &'static str,
     ) -> Result<Self, Status> {
         let entry = registry.entry(key, ReadAt::Latest).await?;
-        Ok(GuaranteedUpdate { registry, key, name, verb, state: State { entry, is_latest: true } })
+        Ok(GuaranteedUpdate { registry, subject: Subject { key, name, verb }, state: State { entry, is_latest: true } })
     }
 
     /// Returns the state for the next attempt.
@@ -115,15 +113,7 @@ impl<'a> GuaranteedUpdate<'a> {
     }
 
     async fn stored(&self) -> Result<State, Status> {
-        if self.registry.external().is_some() {
-            return Ok(State {
-                entry: Box::pin(self.registry.entry(self.key, ReadAt::Latest)).await?,
-                is_latest: true,
-            });
-        }
-        let found = self.registry.store.get(self.key).await;
-        let (found, _) = found.map_err(|error| self.registry.store_error(error, self.verb, self.name))?;
-        Ok(self.latest(found))
+        Ok(self.latest(self.registry.backend.get(self.registry, self.subject).await?))
     }
 
     fn latest(&self, found: Option<KeyValue>) -> State {

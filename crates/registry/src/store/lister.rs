@@ -29,7 +29,8 @@ use storage::{
 
 use super::{
     Backing, RegistrySettings, StoredForm,
-    external::{External, Verbatim},
+    backend::{Backend, Stored, Subject, Visitor},
+    external::{Adapter, External, Verbatim},
     versions::ConversionLocks,
 };
 use crate::resource::Resource;
@@ -52,12 +53,12 @@ pub struct Lister {
     pub(super) conversion_locks: ConversionLocks,
     /// See [`Lister::is_outdated`].
     is_outdated: AtomicBool,
-    /// The keeper of the objects, if they are not in the store.
-    external: Option<Arc<dyn External>>,
+    /// Where the objects are.
+    pub(super) backend: Arc<dyn Backend>,
 }
 
 thread_safe::prove! {
-    Lister { row, store, cache, form, settings, prefix, versions, conversion_locks, is_outdated, external }
+    Lister { row, store, cache, form, settings, prefix, versions, conversion_locks, is_outdated, backend }
 }
 
 impl Lister {
@@ -112,7 +113,7 @@ impl Lister {
             versions: if versions.len() > 1 { versions } else { Vec::new() },
             conversion_locks: ConversionLocks::default(),
             is_outdated: AtomicBool::new(false),
-            external: None,
+            backend: Arc::new(Stored),
         })
     }
 
@@ -139,7 +140,7 @@ impl Lister {
             versions: if versions.len() > 1 { versions.to_vec() } else { Vec::new() },
             conversion_locks: ConversionLocks::default(),
             is_outdated: AtomicBool::new(false),
-            external: Some(external),
+            backend: Arc::new(Adapter(external)),
         })
     }
 
@@ -155,13 +156,28 @@ impl Lister {
             versions: self.versions.clone(),
             conversion_locks: ConversionLocks::default(),
             is_outdated: AtomicBool::new(false),
-            external: Some(external),
+            backend: Arc::new(Adapter(external)),
         }
     }
 
     /// Returns the keeper of the objects, if they are not in the store.
     pub fn external(&self) -> Option<&dyn External> {
-        self.external.as_deref()
+        self.backend.external()
+    }
+
+    /// Returns whether the objects are in the server's store, and so in the watch cache.
+    pub fn is_in_store(&self) -> bool {
+        self.external().is_none()
+    }
+
+    /// Shows a request's body to the backend. See [`External::assume`].
+    pub fn assume(&self, sent: &Value) {
+        self.backend.assume(sent);
+    }
+
+    /// Visits the latest state of the objects in a namespace, or of all if it is empty, wherever they are kept.
+    pub async fn for_each(&self, namespace: &str, visit: &mut Visitor<'_>) -> Result<(), Status> {
+        self.backend.for_each(self, namespace, visit).await
     }
 
     /// Returns the watch cache, for reads.
@@ -185,7 +201,7 @@ impl Lister {
 
     /// Returns the watch cache if it has been started.
     pub fn running_cache(&self) -> Option<&Arc<Cache>> {
-        self.cache.get().filter(|_| self.external.is_none())
+        self.cache.get().filter(|_| self.is_in_store())
     }
 
     /// Returns the positions of the selectable fields that the cache indexes.
@@ -307,8 +323,9 @@ impl Lister {
 
     /// Reads the entry at a key.
     pub(super) async fn entry(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, Status> {
-        if let Some(external) = self.external() {
-            return Box::pin(self.external_entry(external, key)).await;
+        if !self.is_in_store() {
+            let found = self.backend.get(self, Subject { key, name: key, verb: "get" }).await?;
+            return Ok(found.map(|found| self.cache().entry_of(found)));
         }
         let read = self.cache().get(key, at).await;
         read.map_err(|e| read_error(&e))

@@ -1,5 +1,6 @@
 //! The registry of one stored resource: reads from the watch cache, writes through the strategy into the store.
 
+mod backend;
 mod backing;
 mod codec;
 mod complete;
@@ -31,6 +32,7 @@ use std::{ops::Deref, sync::Arc};
 use apimachinery::{Value, codec::json, meta::status::Status};
 use audit::Recorder;
 use auth::User;
+use backend::Committed;
 pub use backing::{Backing, Placement, RegistrySettings};
 use bytes::Bytes;
 pub use codec::StoredForm;
@@ -178,8 +180,12 @@ impl Registry {
         Some(self.settings.event_ttl).filter(|ttl| self.row.strategy.traits().expires && !ttl.is_zero())
     }
 
-    /// Returns the object written at `revision` from the cache, or builds it if the cache has not caught up.
-    fn written(&self, key: &str, stored: &Bytes, revision: u64, created: bool) -> Result<Written, Status> {
+    /// Returns the written object from the cache, or builds it if the cache has not caught up.
+    fn written(&self, key: &str, stored: &Bytes, committed: Committed, created: bool) -> Result<Written, Status> {
+        let Committed { revision, json, .. } = committed;
+        if let Some(bytes) = json {
+            return Ok(Written { bytes, created });
+        }
         let cached = self.cache().synced().ok().and_then(|snapshot| snapshot.get(key)?.object().cloned());
         let bytes = match cached.filter(|object| object.revision() == revision) {
             Some(object) => object.json(),
@@ -196,7 +202,9 @@ impl Registry {
         }
         Ok(())
     }
+}
 
+impl Lister {
     /// Converts a failed write into an error for the client.
     fn store_error(&self, error: StoreError, verb: &str, name: &str) -> Status {
         match error {

@@ -7,7 +7,7 @@ use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 use storage::Revision;
 
-use super::{Registry, Write};
+use super::{Registry, Write, guaranteed_update::Attempt, is_too_large};
 
 /// The pools that a kind's objects allocate from.
 #[async_trait]
@@ -81,9 +81,11 @@ impl HeldReservation {
         }
     }
 
-    /// Marks the write as rejected by the store.
-    pub(super) fn refused(&mut self) {
-        self.in_doubt = false;
+    /// Records the answer to the write. Only a conflict or its size proves that it was not applied.
+    pub(super) fn answered<T>(&mut self, answer: &Result<Attempt<T>, Status>) {
+        if answer.as_ref().map_or_else(is_too_large, |attempt| matches!(attempt, Attempt::Conflict(_))) {
+            self.in_doubt = false;
+        }
     }
 
     /// Commits the reservation if the write happened, and rolls it back if it did not.

@@ -7,10 +7,10 @@ use apimachinery::{
     Str, Value,
     meta::{Meta, status::Status},
 };
-use storage::{Error as StoreError, Expect};
 
 use super::{
     Registry, Write, Written,
+    backend::{Put, Subject},
     guaranteed_update::{Attempt, GuaranteedUpdate, State},
     metadata,
 };
@@ -92,12 +92,9 @@ impl Registry {
             return self.unwritten(&stored, &current).map(Attempt::Done);
         }
         let span = self.update_span(key);
-        let put = self.store.put(key, stored.clone(), Expect::Revision(current.revision), None);
-        match span.within(pin!(put)).await {
-            Ok(revision) => self.written(key, &stored, revision, false).map(Attempt::Done),
-            Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => Err(self.store_error(error, "update", name)),
-        }
+        let put = Put::replacing(current.revision, stored.clone());
+        let put = self.backend.put(self, Subject { key, name, verb: "update" }, put);
+        span.within(pin!(put)).await?.try_map(|committed| self.written(key, &stored, committed, false))
     }
 
     fn check_state(&self, key: &str, name: &str, object: &Value, wanted: &Preconditions) -> Result<(), Status> {

@@ -13,12 +13,11 @@ use apimachinery::{
 use async_trait::async_trait;
 use audit::Layer;
 use bytes::Bytes;
-use storage::{Error as StoreError, Expect};
 use traces::Span;
 
 use super::{
     Previous, Registry, Write, Written,
-    backing::check_size,
+    backend::{Put, Subject},
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
     reserve::HeldReservation,
@@ -179,6 +178,7 @@ impl Registry {
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
+        let subject = Subject { key, name, verb: "update" };
         self.prepare(write, &mut new, old);
         // Another notation of a quantity is stored, but is no change to the generation or to an immutable field.
         let aligned = if self.row.built_in { schema::align_quantities(&self.row.schema, old, &new) } else { None };
@@ -195,40 +195,27 @@ impl Registry {
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
-            return self.finish(write, update, &stored, current).await;
+            return self.finish(write, subject, &stored, current).await;
         }
         let spared = write.options.dry_run
-            || self.same_as_stored(&new, current, &stored) && self.is_stored(update, current, &stored).await?;
+            || self.same_as_stored(&new, current, &stored)
+                && self.backend.holds(self, subject, current, &stored).await?;
         if spared {
             return self.unwritten(&stored, current).map(Attempt::Done);
         }
-        if let Some(external) = self.external() {
-            let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(current.revision))).await?;
-            return Ok(put.map(|kept| Written { bytes: kept.json(), created: false }));
-        }
         if !metadata::is_deleting(&current.value) {
-            check_size(&self.row, &*self.store, &stored).map_err(|error| self.store_error(error, "update", name))?;
+            self.backend.check_headroom(self, &stored).map_err(|error| self.store_error(error, "update", name))?;
         }
         held.writing();
         traces::event("Transaction prepared", |_| {});
-        let put = self.store.put(key, stored.clone(), Expect::Revision(current.revision), self.ttl());
-        match write.audit.timed(Layer::Storage, put).await {
-            Ok(revision) => {
-                traces::event("Txn call completed", |_| {});
-                traces::event("Transaction committed", |_| {});
-                self.written(key, &stored, revision, false).map(Attempt::Done)
-            }
-            Err(StoreError::Conflict { current }) => {
-                held.refused();
-                Ok(Attempt::Conflict(current.map(|kv| *kv)))
-            }
-            Err(error) => {
-                if matches!(error, StoreError::TooLarge { .. }) {
-                    held.refused();
-                }
-                Err(self.store_error(error, "update", name))
-            }
-        }
+        let put = Put { ttl: self.ttl(), ..Put::replacing(current.revision, stored.clone()) };
+        let answer = write.audit.timed(Layer::Storage, self.backend.put(self, subject, put)).await;
+        held.answered(&answer);
+        answer?.try_map(|committed| {
+            traces::event("Txn call completed", |_| {});
+            traces::event("Transaction committed", |_| {});
+            self.written(key, &stored, committed, false)
+        })
     }
 
     /// Builds the result of a write that leaves the revision unchanged.
@@ -377,7 +364,7 @@ impl Registry {
     async fn finish(
         &self,
         write: &Write<'_>,
-        update: &Update<'_>,
+        subject: Subject<'_>,
         stored: &Bytes,
         current: &Current,
     ) -> Result<Attempt<Written>, Status> {
@@ -385,37 +372,13 @@ impl Registry {
         if write.options.dry_run {
             return Ok(Attempt::Done(written));
         }
-        if let Some(external) = self.external() {
-            return Ok(Box::pin(self.delete_external(external, update.key, current.revision)).await?.map(|()| written));
-        }
-        match write.audit.timed(Layer::Storage, self.store.delete(update.key, current.revision)).await {
-            Ok(_) => {
-                self.release(&current.value).await;
-                Ok(Attempt::Done(written))
-            }
+        match write.audit.timed(Layer::Storage, self.backend.delete(self, subject, current.revision)).await? {
+            Attempt::Done(_) => self.release(&current.value).await,
             // A concurrent update removed the last finalizer first.
-            Err(StoreError::Conflict { current: None }) if current.is_latest => Ok(Attempt::Done(written)),
-            Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => Err(self.store_error(error, "update", update.name)),
+            Attempt::Conflict(None) if current.is_latest => {}
+            Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
         }
-    }
-
-    /// Returns whether the store already holds the object as it would be written. The cache may lag or an old key may
-    /// encrypt the value, and one written in another version or with other defaults differs from what readers see.
-    /// (Otherwise the object is written, and the compare-and-swap decides.)
-    async fn is_stored(&self, update: &Update<'_>, current: &Current, stored: &Bytes) -> Result<bool, Status> {
-        if self.external().is_some() {
-            return Ok(true);
-        }
-        let failed = |error| self.store_error(error, "update", update.name);
-        if !self.form.is_verbatim() || !current.is_latest {
-            let found = self.store.get(update.key).await.map_err(failed)?.0;
-            let Some(found) = found.filter(|found| found.mod_revision == current.revision) else { return Ok(false) };
-            if !self.form.same(&found.value, stored) {
-                return Ok(false);
-            }
-        }
-        Ok(!self.store.is_stale(update.key).await.map_err(failed)?)
+        Ok(Attempt::Done(written))
     }
 
     /// Returns whether a write is a no-op for readers, and so keeps the resourceVersion.

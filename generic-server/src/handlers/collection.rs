@@ -1,0 +1,108 @@
+//! The source of a resource's lists and watches: the watch cache, or a program's own backend.
+
+use std::sync::Arc;
+
+use apimachinery::meta::status::Status;
+use async_trait::async_trait;
+use futures_util::StreamExt as _;
+use registry::{Lister, external::External, read_error};
+use storage::cache::{CacheError, Start, WatchEvent, WatchOptions, Watcher};
+
+use super::{
+    Target, external,
+    list::{self, Page},
+    list_options::{ListOptions, Selection},
+    transform::View,
+};
+
+/// The start of a watch. The inner error is about its starting point: the request was well-formed, so that is reported
+/// as an event, as upstream does.
+type Opened = Result<Result<Feed, Status>, Status>;
+
+/// The objects of a resource, as lists, watches and collection deletes read them.
+#[async_trait]
+pub(super) trait Collection: Send + Sync {
+    /// Reads the requested page.
+    async fn page(&self, target: &Target, view: &View, options: &ListOptions) -> Result<Page, Status>;
+
+    /// Opens a watch.
+    async fn watch(&self, request: (&Target, &View), selection: &Arc<Selection>, from: (Start, WatchOptions))
+    -> Opened;
+
+    /// Returns whether a watch applies its selection in the requested version, rather than in the stored one.
+    fn selects_converted(&self) -> bool;
+}
+
+/// Returns a resource's collection.
+pub(super) fn of(lister: &Lister) -> Box<dyn Collection + '_> {
+    match lister.external() {
+        Some(keeper) => Box::new(Backed(keeper)),
+        None => Box::new(Cached),
+    }
+}
+
+struct Cached;
+
+#[async_trait]
+impl Collection for Cached {
+    async fn page(&self, target: &Target, view: &View, options: &ListOptions) -> Result<Page, Status> {
+        list::read_page(&target.registry, view, &target.request.info.namespace, options).await
+    }
+
+    async fn watch(&self, request: (&Target, &View), _: &Arc<Selection>, from: (Start, WatchOptions)) -> Opened {
+        let ((target, _), (start, options)) = (request, from);
+        match target.registry.cache().watch(start, options).await {
+            Ok(watcher) => Ok(Ok(Feed::Cache(watcher))),
+            Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Ok(Err(read_error(&error))),
+            Err(error) => Err(read_error(&error)),
+        }
+    }
+
+    fn selects_converted(&self) -> bool {
+        false
+    }
+}
+
+struct Backed<'a>(&'a dyn External);
+
+#[async_trait]
+impl Collection for Backed<'_> {
+    async fn page(&self, target: &Target, view: &View, options: &ListOptions) -> Result<Page, Status> {
+        external::read_page(self.0, target, view, options).await
+    }
+
+    async fn watch(
+        &self,
+        request: (&Target, &View),
+        selection: &Arc<Selection>,
+        from: (Start, WatchOptions),
+    ) -> Opened {
+        match external::open(self.0, request, selection, from).await {
+            Err(status) if status.code != 410 => Err(status),
+            opened => Ok(opened.map(Feed::External)),
+        }
+    }
+
+    fn selects_converted(&self) -> bool {
+        true
+    }
+}
+
+/// The source of a watch's events.
+#[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
+pub(super) enum Feed {
+    Cache(Watcher),
+    External(external::Events),
+}
+
+impl Feed {
+    /// Returns the next event. A failure has a status if the client must be told.
+    pub(super) async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
+        Some(match self {
+            Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
+                watcher.is_void().then(|| Status::expired("the storage was restored to an earlier state"))
+            }),
+            Feed::External(events) => events.next().await?.map_err(Some),
+        })
+    }
+}
