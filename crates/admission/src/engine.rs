@@ -12,7 +12,7 @@ use auth::Authorizer;
 use generic_server::handlers::scale;
 use registry::{
     Lister,
-    admission::Attributes,
+    admission::{Attributes, WholeObjects},
     resource::{Resource, SubresourceKind},
 };
 
@@ -103,12 +103,25 @@ pub(crate) struct MatchedWrite<'a> {
     pub(crate) subject: WriteAttributes<'a>,
     /// The objects in the request's version.
     pub(crate) documents: Documents,
+    /// A built-in kind's objects, if they came in the storage version instead, as they do once nothing can mutate them.
+    /// Other versions are converted from these, since a detour through the request's may lose something.
+    stored: Option<Documents>,
     /// The namespace, once looked up; null for a cluster-scoped write.
     namespace: Option<Result<Value, Status>>,
     asker: Option<Arc<CachingAuthorizer>>,
 }
 
 impl MatchedWrite<'_> {
+    /// Returns the whole objects, if versions may lack fields. A scale is the same in all.
+    fn whole(&self) -> Option<Arc<WholeObjects>> {
+        let a = self.subject.a;
+        a.whole_objects().filter(|_| !is_scale(a.row, a.subresource))
+    }
+
+    fn whole_in(&self, whole: &WholeObjects, api_version: &str) -> Result<Documents, Status> {
+        Ok(Documents { object: whole.new_in(api_version, &self.documents.object)?, old: whole.old_in(api_version)? })
+    }
+
     /// Copies the plugins' changes into the registry's object. `before` is the object before mutation.
     pub(crate) fn write_back(self, before: &Value, object: &mut Value) {
         let (a, after) = (self.subject.a, self.documents.object);
@@ -163,7 +176,10 @@ impl Engine {
             object: self.document(a.row, a.subresource, object).await?,
             old: self.document(a.row, a.subresource, old).await?,
         };
-        Ok(MatchedWrite { subject, documents, namespace: None, asker: None })
+        let (given, shown) = if object.is_null() { (old, &documents.old) } else { (object, &documents.object) };
+        let is_converted = given.get("apiVersion") != shown.get("apiVersion") && !is_scale(a.row, a.subresource);
+        let stored = (a.row.built_in && is_converted).then(|| Documents { object: object.clone(), old: old.clone() });
+        Ok(MatchedWrite { subject, documents, stored, namespace: None, asker: None })
     }
 
     /// Returns the evaluation steps for `hooks`, in order.
@@ -246,7 +262,19 @@ impl Engine {
             Some(Ok(namespace)) => Ok(Meta::of(namespace).labels()),
             Some(Err(status)) => Err(status.message.as_str()),
         };
-        matches.matched(&found.subject, &Labelled { object, old, namespace }, &self.tables)
+        let matched = matches.matched(&found.subject, &Labelled { object, old, namespace }, &self.tables)?;
+        // A conversion may drop the label that an object selector asks for.
+        let storage = &found.subject.a.row.storage_version;
+        if matched.is_none()
+            && storage.version != found.subject.a.row.version
+            && let Some(whole) = found.whole()
+            && matches.may_match(&found.subject)
+            && let Ok(Documents { object, old }) =
+                &found.whole_in(&whole, &format!("{}/{}", storage.group, storage.version))
+        {
+            return matches.matched(&found.subject, &Labelled { object, old, namespace }, &self.tables);
+        }
+        Ok(matched)
     }
 
     /// Returns the objects in the matched version.
@@ -255,11 +283,13 @@ impl Engine {
     /// A conversion webhook fails.
     pub(crate) async fn documents(&self, found: &MatchedWrite<'_>, matched: &Matched) -> Result<Documents, Status> {
         let sub = found.subject.a.subresource;
-        let (row, mut documents): (&Resource, _) = match &matched.entry {
-            None => (found.subject.a.row, found.documents.clone()),
-            Some(entry) => {
-                let object = self.document(&entry.row, sub, &found.documents.object).await?;
-                (&entry.row, Documents { object, old: self.document(&entry.row, sub, &found.documents.old).await? })
+        let (row, mut documents): (&Resource, _) = match (&matched.entry, found.whole()) {
+            (None, _) => (found.subject.a.row, found.documents.clone()),
+            (Some(entry), Some(whole)) => (&entry.row, found.whole_in(&whole, &entry.row.api_version())?),
+            (Some(entry), None) => {
+                let Documents { object, old } = found.stored.as_ref().unwrap_or(&found.documents);
+                let object = self.document(&entry.row, sub, object).await?;
+                (&entry.row, Documents { object, old: self.document(&entry.row, sub, old).await? })
             }
         };
         // Validation tells some empty lists from absent ones, but upstream does not encode them.
@@ -279,9 +309,10 @@ impl Engine {
         matched: &Matched,
         object: Value,
     ) -> Result<Value, Status> {
-        match &matched.entry {
-            Some(_) => self.document(found.subject.a.row, found.subject.a.subresource, &object).await,
-            None => Ok(object),
+        match (&matched.entry, found.whole()) {
+            (None, _) => Ok(object),
+            (Some(_), Some(whole)) => whole.mutate(&found.documents.object, &object),
+            (Some(_), None) => self.document(found.subject.a.row, found.subject.a.subresource, &object).await,
         }
     }
 

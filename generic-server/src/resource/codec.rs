@@ -316,7 +316,7 @@ impl<T> Codecs<T> {
             .ok_or_else(|| Status::internal_error(format!("cannot convert from or to {api_version:?}")))
     }
 
-    fn of_object(&self, object: &Value) -> Result<&Codec<T>, Status> {
+    pub(super) fn of_object(&self, object: &Value) -> Result<&Codec<T>, Status> {
         self.of(object.str_at(&["apiVersion"]).unwrap_or_default())
     }
 

@@ -39,6 +39,7 @@ mod generate;
 mod group;
 mod handle;
 mod metadata;
+mod partial;
 mod quantity;
 mod round_trip;
 mod routes;

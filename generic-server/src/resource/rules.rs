@@ -7,21 +7,20 @@ use std::{
 
 use apimachinery::{
     Value,
+    codec::json,
     meta::{
         GroupKind, Meta,
         field_error::{FieldError, FieldErrorKind},
         status::Status,
     },
-    patch::apply::rebase,
 };
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use registry::{Complete, Previous, Write};
+use registry::{Complete, Previous, Write, admission::PartialVersions};
 
 use super::{
     codec::{Codec, Codecs, Object},
     context::RequestContext,
-    difference::first_difference,
     metadata::copy,
 };
 use crate::custom::{CustomStrategy, Hooks};
@@ -94,6 +93,25 @@ fn is_unchanged(field: &[&str], new: &Value, old: &Value) -> bool {
     members.all(|name| name == "metadata" || new.get(name) == old.get(name))
 }
 
+/// Restores the managers' times, and the order that follows from them, if nothing else has changed. Field management
+/// sees a change in a value that the conversion then normalizes, such as `2m` for `120s`.
+fn keep_times(new: &mut Value, old: &Value) {
+    const MANAGERS: &[&str] = &["metadata", "managedFields"];
+    let untimed = |object: &Value| -> HashSet<_> {
+        let entries = object.at(MANAGERS).and_then(Value::as_array).unwrap_or_default();
+        let encode = |mut entry: Value| {
+            entry.remove_at(&["time"]);
+            json::encode(&entry)
+        };
+        entries.iter().cloned().map(encode).collect()
+    };
+    let mut restored = new.clone();
+    copy(&mut restored, old, MANAGERS);
+    if restored == *old && untimed(new) == untimed(old) {
+        *new = restored;
+    }
+}
+
 /// The last step of a write, which has the whole object in the version of `T`.
 pub(super) struct Completion<T> {
     pub(super) codecs: Arc<Codecs<T>>,
@@ -105,6 +123,20 @@ pub(super) struct Completion<T> {
 #[async_trait]
 impl<T: Object> Complete for Completion<T> {
     async fn complete(&self, write: &mut Write<'_>, new: &Value, old: Option<Previous<'_>>) -> Result<Value, Status> {
+        self.complete_mutated(write, new, old, None).await
+    }
+
+    fn partial_versions(&self) -> Option<Arc<dyn PartialVersions>> {
+        if self.codecs.0.len() > 1 { Some(self.codecs.clone()) } else { None }
+    }
+
+    async fn complete_mutated(
+        &self,
+        write: &mut Write<'_>,
+        new: &Value,
+        old: Option<Previous<'_>>,
+        mutated: Option<&Value>,
+    ) -> Result<Value, Status> {
         let kind = GroupKind::new(write.row.group.clone(), write.row.kind.clone());
         let invalid = |errors| Status::invalid(&kind, Meta::of(new).name(), errors);
         let (storage, codec) = (&*self.codecs.0[0], self.codecs.of(&write.row.version)?);
@@ -113,8 +145,10 @@ impl<T: Object> Complete for Completion<T> {
             Some(_) => {
                 // An object that an earlier program stored may not convert until this write repairs it.
                 let whole = old.and_then(|old| self.codecs.shown(old.stored, storage).ok());
-                let known = old.map(|old| old.shown).zip(whole.as_ref());
-                let object = self.converted(codec, write.subresource, new, known).map_err(|why| invalid(vec![why]))?;
+                let shown = mutated.map(|mutated| self.codecs.shown(mutated, codec)).transpose()?;
+                let base = shown.as_ref().zip(mutated).or(old.map(|old| old.shown).zip(whole.as_ref()));
+                let object = self.converted(codec, write.subresource, new, base, whole.as_ref());
+                let object = object.map_err(|why| invalid(vec![why]))?;
                 let errors = self.strategy.errors_in(&storage.kind.version, write.subresource, &object, whole.as_ref());
                 if !errors.is_empty() {
                     return Err(invalid(errors));
@@ -126,6 +160,7 @@ impl<T: Object> Complete for Completion<T> {
         };
         if let Some(whole) = &whole {
             self.count_generation(&mut object, whole);
+            keep_times(&mut object, whole);
         }
         let errors = self.findings(write, &object, whole.as_ref()).await?;
         if errors.is_empty() { Ok(object) } else { Err(invalid(errors)) }
@@ -133,25 +168,25 @@ impl<T: Object> Complete for Completion<T> {
 }
 
 impl<T: Object> Completion<T> {
-    /// Converts a write to the version of `T`. `old` is the object as the client's version shows it, and as it is.
+    /// Converts a write to the version of `T`. `base` is the object that has the fields which the client's version
+    /// lacks, as that version shows it and as it is.
     fn converted(
         &self,
         codec: &Codec<T>,
         subresource: &str,
         new: &Value,
-        old: Option<(&Value, &Value)>,
+        base: Option<(&Value, &Value)>,
+        old: Option<&Value>,
     ) -> Result<Value, FieldError> {
         let (storage, after) = (&*self.codecs.0[0], codec.in_storage_version(new)?);
-        let Some((shown, whole)) = old else { return storage.defaulted(&after) };
-        let rebased =
-            codec.in_storage_version(shown).map(|before| rebase(&before, &after, whole, &storage.info.schema));
+        let rebased = base.and_then(|base| self.codecs.rebased(codec, &after, base));
         let finished = |mut object: Value| {
-            if subresource != "status" {
+            let Some(whole) = old.filter(|_| subresource == "status") else {
                 if self.has_status {
-                    copy(&mut object, whole, &["status"]);
+                    copy(&mut object, old.unwrap_or(&after), &["status"]);
                 }
                 return storage.defaulted(&object);
-            }
+            };
             let mut kept = whole.clone();
             copy(&mut kept, &object, &["status"]);
             // A conversion may keep a part of the status in an annotation.
@@ -160,12 +195,8 @@ impl<T: Object> Completion<T> {
             copy(&mut kept, &defaulted, &["status"]);
             Ok(kept)
         };
-        // What the client's version lacks is kept, unless the client would then not read what it wrote.
-        let view = |object: &Value| self.codecs.converted(object, storage, codec).ok();
-        let is_same = |a: &Value, b: &Value| first_difference(a, b, &codec.info.schema).is_none();
-        if let Some(object) = rebased.clone().and_then(&finished).ok()
-            && let Some(read) = view(&object)
-            && (is_same(&read, new) || view(&after).is_some_and(|plain| is_same(&read, &plain)))
+        if let Some(Ok(object)) = rebased.clone().map(&finished)
+            && self.codecs.reads_back(codec, &object, new, &after)
         {
             return Ok(object);
         }

@@ -3,6 +3,7 @@
 mod admission;
 mod cluster;
 mod notes;
+mod versions;
 
 use std::process::Command;
 

@@ -3,6 +3,7 @@
 mod always;
 mod metrics;
 mod reinvocation;
+mod whole;
 
 use std::{
     sync::{Arc, Weak},
@@ -24,6 +25,7 @@ use auth::User;
 pub use metrics::AdmissionMetrics;
 use metrics::{Step, Times};
 pub use reinvocation::Reinvocation;
+pub use whole::{PartialVersions, WholeObjects};
 
 use crate::{
     options::{DeleteOptions, WriteOptions},
@@ -94,6 +96,16 @@ pub struct Attributes<'a> {
 }
 
 impl Attributes<'_> {
+    /// Returns the write's objects in other versions, if the resource is a library server's and has several. `old` and
+    /// the plugin's object are in the request's version, which may lack fields that the write keeps.
+    pub fn whole_objects(&self) -> Option<Arc<WholeObjects>> {
+        self.rounds.whole_objects()
+    }
+
+    pub(crate) fn with_whole_objects(self, whole: Option<Arc<WholeObjects>>) -> Self {
+        Attributes { rounds: Reinvocation::of(whole), ..self }
+    }
+
     /// Returns the options as webhooks and policies see them, or null if there are none.
     pub fn options_document(&self) -> Value {
         let (kind, options) = match (self.options, self.operation) {

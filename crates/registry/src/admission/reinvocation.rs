@@ -2,10 +2,12 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use apimachinery::Value;
+
+use super::WholeObjects;
 
 /// The state of one write, carried from the first admission round to the second.
 #[derive(Debug, Default)]
@@ -18,6 +20,13 @@ struct Rounds {
     is_second: bool,
     wanted: bool,
     plugins: HashMap<&'static str, Memory>,
+    whole: Option<Arc<WholeObjects>>,
+}
+
+impl Rounds {
+    fn mutated(&self) -> Option<Value> {
+        self.whole.as_ref()?.mutated()
+    }
 }
 
 /// A plugin's state about its callees (policies, webhooks), under keys of its choice.
@@ -25,6 +34,8 @@ struct Rounds {
 struct Memory {
     /// The object as the plugin left it.
     output: Option<Value>,
+    /// The same with the fields that the request's version lacks, if they may have been mutated.
+    whole: Option<Value>,
     /// The callees that request reinvocation if the object changes after them.
     called: HashSet<String>,
     /// The subset after which the object did change.
@@ -38,6 +49,14 @@ impl Memory {
 }
 
 impl Reinvocation {
+    pub(super) fn of(whole: Option<Arc<WholeObjects>>) -> Self {
+        Reinvocation(Mutex::new(Rounds { whole, ..Rounds::default() }))
+    }
+
+    pub(super) fn whole_objects(&self) -> Option<Arc<WholeObjects>> {
+        self.rounds().whole.clone()
+    }
+
     fn rounds(&self) -> MutexGuard<'_, Rounds> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -58,9 +77,9 @@ impl Reinvocation {
     /// since.
     pub fn begin(&self, plugin: &'static str, object: &Value) {
         let mut rounds = self.rounds();
-        let is_second = rounds.is_second;
+        let (is_second, whole) = (rounds.is_second, rounds.mutated());
         let memory = rounds.plugins.entry(plugin).or_default();
-        if is_second && memory.output.as_ref() != Some(object) {
+        if is_second && (memory.output.as_ref() != Some(object) || memory.whole != whole) {
             memory.changed();
         }
     }
@@ -96,7 +115,10 @@ impl Reinvocation {
 
     /// Records a plugin's output.
     pub fn end(&self, plugin: &'static str, object: &Value) {
-        self.rounds().plugins.entry(plugin).or_default().output = Some(object.clone());
+        let mut rounds = self.rounds();
+        let whole = rounds.mutated();
+        let memory = rounds.plugins.entry(plugin).or_default();
+        (memory.output, memory.whole) = (Some(object.clone()), whole);
     }
 }
 

@@ -1,9 +1,12 @@
 //! A kind's own last step of a write, which sees the object in the storage version.
 
+use std::sync::Arc;
+
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 
-use super::Write;
+use super::{Registry, Write};
+use crate::admission::{PartialVersions, WholeObjects};
 
 /// The object that an update replaces.
 #[derive(Clone, Copy, Debug)]
@@ -20,4 +23,44 @@ pub struct Previous<'a> {
 pub trait Complete: Send + Sync {
     /// Returns `new`, which is in the request's version, in the storage version, or refuses it.
     async fn complete(&self, write: &mut Write<'_>, new: &Value, old: Option<Previous<'_>>) -> Result<Value, Status>;
+
+    /// Like [`Self::complete`]. If admission has `mutated` the whole object, what the request's version lacks comes from
+    /// that, and not from the old one.
+    async fn complete_mutated(
+        &self,
+        write: &mut Write<'_>,
+        new: &Value,
+        old: Option<Previous<'_>>,
+        _mutated: Option<&Value>,
+    ) -> Result<Value, Status> {
+        self.complete(write, new, old).await
+    }
+
+    /// Returns the kind's versions, if this step keeps fields that some of them lack.
+    fn partial_versions(&self) -> Option<Arc<dyn PartialVersions>> {
+        None
+    }
+}
+
+impl Registry {
+    /// Returns what admission needs to see a write in other versions. `old` is the object as it is stored.
+    pub(super) fn whole_objects(&self, old: Option<&Value>) -> Option<Arc<WholeObjects>> {
+        Some(Arc::new(WholeObjects::new(self.complete.as_ref()?.partial_versions()?, old)))
+    }
+
+    /// Makes a completed object the one that validating admission sees. `shown` is in the request's version.
+    pub(super) fn show_completed(
+        &self,
+        shown: &mut Value,
+        completed: &Value,
+        old: Option<&Value>,
+    ) -> Result<Option<Arc<WholeObjects>>, Status> {
+        let whole = self.whole_objects(old);
+        *shown = match &whole {
+            Some(whole) => whole.replace(shown, completed.clone())?,
+            None if shown.get("apiVersion") == completed.get("apiVersion") => completed.clone(),
+            None => return Ok(None),
+        };
+        Ok(whole)
+    }
 }

@@ -40,6 +40,8 @@ struct Creation<'a> {
     asked_name: &'a str,
     /// The update that found no object, if any.
     change: Option<&'a dyn Change>,
+    /// The whole object, if admission has mutated it in another version.
+    mutated: Option<&'a Value>,
 }
 
 impl Registry {
@@ -71,11 +73,11 @@ impl Registry {
             field_manager::track(write, self, None, &mut object).await;
         }
         let name = metadata::text(&object, "name").to_owned();
-        let attributes = write.attributes(Operation::Create, &name, None);
+        let attributes = write.attributes(Operation::Create, &name, None).with_whole_objects(self.whole_objects(None));
         if change.is_some() {
             attributes.rounds.note_create_by_update();
         }
-        self.admit(&attributes, &mut object, write.warnings).await?;
+        let mutated = self.admit(&attributes, &mut object, write.warnings).await?;
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
         if change.is_some() {
             // The object is created whatever its resourceVersion, but the value must parse.
@@ -87,7 +89,7 @@ impl Registry {
         self.keep_in_place(write, &mut object)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
-        self.create_admitted(write, object, Creation { asked_name: &name, change }).await
+        self.create_admitted(write, object, Creation { asked_name: &name, change, mutated: mutated.as_ref() }).await
     }
 
     /// Creates an object, trying again if a generated name is taken or if it fits only without managedFields.
@@ -146,7 +148,7 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         mut object: Value,
-        Creation { asked_name, change }: Creation<'_>,
+        Creation { asked_name, change, mutated }: Creation<'_>,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
@@ -170,12 +172,14 @@ impl Registry {
         if let Some(change) = change {
             change.may_create().await?;
         }
-        let completed = match &self.complete {
-            Some(step) => Some(step.complete(write, &object, None).await?),
-            None => None,
-        };
+        let (mut completed, mut whole) = (None, None);
+        if let Some(step) = &self.complete {
+            let to_store = step.complete_mutated(write, &object, None, mutated).await?;
+            whole = self.show_completed(&mut object, &to_store, None)?;
+            completed = Some(to_store);
+        }
         let shown_name = if asked_name.is_empty() { name.as_str() } else { asked_name };
-        let attributes = write.attributes(Operation::Create, shown_name, None);
+        let attributes = write.attributes(Operation::Create, shown_name, None).with_whole_objects(whole);
         self.admission.validate(&attributes, &object, write.warnings).await?;
         let mut object = completed.unwrap_or(object);
         // Upstream leaves this to the store, which a dry run does not reach, and which ignores an invalid value.
@@ -250,16 +254,17 @@ impl Registry {
         Ok(())
     }
 
-    /// Runs mutating admission, and undoes any damage to managedFields.
+    /// Runs mutating admission, and undoes any damage to managedFields. Returns the whole object, if a plugin has
+    /// mutated that in another version.
     pub(super) async fn admit(
         &self,
         attributes: &Attributes<'_>,
         object: &mut Value,
         warnings: &mut Vec<String>,
-    ) -> Result<(), Status> {
+    ) -> Result<Option<Value>, Status> {
         let managers = object.at(&["metadata", "managedFields"]).cloned();
         self.admission.mutate(attributes, object, warnings).await?;
         warnings.extend(metadata::restore_damaged_managers(object, managers));
-        Ok(())
+        Ok(attributes.whole_objects().and_then(|whole| whole.mutated()))
     }
 }

@@ -12,7 +12,7 @@ use audit::Layer;
 use bytes::Bytes;
 
 use super::{
-    Registry, VersionForm, Write,
+    Previous, Registry, VersionForm, Write,
     backend::{Put, Subject},
     guaranteed_update::{Attempt, GuaranteedUpdate, State},
     metadata,
@@ -138,7 +138,7 @@ impl Registry {
         }
         if let Some((write, asked_name)) = admit {
             let old = in_version.as_ref().unwrap_or(&object);
-            self.admit_delete(write, asked_name, old, options).await?;
+            self.admit_delete(write, asked_name, Previous { shown: old, stored: &object }, options).await?;
         }
         audit.timed(Layer::Storage, self.delete_once((key, name), object, revision, options)).await
     }
@@ -167,7 +167,7 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         asked_name: &str,
-        old: &Value,
+        Previous { shown: old, stored }: Previous<'_>,
         options: &DeleteOptions,
     ) -> Result<(), Status> {
         // For a delete by name, admission sees the effective grace period, and the uid of an object that marks itself.
@@ -184,7 +184,9 @@ impl Registry {
         let attributes = Attributes {
             dry_run: options.dry_run,
             options: OperationOptions::Delete(&shown),
-            ..write.attributes(Operation::Delete, asked_name, Some(old))
+            ..write
+                .attributes(Operation::Delete, asked_name, Some(old))
+                .with_whole_objects(self.whole_objects(Some(stored)))
         };
         self.admission.mutate(&attributes, &mut Value::Null, write.warnings).await?;
         self.admission.validate(&attributes, &Value::Null, write.warnings).await

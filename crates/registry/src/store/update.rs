@@ -148,7 +148,11 @@ impl Registry {
         if !change.tracks_fields() {
             field_manager::track(write, self, Some(&old_versioned), &mut new).await;
         }
-        self.admit(&write.attributes(Operation::Update, name, Some(&old_versioned)), &mut new, write.warnings).await?;
+        let mutated = {
+            let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
+            let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
+            self.admit(&attributes, &mut new, write.warnings).await?
+        };
         if update.forgets_managers {
             metadata::forget_managers(&mut new);
         }
@@ -163,7 +167,7 @@ impl Registry {
         };
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
-        let attempt = self.update_reserved(write, update, (new, old), current, &mut held).await;
+        let attempt = self.update_reserved(write, update, (new, old), mutated.as_ref(), current, &mut held).await;
         held.commit_or_roll_back(matches!(attempt, Ok(Attempt::Done(_)))).await;
         attempt
     }
@@ -174,6 +178,7 @@ impl Registry {
         write: &mut Write<'_>,
         update: &Update<'_>,
         (mut new, old): (Value, &Value),
+        mutated: Option<&Value>,
         current: &Current,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
@@ -186,10 +191,14 @@ impl Registry {
         let mut to_store = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         self.validate(write, verb, (&new, comparable)).await?;
+        let mut whole = None;
         if let Some(step) = &self.complete {
-            to_store = step.complete(write, &to_store, Some(Previous { shown: old, stored: &current.value })).await?;
+            let previous = Previous { shown: old, stored: &current.value };
+            to_store = step.complete_mutated(write, &to_store, Some(previous), mutated).await?;
+            whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
-        self.admission.validate(&write.attributes(Operation::Update, name, Some(old)), &new, write.warnings).await?;
+        let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);
+        self.admission.validate(&attributes, &new, write.warnings).await?;
         drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;

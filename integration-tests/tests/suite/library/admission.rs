@@ -49,12 +49,12 @@ fn in_namespaces(subject: &str) -> Value {
     json!({"matchLabels": {"subject": subject}})
 }
 
-fn rules(version: &str, resources: &[&str]) -> Value {
+pub(super) fn rules(version: &str, resources: &[&str]) -> Value {
     json!([{"operations": ["*"], "apiGroups": ["sample.test"], "apiVersions": [version], "resources": resources}])
 }
 
 /// Creates a policy and its binding. `kind` is `validating` or `mutating`.
-fn bind(cluster: &Cluster, kind: &str, name: &str, policy: Value, mut binding: Value) {
+pub(super) fn bind(cluster: &Cluster, kind: &str, name: &str, policy: Value, mut binding: Value) {
     binding["policyName"] = json!(name);
     for (plural, spec) in [("policies", policy), ("policybindings", binding)] {
         let object = json!({"metadata": {"name": name}, "spec": spec});

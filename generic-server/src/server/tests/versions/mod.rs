@@ -184,3 +184,20 @@ fn round_trips_name_the_field_that_is_lost() {
     let never_valid = pools().validation(|_, _| vec![FieldError::forbidden("spec", "no")]).version::<Pool>("v2");
     assert!(never_valid.check_round_trips([]).expect_err("untested").to_string().contains("pass examples"));
 }
+
+#[tokio::test]
+async fn normalized_apply_is_no_write() {
+    let (server, _directory) = serving(rigs()).await;
+    let mut manifest = in_version("v1", "a", &json!({"spec": mains("hall")}));
+    manifest["spec"]["sockets"] = json!([{"id": "a", "load": "007W"}]);
+    let path = format!("{}?fieldManager=a", rig("v1", "a"));
+    succeeded(patch(&server, APPLY, &path, manifest.clone()).await);
+    let mut aged = succeeded(apply(&server, "v1", "b", json!({"tags": ["x"]})).await);
+    for entry in aged["metadata"]["managedFields"].as_array_mut().expect("managers") {
+        entry["time"] = json!("2020-01-01T00:00:00Z");
+    }
+    aged["metadata"]["labels"] = json!({"aged": "yes"});
+    let before = succeeded(send(&server, "PUT", &rig("v1", "a"), aged).await);
+    assert_eq!(before["metadata"]["managedFields"][0]["time"], "2020-01-01T00:00:00Z");
+    assert_eq!(succeeded(patch(&server, APPLY, &path, manifest).await), before);
+}
