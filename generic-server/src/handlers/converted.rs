@@ -1,10 +1,14 @@
 //! Evaluates selectors for versions that need webhook conversion. The webhook may change labels and fields, so all
 //! candidates must be converted before matching; if one conversion fails, the result cannot be determined.
+//!
+//! A library server's own conversions fail for good on an object that a version cannot hold. Its stored metadata then
+//! decides whether the request is concerned.
 
 use std::sync::Arc;
 
 use apimachinery::meta::status::Status;
-use futures_util::TryStreamExt;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use registry::{Lister, VersionForm, resource::Resource};
 use storage::cache::{CacheEntry, EventType, FoundBy, Object, ReadAt, Snapshot, WatchEvent};
 
@@ -46,17 +50,24 @@ pub(super) async fn select(
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
     let search = (FoundBy::Walk, candidates.len());
     let mut objects: Vec<Arc<Object>> = Vec::new();
-    let mut batches = lister.stream_in_version(version.clone(), candidates.clone());
-    let mut rest = candidates.into_iter();
-    while let Some(batch) = batches.try_next().await? {
-        for (bytes, object) in batch.iter().zip(rest.by_ref()) {
-            if limit > 0 && objects.len() == limit {
-                meta.continuation = go_on_after(&objects[limit - 1], &prefix, snapshot, at);
-                return Ok(Page { objects, meta, search });
-            }
-            if is_selected(lister, row, &options.selection, &object, bytes)? {
-                objects.push(object);
-            }
+    let mut converted = match converts_locally(row) {
+        // One at a time, so that a failure is that of one object.
+        true => stream::iter(candidates.clone())
+            .then(|object| async move { lister.in_version(version, &object).await })
+            .boxed(),
+        false => {
+            let batches = lister.stream_in_version(version.clone(), candidates.clone());
+            batches.map_ok(|batch| stream::iter(batch).map(Ok::<_, Status>)).try_flatten().boxed()
+        }
+    };
+    for object in candidates {
+        if limit > 0 && objects.len() == limit {
+            meta.continuation = go_on_after(&objects[limit - 1], &prefix, snapshot, at);
+            break;
+        }
+        let Some(json) = converted.next().await else { break };
+        if is_selected(lister, row, &options.selection, &object, json)? {
+            objects.push(object);
         }
     }
     Ok(Page { objects, meta, search })
@@ -72,8 +83,8 @@ pub(super) async fn seen(
 ) -> Result<Option<WatchEvent>, Status> {
     let WatchEvent::Object { kind, object, .. } = &event else { return Ok(Some(event)) };
     let is_shown = async |object: &Arc<Object>| {
-        let bytes = view.fetch(lister, object).await?;
-        is_selected(lister, view.row(), selection, object, &bytes)
+        let json = view.fetch(lister, object).await;
+        is_selected(lister, view.row(), selection, object, json)
     };
     let now = is_shown(object).await?;
     let before = match (kind, event.previous()) {
@@ -83,14 +94,21 @@ pub(super) async fn seen(
     Ok(event.entering_or_leaving(before, now))
 }
 
-/// Returns whether an object matches, given its JSON in the requested version.
+/// Returns whether an object matches, given the result of converting it to the requested version.
 pub(super) fn is_selected(
     lister: &Lister,
     row: &Resource,
     selection: &Selection,
     object: &Object,
-    bytes: &[u8],
+    json: Result<Bytes, Status>,
 ) -> Result<bool, Status> {
-    let (labels, fields) = lister.selectable(row, bytes)?;
+    if json.is_err() && converts_locally(row) && !selection.matches_metadata(object) {
+        return Ok(false);
+    }
+    let (labels, fields) = lister.selectable(row, &json?)?;
     Ok(selection.matches_with(object, &labels, &fields))
+}
+
+fn converts_locally(row: &Resource) -> bool {
+    row.strategy.versions().is_some()
 }

@@ -45,5 +45,18 @@ pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Optio
     if let Some(problem) = names::path_segment_name(&info.name).first() {
         return Err(Status::bad_request(format!("Name parameter invalid: {}: {problem}", quote(&info.name))));
     }
+    if row.strategy.versions().is_some() {
+        check_namespace_segment(&info.namespace)?;
+    }
     Ok(None)
+}
+
+/// Keeps a namespace such as `..` from a program's own functions, which may make a path of it.
+pub(crate) fn check_namespace_segment(namespace: &str) -> Result<(), Status> {
+    match names::path_segment_name(namespace).first() {
+        Some(problem) => {
+            Err(Status::bad_request(format!("Namespace parameter invalid: {}: {problem}", quote(namespace))))
+        }
+        None => Ok(()),
+    }
 }

@@ -102,6 +102,11 @@ impl Selection {
             && self.shard.as_ref().is_none_or(|shard| shard.matches(object))
     }
 
+    /// Returns whether an object matches by its stored metadata, whatever its other fields are.
+    pub(super) fn matches_metadata(&self, object: &Object) -> bool {
+        self.of_names().matches(object) && self.labels.matches_with(|key| object.labels().get(key))
+    }
+
     /// Returns whether an uncached object matches. Its row has no selectable fields of its own.
     pub(super) fn matches_value(&self, object: &Value) -> bool {
         let metadata = |member: &str| object.str_at(&["metadata", member]).unwrap_or_default();

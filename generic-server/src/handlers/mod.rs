@@ -42,6 +42,7 @@ use apimachinery::{
 };
 pub use body::{read_body, read_object};
 use bytes::Bytes;
+pub(crate) use custom::check_namespace_segment;
 use http::Method;
 pub use list::set_uncached;
 pub use registry::decode::{check_namespace, conform};

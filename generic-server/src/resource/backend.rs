@@ -18,7 +18,8 @@ use super::{
 };
 
 /// The functions that keep a resource's objects, for [`Resource::backed`](super::Resource::backed). Each one that is set
-/// is a verb of the resource, and `get` with `update` also gives `patch`. They share a state, such as a database pool.
+/// is a verb of the resource. `get` with `update` also gives `patch`, and `list` with `delete` gives `deletecollection`.
+/// They share a state, such as a database pool.
 ///
 /// The server decodes, defaults, validates and admits a write, maintains its metadata, and calls no write for a dry
 /// run. A backend keeps the whole object as it gets it, and owns one field: `metadata.resourceVersion`, a positive
@@ -69,7 +70,7 @@ type Bind<T> = Box<dyn FnOnce(&mut Calls, Arc<Codecs<T>>) + Send + Sync>;
 
 /// A backend without its state's type.
 pub(super) struct Functions<T> {
-    /// The verbs that are served, but for `patch`.
+    /// The verbs that are served, but for those that follow from others.
     pub(super) verbs: Vec<Verb>,
     binds: Vec<Bind<T>>,
     /// Whether the objects are computed, and so come in no order.
@@ -78,8 +79,11 @@ pub(super) struct Functions<T> {
 
 impl<T> Functions<T> {
     pub(super) fn verbs(&self) -> Verbs {
-        let patches = self.verbs.contains(&Verb::Get) && self.verbs.contains(&Verb::Update);
-        Verbs::of(&[&self.verbs[..], patches.then_some(Verb::Patch).as_slice()].concat())
+        let both = |a, b| self.verbs.contains(&a) && self.verbs.contains(&b);
+        let mut verbs = self.verbs.clone();
+        verbs.extend(both(Verb::Get, Verb::Update).then_some(Verb::Patch));
+        verbs.extend(both(Verb::List, Verb::Delete).then_some(Verb::DeleteCollection));
+        Verbs::of(&verbs)
     }
 
     pub(super) fn bind(self, codecs: &Arc<Codecs<T>>) -> Calls {
@@ -166,7 +170,7 @@ impl<S: Send + Sync + 'static, T: Object> Backend<S, T> {
     /// event, or 0 if the backend has no `list` and the client names none.
     ///
     /// If those changes are no longer known, the function or the stream must fail with [`Status::expired`], on which
-    /// clients list again. If the stream ends, they resume.
+    /// clients list again. If the stream ends, they resume. An [`EventLog`](super::EventLog) does all this.
     pub fn watch<F, W>(self, watch: impl Fn(Arc<S>, RequestContext, u64) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<W, Status>> + Send + 'static,

@@ -24,7 +24,7 @@ use super::{
     declared::Declared,
     definition::Resource,
     error::DefinitionFault,
-    routes::{Routes, TypedRoutes, check_verbs},
+    routes::{Routes, TypedRoutes, check_verbs, missing_for_deletion},
     rules::Completion,
     session::{BackendEndpoint, Keeper, Objects},
 };
@@ -105,6 +105,14 @@ impl Compiled {
 
     /// Returns the table entries. They share a registry, whose cache is started if the objects are stored in `backing`.
     pub(crate) fn install(self, backing: Option<&Backing>, admission: &Arc<dyn Admission>) -> Vec<Arc<TableEntry>> {
+        let missing = missing_for_deletion(self.row().verbs).join(", ");
+        if !missing.is_empty() {
+            tracing::warn!(
+                resource = %self.row().qualified(),
+                missing,
+                "deletions that orphan or wait for dependents will hang; add the verbs that the garbage collector needs"
+            );
+        }
         let lister = match &self.keeper {
             Some(keeper) => {
                 let settings = backing.map(|backing| backing.settings.clone()).unwrap_or_default();

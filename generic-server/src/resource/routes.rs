@@ -2,7 +2,11 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use apimachinery::{Str, meta::GroupVersionKind, request::Verb};
+use apimachinery::{
+    Str,
+    meta::GroupVersionKind,
+    request::{Verb, Verbs},
+};
 use registry::{
     admission::Admission,
     resource::{self, SubresourceKind},
@@ -103,5 +107,30 @@ pub(super) fn check_verbs<T>(resource: &Resource<T>) -> Result<(), DefinitionFau
         Some((what, ..)) if backend.is_computed => Err(DefinitionFault::NotStored(what)),
         Some((what, _, (verbs, _))) => Err(DefinitionFault::MissingVerb { what, verbs }),
         None => Ok(()),
+    }
+}
+
+/// Returns the verbs without which some deletions of a resource's objects, or of their owners, never finish.
+pub(super) fn missing_for_deletion(verbs: Verbs) -> Vec<&'static str> {
+    let has = |verb| verbs.contains(verb);
+    // The garbage collector has to remove a deletion policy's finalizer, and reads each dependent that it has seen.
+    let takes_finalizers = has(Verb::Update) && (has(Verb::Get) || has(Verb::List));
+    let needs_collector = has(Verb::Delete) && (takes_finalizers || has(Verb::List) && has(Verb::Watch));
+    let needed = [Verb::Get, Verb::List, Verb::Watch].into_iter();
+    needed.filter(|verb| needs_collector && !has(*verb)).map(Verb::name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hanging_deletions_name_their_verbs() {
+        use Verb::{Delete, Get, List, Update, Watch};
+        let missing = |verbs: &[Verb]| missing_for_deletion(Verbs::of(verbs)).join(" ");
+        assert_eq!(missing(&[List, Watch, Delete]), "get");
+        assert_eq!(missing(&[Get, Update, Delete]), "list watch");
+        assert_eq!(missing(&[Get, List, Delete]), "");
+        assert_eq!(missing(&[Get, List, Watch, Update, Delete]), "");
     }
 }

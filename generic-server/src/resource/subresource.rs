@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     endpoint::Endpoint,
-    handlers::{read_object, warned},
+    handlers::{check_namespace_segment, read_object, warned},
     negotiate::Offer,
     request::Request,
     response::{self, Response},
@@ -159,11 +159,14 @@ impl<T: Object> SubresourceEndpoint<T> {
         let accepted = response::accepted(request, &Offer::CUSTOM)?.whole();
         let mut context = RequestContext::of(request);
         let (code, answer) = match &*self.handler {
-            // No route has checked the verb of a wildcard.
+            // No route has checked the verb or the namespace of a wildcard.
             Handler::Computed(_) if !matches!(request.info.verb, Verb::Get | Verb::List) => {
                 return Err(Status::method_not_allowed());
             }
-            Handler::Computed(compute) => (StatusCode::OK, compute(self.document.clone(), context).await?),
+            Handler::Computed(compute) => {
+                check_namespace_segment(&request.info.namespace)?;
+                (StatusCode::OK, compute(self.document.clone(), context).await?)
+            }
             Handler::Get(respond) => {
                 let object = self.object(&context).await?;
                 (StatusCode::OK, respond(self.document.clone(), context, object, Value::Null).await?)

@@ -1,4 +1,4 @@
-//! Lists external objects. A continue token holds the keeper's cursor. If the keeper returns all that is left at once,
+//! Lists external objects. A continue token holds the keeper's cursor. If the keeper returns more than the limit,
 //! the server cuts the pages itself, in the order of the names.
 
 use std::{
@@ -39,6 +39,8 @@ struct Position {
     cursor: Option<String>,
     /// The namespace and name of the last object sent, if the server has cut the page at that cursor.
     after: Option<(String, String)>,
+    /// The limit that the keeper was given, if the cut is within one of its pages. Otherwise it is in all that is left.
+    page_limit: Option<usize>,
 }
 
 impl Position {
@@ -58,6 +60,8 @@ pub(super) struct Found {
     pub(super) objects: Vec<Arc<Object>>,
     /// The version of the first page. A watch from it misses no change to any page.
     pub(super) version: u64,
+    /// The cursor of the last page.
+    cursor: Option<String>,
     next: Option<String>,
     is_unordered: bool,
 }
@@ -70,28 +74,43 @@ pub(in crate::handlers) async fn read_page(
     options: &ListOptions,
 ) -> Result<Page, Status> {
     let (at, limit) = (options.read_at()?, (options.limit > 0).then_some(options.limit));
-    let Position { cursor, after } = options.continuation.as_ref().map(Position::of).transpose()?.unwrap_or_default();
-    let mut query = query_of(&target.request);
-    // A page that was cut is asked for whole again, so that the keeper cannot answer with another part.
-    (query.limit, query.cursor) = (limit.filter(|_| after.is_none()), cursor.clone());
+    let mut from = options.continuation.as_ref().map(Position::of).transpose()?.unwrap_or_default();
     let selector = Selector::of(target, view, &options.selection);
-    let Found { mut objects, version, next, is_unordered } = find(external, &target.request, &selector, query).await?;
+    let read = |cursor: Option<String>, limit: Option<usize>| {
+        let mut query = query_of(&target.request);
+        (query.limit, query.cursor) = (limit, cursor);
+        find(external, &target.request, &selector, query)
+    };
+    // What was cut is asked for in the same way again, so that the keeper cannot answer with another part.
+    let asked = if from.after.is_some() { from.page_limit.filter(|limit| *limit > 0) } else { limit };
+    let Found { mut objects, version, cursor, mut next, is_unordered } = read(from.cursor.clone(), asked).await?;
     let revision = match &options.continuation {
         Some(token) => token.revision.unwrap_or(0),
         None => check_version(at, version)?,
     };
-    let cut = limit.filter(|limit| next.is_none() && objects.len() > *limit);
-    if is_unordered || cut.is_some() || after.is_some() {
-        objects.retain(|object| {
-            after.as_ref().is_none_or(|(namespace, name)| place(object) > (namespace.as_str(), name.as_str()))
-        });
+    if asked.is_some() && cursor != from.cursor {
+        from = Position { cursor, ..Position::default() };
+    }
+    if let Some((namespace, name)) = &from.after {
+        objects.retain(|object| place(object) > (namespace.as_str(), name.as_str()));
+    }
+    let cut = limit.filter(|limit| objects.len() > *limit);
+    if next.is_some() && (cut.is_some() || limit.is_none()) {
+        // Writes move objects between the keeper's pages. A name marks a place in one only if they are ordered by name.
+        if cut.is_some() && (from.after.is_some() || objects.is_sorted_by(|a, b| place(a) <= place(b))) {
+            from.page_limit = asked;
+        } else {
+            objects.extend(read(next.take(), None).await?.objects);
+        }
+    }
+    if is_unordered || cut.is_some() || from.after.is_some() {
         objects.sort_by(|a, b| place(a).cmp(&place(b)));
     }
-    let mut rest = next.map(|next| Position { cursor: Some(next), after: None });
-    if let Some(limit) = cut.filter(|limit| objects.len() > *limit) {
+    let mut rest = next.map(|next| Position { cursor: Some(next), ..Position::default() });
+    if let Some(limit) = cut {
         objects.truncate(limit);
         let (namespace, name) = place(&objects[limit - 1]);
-        rest = Some(Position { cursor, after: Some((namespace.to_owned(), name.to_owned())) });
+        rest = Some(Position { after: Some((namespace.to_owned(), name.to_owned())), ..from });
     }
     let continuation = rest.map(|rest| rest.token(revision)).unwrap_or_default();
     let meta = ListMeta { revision, continuation, remaining: None, shard: options.selection.shard() };
@@ -145,7 +164,7 @@ pub(super) async fn find(
         }
         let is_enough = query.limit.is_some() && (!objects.is_empty() || begun.elapsed() > SEARCH_TIME);
         if next.is_none() || is_enough {
-            return Ok(Found { objects, version, next, is_unordered });
+            return Ok(Found { objects, version, cursor: query.cursor, next, is_unordered });
         }
         query.cursor = next;
         // A keeper that never waits must not keep the request's deadline from being noticed.

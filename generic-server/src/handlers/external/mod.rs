@@ -44,7 +44,7 @@ impl Selector {
             return Ok(false);
         }
         let Some(version) = &self.version else { return Ok(self.selection.matches(object)) };
-        let bytes = self.lister.in_version(version, object).await?;
-        converted::is_selected(&self.lister, &self.entry.row, &self.selection, object, &bytes)
+        let json = self.lister.in_version(version, object).await;
+        converted::is_selected(&self.lister, &self.entry.row, &self.selection, object, json)
     }
 }

@@ -1,6 +1,7 @@
 //! Tests resources that have a backend of their own. A stored resource is the oracle for what they have in common.
 
 mod routes;
+mod selection;
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -267,6 +268,7 @@ async fn every_subset_of_verbs_is_served_exactly() {
     for bits in 0..64 {
         let mut verbs = subset(bits);
         verbs.extend((verbs.contains(&"get") && verbs.contains(&"update")).then_some("patch"));
+        verbs.extend((verbs.contains(&"list") && verbs.contains(&"delete")).then_some("deletecollection"));
         let mut resources = discovery["resources"].as_array().expect("resources").iter();
         let shown = &resources.find(|resource| resource["name"] == format!("jars{bits}")).expect("listed")["verbs"];
         assert_eq!(shown.as_array().map(Vec::len), Some(verbs.len()), "{verbs:?} {shown}");
@@ -279,7 +281,7 @@ async fn every_subset_of_verbs_is_served_exactly() {
             ("get", "GET", "/a", ""),
             ("list", "GET", "", ""),
             ("watch", "GET", "", "?watch=true"),
-            ("deletecollection", "DELETE", "", ""),
+            ("deletecollection", "DELETE", "", "?labelSelector=none"),
             ("delete", "DELETE", "/a", ""),
         ] {
             let is_served = verbs.contains(&verb);
@@ -326,13 +328,15 @@ fn numbered(n: usize) -> Jar {
 
 #[tokio::test]
 async fn pages_cover_the_list_once() {
-    // The jars come in descending order, in pages of a size that depends on the limit.
-    let sizes: [fn(Option<usize>) -> usize; 3] = [|limit| limit.unwrap_or(7), |_| 25, |_| 3];
-    for size in sizes {
+    // The jars come in either order, in pages of a size that depends on the limit.
+    let sizes: [fn(Option<usize>) -> usize; 5] =
+        [|limit| 2 * limit.unwrap_or(3), |_| 11, |limit| limit.unwrap_or(7), |_| 25, |_| 3];
+    for (size, first) in sizes.into_iter().flat_map(|size| [(size, 0), (size, 24)]) {
         let backend = Backend::new(()).list(move |_, _, query: ListQuery| async move {
             let start: usize = query.cursor.map_or(0, |cursor| cursor.parse().expect("ours"));
             let end = (start + size(query.limit)).min(25);
-            let page = Page::new((start..end).map(|n| numbered(24 - n)).collect()).version(100 + start as u64);
+            let page =
+                Page::new((start..end).map(|n| numbered(n.abs_diff(first))).collect()).version(100 + start as u64);
             Ok(page.next((end < 25).then(|| end.to_string())))
         });
         let (server, _files) = serving(group(jars(backend))).await;
