@@ -103,7 +103,7 @@ pub(crate) struct MatchedWrite<'a> {
     pub(crate) subject: WriteAttributes<'a>,
     /// The objects in the request's version.
     pub(crate) documents: Documents,
-    /// A built-in kind's objects, if they came in the storage version instead, as they do once nothing can mutate them.
+    /// A built-in kind's objects, if they came in the storage version instead, and have not been mutated since.
     /// Other versions are converted from these, since a detour through the request's may lose something.
     stored: Option<Documents>,
     /// The namespace, once looked up; null for a cluster-scoped write.
@@ -299,16 +299,17 @@ impl Engine {
         Ok(documents)
     }
 
-    /// Converts an object from the matched version to the request's.
+    /// Converts a mutated object from the matched version to the request's.
     ///
     /// # Errors
     /// A conversion webhook fails.
     pub(crate) async fn in_request(
         &self,
-        found: &MatchedWrite<'_>,
+        found: &mut MatchedWrite<'_>,
         matched: &Matched,
         object: Value,
     ) -> Result<Value, Status> {
+        found.stored = None;
         match (&matched.entry, found.whole()) {
             (None, _) => Ok(object),
             (Some(_), Some(whole)) => whole.mutate(&found.documents.object, &object),

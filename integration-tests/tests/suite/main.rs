@@ -1,6 +1,7 @@
 //! One test binary: real processes, real HTTPS, real clients.
 
 mod admission_manifests;
+mod admitted_objects;
 mod aggregation;
 mod audit;
 mod backups;

@@ -124,15 +124,15 @@ fn job(job: &mut Value) {
     }
 }
 
-/// Generates the selector and template labels from the job's UID, unless the selector is manual. A job without labels
-/// inherits the template's.
+/// Generates the selector and template labels from the job's UID, unless the selector is manual. If neither the job nor
+/// its template has labels, the job gets them only from the defaults on its way to the store, after admission.
 fn create_job(_cx: &WriteContext<'_>, job: &mut Value) {
     if job.at(&["spec", "manualSelector"]).and_then(Value::as_bool) == Some(true) {
         return;
     }
     // As upstream, the default is the template's map itself. Equal labels that the client sent are the job's own.
     let maps = job.at(&LABELS).and_then(Value::as_object).zip(job.at(&TEMPLATE_LABELS).and_then(Value::as_object));
-    let shares = is_empty(job.at(&LABELS)) || maps.is_some_and(|(own, of_pods)| own.shares(of_pods));
+    let shares = maps.is_some_and(|(own, of_pods)| own.shares(of_pods));
     let own = |name: &str| job.str_at(&["metadata", name]).map(Str::from).unwrap_or_default();
     let (uid, name) = (own("uid"), own("name"));
     let labels = job.at_mut(&TEMPLATE_LABELS).make_object();
@@ -198,7 +198,9 @@ mod tests {
 
     #[test]
     fn a_job_finds_its_pods_by_its_uid() {
-        let job = created(r#"{"metadata":{"name":"j","uid":"1"},"spec":{"template":{"spec":{}}}}"#);
+        let mut job = created(r#"{"metadata":{"name":"j","uid":"1"},"spec":{"template":{"spec":{}}}}"#);
+        assert_eq!(job.at(&LABELS), None);
+        super::job(&mut job);
         let labels = object! {
             "controller-uid" => "1", "batch.kubernetes.io/controller-uid" => "1",
             "job-name" => "j", "batch.kubernetes.io/job-name" => "j",
