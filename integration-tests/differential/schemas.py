@@ -80,7 +80,6 @@ SCALARS: dict[str, list[Any]] = {
 }
 MARKS = {
     "branches on a fraction": r'("not": |"(all|any|one)Of": \[(\{[^{}]*\}, )*)\{"multipleOf": 0\.',
-    "formats a name": r'"format": "k8s-(long|short)-name"',
     "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
     "defaults an object": r'"default": \{"',
     "compares unknown fields": r'preserve-unknown-fields": true, [^{}]*\[\{"rule": "self == oldSelf"',

@@ -21,6 +21,7 @@ use apimachinery::{
     value::Path,
 };
 pub(crate) use conversion::has_bad_ca_bundle;
+use generic_server::custom::cel::StoredExpressions;
 pub(super) use status::status;
 pub(crate) use status::{Approval, approval_of, approval_problem};
 
@@ -57,6 +58,7 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
         known_review_version: conversion::knows_a_review_version(old),
         any_ca_bundle: !is_true(old, ESTABLISHED) || conversion::has_bad_ca_bundle(old),
         old: Some(old),
+        stored: StoredExpressions::of(old),
         ..Rules::default()
     };
     let mut errors = spec(new, &rules);
@@ -91,6 +93,8 @@ struct Rules<'a> {
     any_ca_bundle: bool,
     /// The object that an update replaces.
     old: Option<&'a Value>,
+    /// Its CEL expressions.
+    stored: StoredExpressions,
     /// The checks that schemas are exempt from.
     tolerance: Tolerance,
     /// Whether versions may omit the schema.

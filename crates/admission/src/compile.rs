@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cel::{Decl, Program, SelectorSupport, Type};
+use cel::{Decl, Program, SelectorSupport, StoredExpressions, Type};
 
 use crate::declarations::{JSON_PATCH, Names, OBJECT, environment};
 
@@ -65,12 +65,13 @@ pub struct Compiler {
     selectors: SelectorSupport,
     /// The variables declared so far; `None` if variables are unsupported.
     variables: Option<Arc<Decl>>,
+    stored: Option<StoredExpressions>,
 }
 
 impl Compiler {
     /// Creates a compiler for a policy. `params` enables parameters; `composes` enables variables.
     pub fn new(params: bool, composes: bool) -> Self {
-        Compiler { params, selectors: SelectorSupport::default(), variables: composes.then(no_variables) }
+        Compiler { params, selectors: SelectorSupport::default(), variables: composes.then(no_variables), stored: None }
     }
 
     /// Sets whether authorizer checks support selectors.
@@ -78,6 +79,12 @@ impl Compiler {
     pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {
         self.selectors = selectors;
         self
+    }
+
+    /// Limits expressions other than the `stored` ones to what the server's minimum compatibility version has.
+    #[must_use]
+    pub fn limiting_new(self, stored: &StoredExpressions) -> Self {
+        Compiler { stored: Some(stored.clone()), ..self }
     }
 
     /// Compiles a variable and brings it into scope, even if it is invalid.
@@ -98,6 +105,7 @@ impl Compiler {
     /// The expression does not compile.
     pub fn compile(&mut self, text: &str, wanted: ExpectedType) -> Result<Program, CompileError> {
         let env = environment(wanted.names(self.params, self.selectors), self.variables.as_ref());
+        let env = env.limiting_new(self.stored.as_ref());
         let program =
             env.compile(text).map_err(|issues| CompileError::Invalid(format!("compilation failed: {issues}")))?;
         let types = wanted.types();

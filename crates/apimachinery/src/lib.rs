@@ -19,6 +19,7 @@
 
 pub mod base64;
 pub mod codec;
+pub mod compatibility;
 pub mod config;
 pub mod fnv;
 pub mod go_text;

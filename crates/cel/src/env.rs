@@ -9,6 +9,8 @@ use crate::{
         self, Function,
         authorizer::{self, SelectorSupport},
     },
+    stored::StoredExpressions,
+    syntax::Dialect,
     types::{Type, decl::Decl},
 };
 
@@ -19,7 +21,9 @@ pub struct Env {
     structs: Option<Arc<dyn Structs>>,
     functions: Vec<(&'static str, &'static Function)>,
     selectors: SelectorSupport,
-    pub(crate) bindings: bool,
+    pub(crate) dialect: Dialect,
+    /// Set while a write is validated.
+    pub(crate) stored: Option<StoredExpressions>,
 }
 
 #[derive(Clone, Debug)]
@@ -76,7 +80,7 @@ impl Env {
     /// Enables the macro `cel.bind(name, value, expression)`.
     #[must_use]
     pub fn with_bindings(mut self) -> Self {
-        self.bindings = true;
+        self.dialect.bindings = true;
         self
     }
 
@@ -92,6 +96,13 @@ impl Env {
     pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {
         self.selectors = selectors;
         self
+    }
+
+    /// Limits expressions other than the `stored` ones to what the server's minimum compatibility version has. With
+    /// `None`, all count as stored.
+    #[must_use]
+    pub fn limiting_new(self, stored: Option<&StoredExpressions>) -> Self {
+        Env { stored: stored.cloned(), ..self }
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<(usize, &Type)> {
@@ -118,6 +129,9 @@ impl Env {
     /// Looks up a function in the base library or this environment.
     pub(crate) fn function(&self, name: &str) -> Option<&'static Function> {
         if self.selectors == SelectorSupport::Off && authorizer::needs_selectors(name) {
+            return None;
+        }
+        if self.dialect.lacks_lists && library::lists::EXTENSION.contains(&name) {
             return None;
         }
         library::function(name).or_else(|| self.functions.iter().find(|(n, _)| *n == name).map(|(_, f)| *f))

@@ -24,6 +24,7 @@ mod eval;
 mod json;
 mod library;
 mod program;
+mod stored;
 pub mod syntax;
 mod types;
 mod value;
@@ -37,6 +38,7 @@ pub use library::authorizer::{
     resource_check, resource_check_type,
 };
 pub use program::Program;
+pub use stored::StoredExpressions;
 pub use syntax::{Issue, Issues};
 pub use types::{
     Type,

@@ -13,7 +13,12 @@ use crate::{
 impl Env {
     /// Compiles an expression.
     pub fn compile(&self, text: &str) -> Result<Program, Issues> {
-        let parsed = syntax::parse_with(text, self.bindings)?;
+        if self.stored.as_ref().is_some_and(|stored| !stored.allows_lists(text)) {
+            let mut older = self.clone().limiting_new(None);
+            older.dialect.lacks_lists = true;
+            return older.compile(text);
+        }
+        let parsed = syntax::parse_with(text, self.dialect)?;
         let checked = check::check(self, parsed, text)?;
         let cost = cost::estimate(self, &checked);
         let mut used = vec![false; self.len()];

@@ -23,6 +23,7 @@ mod credentials;
 mod disk;
 mod durability;
 mod egress;
+mod emulated_rules;
 mod emulation;
 mod encryption;
 mod envtest;

@@ -106,6 +106,7 @@ impl<'a> Assembly<'a> {
         if config.features.is_on("NativeHistograms") {
             histograms::enable_native();
         }
+        apimachinery::compatibility::set_minimum(config.versions.compatible);
         kube_core::capabilities::allow_privileged(config.allow_privileged);
         generic_server::handlers::set_uncached(uncached::resources(config));
         let metrics = Metrics::new();

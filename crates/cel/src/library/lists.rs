@@ -11,6 +11,8 @@ use crate::{
 const T: Type = Type::Param("T");
 /// The maximum length of a `lists.range` result.
 const MAX_RANGE: i64 = 1_000_000;
+/// The functions of cel-go's extension for lists, which also has the macro `sortBy`.
+pub(crate) const EXTENSION: [&str; 6] = ["distinct", "flatten", "lists.range", "reverse", "slice", "sort"];
 
 pub(super) fn add(library: &mut Library) {
     let comparable =

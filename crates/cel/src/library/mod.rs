@@ -6,7 +6,7 @@ pub(crate) mod format_string;
 pub(crate) mod formats;
 pub(crate) mod includes;
 pub(crate) mod json_patch;
-mod lists;
+pub(crate) mod lists;
 pub(crate) mod network;
 mod optional;
 mod quantity;

@@ -41,10 +41,11 @@ impl Parser {
     /// Expands `target.function(args)`.
     pub(super) fn expand_method(&mut self, at: Offset, function: Str, target: Expr, args: Vec<Expr>) -> Expr {
         let is_cel = matches!(&target.kind, ExprKind::Ident(name) if name.as_str() == "cel");
-        if self.bindings && is_cel && function.as_str() == "bind" && args.len() == 3 {
+        if self.dialect.bindings && is_cel && function.as_str() == "bind" && args.len() == 3 {
             return self.expand_bind(at, args);
         }
         let vars = match (function.as_str(), args.len()) {
+            ("sortBy", _) if self.dialect.lacks_lists => return self.method(at, function, target, args),
             (
                 "all" | "exists" | "exists_one" | "existsOne" | "filter" | "map" | "optMap" | "optFlatMap" | "sortBy",
                 2,

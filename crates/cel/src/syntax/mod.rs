@@ -7,7 +7,7 @@ mod source;
 mod token;
 
 pub(crate) use macros::OPTIONAL as OPT_MAP_TARGET;
-pub(crate) use parse::parse_with;
+pub(crate) use parse::{Dialect, parse_with};
 pub use parse::{Parsed, parse};
 pub use source::{Issue, Issues, Offset};
 pub use token::is_reserved;

@@ -31,11 +31,20 @@ pub struct Parsed {
 
 /// Parses an expression.
 pub fn parse(text: &str) -> Result<Parsed, Issues> {
-    parse_with(text, false)
+    parse_with(text, Dialect::default())
 }
 
-/// Parses an expression, optionally with the `cel.bind` macro.
-pub(crate) fn parse_with(text: &str, bindings: bool) -> Result<Parsed, Issues> {
+/// The differences from the usual set of macros and functions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Dialect {
+    /// Whether `cel.bind` is a macro.
+    pub(crate) bindings: bool,
+    /// Whether the extension for lists is left out.
+    pub(crate) lacks_lists: bool,
+}
+
+/// Parses an expression with a dialect's macros.
+pub(crate) fn parse_with(text: &str, dialect: Dialect) -> Result<Parsed, Issues> {
     let length = text.chars().count();
     if length > MAX_CODE_POINTS {
         let message = format!("expression code point size exceeds limit: size: {length}, limit {MAX_CODE_POINTS}");
@@ -43,7 +52,7 @@ pub(crate) fn parse_with(text: &str, bindings: bool) -> Result<Parsed, Issues> {
     }
     let mut issues = Vec::new();
     let tokens = tokens(text, &mut issues);
-    let mut parser = Parser { tokens, at: 0, nodes: 0, depth: 0, issues, open: Vec::new(), wanted: OPERAND, bindings };
+    let mut parser = Parser { tokens, at: 0, nodes: 0, depth: 0, issues, open: Vec::new(), wanted: OPERAND, dialect };
     let parsed = parser.whole();
     match parsed {
         Ok(expr) if parser.issues.is_empty() => Ok(Parsed { expr, nodes: parser.nodes }),
@@ -66,8 +75,7 @@ pub(super) struct Parser {
     open: Vec<&'static str>,
     /// The tokens that errors list as expected at the next operand.
     wanted: &'static str,
-    /// Whether `cel.bind` is a macro.
-    pub(super) bindings: bool,
+    pub(super) dialect: Dialect,
 }
 
 impl Parser {

@@ -11,7 +11,7 @@ use apimachinery::{
     },
     value::Path,
 };
-use cel::Decl;
+use cel::{Decl, StoredExpressions};
 
 use super::Compiled;
 
@@ -29,17 +29,29 @@ const MAX_REQUEST: u64 = 3 * 1024 * 1024;
 /// Validates the rule expressions of a well-formed schema at `at`. `kept` means the schema is unchanged, which skips
 /// cost checks. `faulty` holds the nodes with an invalid schema; rules at and above them are skipped.
 pub fn errors(schema: &Schema, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
-    check(schema, &Value::Null, kept, faulty, at)
+    check(schema, &Value::Null, kept, None, faulty, at)
 }
 
 /// Like `definition_errors`, for a new schema as it is written, and as strict as upstream: rules cannot refer to a node
 /// without a `type`, and those below a keyword that the node's type has no use for are checked too.
 pub fn declared_errors(props: &Value, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
-    check(&structural::parse_declared(props), props, false, faulty, at)
+    changed_errors(props, &StoredExpressions::default(), faulty, at)
 }
 
-fn check(schema: &Schema, props: &Value, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
-    let mut check = Check { kept, faulty, errors: Vec::new(), total: 0, dearest: Vec::new() };
+/// Like [`declared_errors`], for a schema that takes the place of those with the `stored` expressions.
+pub fn changed_errors(props: &Value, stored: &StoredExpressions, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
+    check(&structural::parse_declared(props), props, false, Some(stored), faulty, at)
+}
+
+fn check(
+    schema: &Schema,
+    props: &Value,
+    kept: bool,
+    stored: Option<&StoredExpressions>,
+    faulty: &Faulty,
+    at: &Path<'_>,
+) -> Vec<FieldError> {
+    let mut check = Check { kept, stored, faulty, errors: Vec::new(), total: 0, dearest: Vec::new() };
     check.node(schema, props, true, Scope { count: Some(1), uncorrelatable: None, typing: Typing::Unused }, at);
     check.sum(at);
     check.errors
@@ -47,6 +59,7 @@ fn check(schema: &Schema, props: &Value, kept: bool, faulty: &Faulty, at: &Path<
 
 struct Check<'a> {
     kept: bool,
+    stored: Option<&'a StoredExpressions>,
     faulty: &'a Faulty,
     errors: Vec<FieldError>,
     total: u64,
@@ -162,7 +175,7 @@ impl Check<'_> {
         if rule.str_at(&["rule"]).unwrap_or_default().trim().is_empty() {
             return;
         }
-        let compiled = Compiled::of(rule, decl);
+        let compiled = Compiled::of(rule, decl, self.stored);
         let shown = || BadValue::verbatim(structural::rule_text(rule));
         let here = at.field("rule");
         match &compiled.rule {

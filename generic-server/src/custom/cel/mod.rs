@@ -19,8 +19,9 @@ use apimachinery::{
     schema::{Schema, Shape, structural},
     value::Segment,
 };
+pub use cel::StoredExpressions;
 use cel::{Decl, Env, Program, Type};
-pub use definition::{declared_errors, errors as definition_errors};
+pub use definition::{changed_errors, declared_errors, errors as definition_errors};
 pub(super) use metrics::compared;
 pub use metrics::register as register_metrics;
 pub use run::run;
@@ -79,9 +80,9 @@ struct Compiled {
 }
 
 impl Compiled {
-    fn of(rule: &Value, decl: &Arc<Decl>) -> Compiled {
+    fn of(rule: &Value, decl: &Arc<Decl>, stored: Option<&StoredExpressions>) -> Compiled {
         let old = if is_old_optional(rule) { Type::optional(decl.to_type()) } else { decl.to_type() };
-        let env = Env::new().variable_with("self", decl);
+        let env = Env::new().limiting_new(stored).variable_with("self", decl);
         let env =
             if is_old_optional(rule) { env.variable_of("oldSelf", old) } else { env.variable_with("oldSelf", decl) };
         let text = |key: &str| rule.str_at(&[key]).unwrap_or_default();
@@ -138,7 +139,7 @@ impl Rule {
             reason: rule.get("reason").and_then(Value::as_shared_str).cloned(),
             field_path: if path.is_empty() { Vec::new() } else { field_path.unwrap_or_default() },
             optional_old: is_old_optional(rule),
-            compiled: Compiled::of(rule, decl),
+            compiled: Compiled::of(rule, decl, None),
         })
     }
 

@@ -2,14 +2,16 @@
 
 use admission::{CompileError, Compiler, ExpectedType};
 use apimachinery::meta::field_error::FieldError;
-use cel::{Program, SelectorSupport};
+use cel::{Program, SelectorSupport, StoredExpressions};
 
 use crate::validation::{Errors, Field};
 
 /// Returns the expression compiler for a policy or webhook. `params` exposes parameters and `composes` exposes
 /// variables.
-pub(super) fn compiler(params: bool, composes: bool, errors: &Errors) -> Compiler {
-    Compiler::new(params, composes).with_selectors(SelectorSupport::of(errors.has("AuthorizeWithSelectors")))
+pub(super) fn compiler(params: bool, composes: bool, stored: &StoredExpressions, errors: &Errors) -> Compiler {
+    Compiler::new(params, composes)
+        .limiting_new(stored)
+        .with_selectors(SelectorSupport::of(errors.has("AuthorizeWithSelectors")))
 }
 
 /// Validates that an expression is present and compiles.

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use admission::ExpectedType;
 use apimachinery::meta::{FieldError, names};
+use cel::StoredExpressions;
 
 use super::expressions::{compiler, expression_as};
 use crate::validation::{Errors, Field};
@@ -121,8 +122,8 @@ pub(super) fn match_resources(matches: &Field<'_>, errors: &mut Errors) {
 }
 
 /// Validates uniquely named CEL conditions. `params` lets them reference parameters.
-pub(super) fn match_conditions(conditions: &Field<'_>, params: bool, errors: &mut Errors) {
-    let mut compiler = compiler(params, false, errors);
+pub(super) fn match_conditions(conditions: &Field<'_>, params: bool, stored: &StoredExpressions, errors: &mut Errors) {
+    let mut compiler = compiler(params, false, stored, errors);
     if conditions.len() > MAX_CONDITIONS {
         errors.push(FieldError::too_many(conditions, conditions.len(), MAX_CONDITIONS));
     }

@@ -8,6 +8,7 @@ use apimachinery::{
     jsonpath::JsonPath,
     meta::{names, validation::validate_conditions},
 };
+use cel::StoredExpressions;
 use registry::resource::WriteContext;
 
 use super::{
@@ -27,11 +28,11 @@ const REASONS: &[&str] = &["Forbidden", "Invalid", "RequestEntityTooLarge"];
 const EITHER: &str = "validations or auditAnnotations must contain at least one item";
 
 pub(super) fn validating(_cx: &Cx<'_>, policy: &Field<'_>, errors: &mut Errors) {
-    validating_policy(policy, false, errors);
+    validating_policy(policy, false, &StoredExpressions::default(), errors);
 }
 
 pub(super) fn validating_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    validating_policy(new, keeps_conditions(new, old), errors);
+    validating_policy(new, keeps_conditions(new, old), &StoredExpressions::of(old.value()), errors);
 }
 
 fn keeps_conditions(new: &Field<'_>, old: &Field<'_>) -> bool {
@@ -39,9 +40,9 @@ fn keeps_conditions(new: &Field<'_>, old: &Field<'_>) -> bool {
     ["paramKind", "matchConditions"].iter().all(|member| new.at(member).value() == old.at(member).value())
 }
 
-fn validating_policy(policy: &Field<'_>, any_conditions: bool, errors: &mut Errors) {
+fn validating_policy(policy: &Field<'_>, any_conditions: bool, stored: &StoredExpressions, errors: &mut Errors) {
     let (metadata, spec) = (policy.at("metadata"), policy.at("spec"));
-    let compiler = &mut policy_spec(&spec, any_conditions, false, errors);
+    let compiler = &mut policy_spec(&spec, any_conditions, stored, false, errors);
     let (validations, annotations) = (spec.at("validations"), spec.at("auditAnnotations"));
     if validations.is_empty() && annotations.is_empty() {
         validations.required(EITHER, errors);
@@ -65,7 +66,13 @@ fn validating_policy(policy: &Field<'_>, any_conditions: bool, errors: &mut Erro
 
 /// Validates the fields common to both policy kinds. `mutates` further restricts the rules' `operations`. Returns the
 /// compiler for the expressions that follow the variables.
-fn policy_spec(spec: &Field<'_>, any_conditions: bool, mutates: bool, errors: &mut Errors) -> Compiler {
+fn policy_spec(
+    spec: &Field<'_>,
+    any_conditions: bool,
+    stored: &StoredExpressions,
+    mutates: bool,
+    errors: &mut Errors,
+) -> Compiler {
     let failure = spec.at("failurePolicy");
     if failure.is_set() {
         failure.one_of(FAILURE_POLICIES, errors);
@@ -87,11 +94,11 @@ fn policy_spec(spec: &Field<'_>, any_conditions: bool, mutates: bool, errors: &m
         matches.required("", errors);
     }
     if !any_conditions {
-        match_conditions(&spec.at("matchConditions"), kind.is_set(), errors);
+        match_conditions(&spec.at("matchConditions"), kind.is_set(), stored, errors);
     }
     let variables = spec.at("variables");
     // Mutating policies may reference variables even if none are declared.
-    let mut compiler = compiler(kind.is_set(), mutates || !variables.is_empty(), errors);
+    let mut compiler = compiler(kind.is_set(), mutates || !variables.is_empty(), stored, errors);
     variables.each(|item| variable(&item, &mut compiler, errors));
     compiler
 }
@@ -188,16 +195,16 @@ pub(super) fn validating_status(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>,
 }
 
 pub(super) fn mutating(_cx: &Cx<'_>, policy: &Field<'_>, errors: &mut Errors) {
-    mutating_policy(policy, false, errors);
+    mutating_policy(policy, false, &StoredExpressions::default(), errors);
 }
 
 pub(super) fn mutating_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    mutating_policy(new, keeps_conditions(new, old), errors);
+    mutating_policy(new, keeps_conditions(new, old), &StoredExpressions::of(old.value()), errors);
 }
 
-fn mutating_policy(policy: &Field<'_>, any_conditions: bool, errors: &mut Errors) {
+fn mutating_policy(policy: &Field<'_>, any_conditions: bool, stored: &StoredExpressions, errors: &mut Errors) {
     let spec = policy.at("spec");
-    let compiler = &mut policy_spec(&spec, any_conditions, true, errors);
+    let compiler = &mut policy_spec(&spec, any_conditions, stored, true, errors);
     let mutations = spec.at("mutations");
     if mutations.is_empty() {
         mutations.required("mutations must contain at least one item", errors);

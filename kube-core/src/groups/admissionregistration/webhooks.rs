@@ -12,6 +12,7 @@ use apimachinery::{
     },
     value::Path,
 };
+use cel::StoredExpressions;
 use registry::resource::WriteContext;
 
 use super::matching::{FAILURE_POLICIES, MATCH_POLICIES, match_conditions, rule};
@@ -24,13 +25,14 @@ const ALL_SIDE_EFFECTS: &[&str] = &["None", "NoneOnDryRun", "Some", "Unknown"];
 const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];
 
 /// Checks skipped on update because the old configuration already fails them.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Lenience {
     any_side_effects: bool,
     any_review_version: bool,
     any_names: bool,
     any_label_values: bool,
     any_conditions: bool,
+    stored: StoredExpressions,
 }
 
 impl Lenience {
@@ -57,19 +59,20 @@ impl Lenience {
                 .iter()
                 .all(|h| selector_is_valid(h, "namespaceSelector") && selector_is_valid(h, "objectSelector")),
             any_conditions: conditions(new) == conditions(old),
+            stored: StoredExpressions::of(old.value()),
         }
     }
 }
 
 pub(super) fn configuration(_cx: &Cx<'_>, configuration: &Field<'_>, errors: &mut Errors) {
-    check(configuration, Lenience::default(), errors);
+    check(configuration, &Lenience::default(), errors);
 }
 
 pub(super) fn configuration_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    check(new, Lenience::of(new, old), errors);
+    check(new, &Lenience::of(new, old), errors);
 }
 
-fn check(configuration: &Field<'_>, lenience: Lenience, errors: &mut Errors) {
+fn check(configuration: &Field<'_>, lenience: &Lenience, errors: &mut Errors) {
     let hooks = configuration.at("webhooks");
     let mut seen = HashSet::new();
     for (i, item) in hooks.items().iter().enumerate() {
@@ -83,7 +86,7 @@ fn check(configuration: &Field<'_>, lenience: Lenience, errors: &mut Errors) {
     }
 }
 
-fn check_hook(hook: &Field<'_>, lenience: Lenience, errors: &mut Errors) {
+fn check_hook(hook: &Field<'_>, lenience: &Lenience, errors: &mut Errors) {
     let name = hook.at("name");
     errors.extend(fully_qualified_name(name.text(), name));
     hook.at("rules").each(|item| rule(&item, errors));
@@ -117,11 +120,11 @@ fn check_hook(hook: &Field<'_>, lenience: Lenience, errors: &mut Errors) {
     let client = hook.at("clientConfig");
     errors.extend(validate_client_config(client.value(), client.path()));
     if !lenience.any_conditions {
-        match_conditions(&hook.at("matchConditions"), false, errors);
+        match_conditions(&hook.at("matchConditions"), false, &lenience.stored, errors);
     }
 }
 
-fn review_versions(versions: &Field<'_>, lenience: Lenience, errors: &mut Errors) {
+fn review_versions(versions: &Field<'_>, lenience: &Lenience, errors: &mut Errors) {
     let known = REVIEW_VERSIONS.join(", ");
     if versions.is_empty() {
         versions.required(format!("must specify one of {known}"), errors);

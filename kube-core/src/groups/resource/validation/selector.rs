@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use apimachinery::{codec::json, meta::field_error::FieldError, schema::structural};
-use cel::{Decl, Env, Type};
+use cel::{Decl, Env, StoredExpressions, Type};
 
 use crate::validation::{Errors, Field};
 
@@ -43,6 +43,7 @@ pub(super) fn expression(expression: &Field<'_>, stored: bool, errors: &mut Erro
         if stored || errors.has("DRAConsumableCapacity") { &SHAPE } else { &SHAPE_WITHOUT_CONSUMABLE_CAPACITY };
     let env = Env::new().with_bindings().variable_with("device", device);
     let env = if stored || errors.has("DRAListTypeAttributes") { env.with_includes() } else { env };
+    let env = env.limiting_new((!stored).then(StoredExpressions::default).as_ref());
     match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
         Ok(program) if !matches!(program.result(), Type::Bool | Type::Dyn) => {

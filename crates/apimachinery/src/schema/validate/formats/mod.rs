@@ -5,7 +5,10 @@ mod code;
 mod time;
 mod uri;
 
-use crate::meta::{GoDuration, names};
+use crate::{
+    compatibility::NAME_FORMATS,
+    meta::{GoDuration, names},
+};
 
 /// Returns whether a string matches a format, or `None` if the format is not validated. Dashes in the format name are
 /// ignored.
@@ -36,8 +39,8 @@ pub fn has_format(format: &str, text: &str) -> Option<bool> {
         "datetime" => time::is_date_time(text),
         "duration" => GoDuration::parse_loosely(text).is_ok(),
         "password" => true,
-        "k8sshortname" => names::dns1123_label(text).is_empty(),
-        "k8slongname" => names::dns1123_subdomain(text).is_empty(),
+        "k8sshortname" if NAME_FORMATS.is_available() => names::dns1123_label(text).is_empty(),
+        "k8slongname" if NAME_FORMATS.is_available() => names::dns1123_subdomain(text).is_empty(),
         _ => return None,
     })
 }

@@ -1,0 +1,38 @@
+//! Tells new expressions from stored ones. A new one must compile in the oldest release that the server is compatible
+//! with, and a stored one keeps working.
+
+use std::{collections::HashSet, sync::Arc};
+
+use apimachinery::{Str, Value, compatibility::CEL_LISTS};
+
+/// The members of API objects that hold expressions.
+const MEMBERS: [&str; 4] = ["expression", "messageExpression", "rule", "valueExpression"];
+
+/// The expressions that an object had before a write. The default has none.
+#[derive(Clone, Debug, Default)]
+pub struct StoredExpressions(Arc<HashSet<Str>>);
+
+impl StoredExpressions {
+    /// Collects those of a policy, a webhook configuration or a CRD.
+    pub fn of(object: &Value) -> Self {
+        if CEL_LISTS.is_available() {
+            return Self::default(); // new expressions lack nothing
+        }
+        let (mut found, mut pending) = (HashSet::new(), vec![object]);
+        while let Some(value) = pending.pop() {
+            pending.extend(value.as_array().unwrap_or_default());
+            for (name, member) in value.as_object().into_iter().flatten() {
+                match member.as_str().filter(|_| MEMBERS.contains(&name.as_str())) {
+                    Some(text) => found.extend([Str::from(text.trim())]),
+                    None => pending.push(member),
+                }
+            }
+        }
+        StoredExpressions(Arc::new(found))
+    }
+
+    /// Returns whether an expression may use the extension for lists.
+    pub(crate) fn allows_lists(&self, text: &str) -> bool {
+        CEL_LISTS.is_available() || self.0.contains(text.trim())
+    }
+}

@@ -1,0 +1,71 @@
+//! CEL functions and schema formats under an emulated version.
+
+use integration_tests::Server;
+use serde_json::{Value, json};
+
+const SORTS: &str = "[2, 1].sort() == [2, 1]";
+
+/// Returns an object of each kind that has expressions, with its collection.
+fn objects(expressions: &[&str]) -> [(&'static str, Value); 4] {
+    let each = |make: fn(usize, &str) -> Value| -> Value {
+        expressions.iter().enumerate().map(|(n, text)| make(n, text)).collect()
+    };
+    let metadata = json!({"name": "things.a.test"});
+    let properties = json!({
+        "checked": {"type": "string", "x-kubernetes-validations": each(|_, text| json!({"rule": text}))},
+        "short": {"type": "string", "format": "k8s-short-name"},
+    });
+    let definition = json!({"group": "a.test", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{"name": "v1", "served": true, "storage": true,
+            "schema": {"openAPIV3Schema": {"type": "object", "properties": properties}}}]});
+    let rules = json!([{"apiGroups": ["b.test"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]}]);
+    let validations = each(|_, text| json!({"expression": text}));
+    let policy = json!({"matchConstraints": {"resourceRules": rules}, "validations": validations});
+    let hook = json!({"name": "hook.a.test", "admissionReviewVersions": ["v1"], "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "unused"}},
+        "matchConditions": each(|n, text| json!({"name": format!("c{n}"), "expression": text}))});
+    let class = json!({"selectors": [{"cel": {"expression": expressions[0]}}]});
+    [
+        ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "spec", definition),
+        ("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies", "spec", policy),
+        ("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", "webhooks", json!([hook])),
+        ("/apis/resource.k8s.io/v1/deviceclasses", "spec", class),
+    ]
+    .map(|(path, member, value)| (path, json!({"metadata": metadata, member: value})))
+}
+
+fn try_thing(server: &Server, member: &str) -> u16 {
+    let thing = json!({"apiVersion": "a.test/v1", "kind": "Thing", "metadata": {"name": "a"}, member: "a.b"});
+    server.request("POST", "/apis/a.test/v1/things?dryRun=All", Some(&thing)).status
+}
+
+#[test]
+fn only_stored_expressions_use_newer_functions() {
+    let mut server = Server::start();
+    for (path, object) in objects(&[SORTS]) {
+        server.made(path, object);
+    }
+    assert_eq!(["checked", "short"].map(|member| try_thing(&server, member)), [422, 422]);
+    server.terminate();
+    server.set_arguments(&["--emulated-version=1.34"]);
+    server.run();
+    assert_eq!(["checked", "short"].map(|member| try_thing(&server, member)), [422, 201]);
+    let update =
+        |(path, object): (&str, Value)| server.request("PATCH", &format!("{path}/things.a.test"), Some(&object));
+    for reply in objects(&[SORTS, "[1].isSorted()"]).map(update) {
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    }
+    for call in [
+        "[1].sort()",
+        "[1].sortBy(n, n)",
+        "[1].distinct()",
+        "[1].reverse()",
+        "[[1]].flatten()",
+        "[1].slice(0, 1)",
+        "lists.range(1)",
+    ] {
+        for reply in objects(&[&format!("{call} == [1]"), SORTS]).map(update) {
+            assert!(reply.status == 422 && reply.text().contains("undeclared reference"), "{call}: {}", reply.text());
+        }
+    }
+}
