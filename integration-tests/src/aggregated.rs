@@ -127,6 +127,10 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
     if parts.uri.path() == "/apis/boxes.test/v1" {
         return Ok(document(200, &resources()));
     }
+    if parts.uri.path() == "/apis/boxes.test/v1/stacks/all" && !shared.state().objects.is_empty() {
+        let metadata = json!({"name": "all", "uid": "stack"});
+        return Ok(document(200, &json!({"apiVersion": API_VERSION, "kind": "Stack", "metadata": metadata})));
+    }
     let Some((namespace, name)) = place(parts.uri.path()) else { return Ok(failure(404)) };
     if parts.method == Method::GET && name.is_empty() && query.contains("watch=true") {
         let since = query.split('&').find_map(|pair| pair.strip_prefix("resourceVersion=")?.parse().ok());
@@ -139,7 +143,9 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
 fn resources() -> Value {
     let verbs = ["create", "delete", "deletecollection", "get", "list", "patch", "watch"];
     let boxes = json!({"name": "boxes", "singularName": "box", "namespaced": true, "kind": "Box", "verbs": verbs});
-    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API_VERSION, "resources": [boxes]})
+    // A resource without a watch, whose one object lasts as long as there are boxes.
+    let stacks = json!({"name": "stacks", "singularName": "", "namespaced": false, "kind": "Stack", "verbs": ["get"]});
+    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API_VERSION, "resources": [boxes, stacks]})
 }
 
 fn document(code: u16, value: &Value) -> Response<Body> {

@@ -177,3 +177,21 @@ fn dependents_of_a_kind_that_is_gone_stay_and_tell() {
     );
     assert_eq!(code(&server, &format!("{MAPS}/left")), 200);
 }
+
+#[test]
+fn unwatched_owners_are_polled() {
+    let (server, _other) = servers();
+    server.made(BOXES, object("a", &[]));
+    let stack = server.request("GET", "/apis/boxes.test/v1/stacks/all", None).json();
+    let events = "/api/v1/namespaces/default/events";
+    let event = server.made(events, json!({"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}}));
+    let absent = json!({"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "absent", "uid": "u"}});
+    let path = format!("{MAPS}/dependent");
+    for (owner, collection) in [(stack, BOXES), (event, events)] {
+        map(&server, "dependent", &[&owner, &absent]);
+        let owners = || server.request("GET", &path, None).json()["metadata"]["ownerReferences"].take();
+        server.in_the_end("the owner is found", || owners().as_array().map(Vec::len) == Some(1));
+        delete(&server, &format!("{collection}/a"), "Background");
+        is_gone(&server, &path);
+    }
+}

@@ -38,6 +38,10 @@ const FINALIZER_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// Delay before looking again for dependents that could not be read.
 const UNKNOWN_BACKOFF: Duration = Duration::from_secs(5);
 
+/// Delay before the first read of an owner that nothing watches, and between later ones.
+const FIRST_POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Performs deletion and orphaning.
 pub(super) struct Collector {
     client: Client,
@@ -105,7 +109,8 @@ impl Collector {
 
     /// Deletes an object with no remaining owners, or releases one that was waiting for its dependents.
     async fn delete_or_let_go(&self, uid: &Str) -> Result<Outcome, Status> {
-        let Some(node) = self.monitors.graph().node(uid).cloned() else { return Ok(Outcome::Done) };
+        let node = self.monitors.graph().node(uid).cloned();
+        let Some(node) = node else { return self.poll_owner(uid).await };
         if node.facts.deleting && !node.facts.waits() {
             return Ok(Outcome::Done); // its dependents are processed once it is gone
         }
@@ -127,6 +132,9 @@ impl Collector {
             Err(Unresolved::NoKind) => return Ok(Outcome::Retry), // the kind may appear later, and is reported
             Err(Unresolved::InNamespace) => return Ok(Outcome::Done),
         };
+        for owner in classes.solid.iter().filter(|owner| !self.remotes.is_watched(owner)) {
+            self.queues.delete.add_after(owner.uid.clone(), FIRST_POLL);
+        }
         if !classes.solid.is_empty() {
             if classes.absent.is_empty() && classes.waiting.is_empty() {
                 return Ok(Outcome::Done);
@@ -145,6 +153,23 @@ impl Collector {
             _ => "Background",
         };
         self.delete(&node.place, &latest, propagation).await
+    }
+
+    /// Reads an owner that nothing watches, once for all its dependents, until it has none. When it is no longer found
+    /// solid, they are queued, and each decides for itself.
+    async fn poll_owner(&self, uid: &Str) -> Result<Outcome, Status> {
+        let dependent = self.monitors.graph().dependents(uid).find_map(|(_, node)| {
+            let is_polled = |owner: &&Reference| owner.uid == *uid && !self.remotes.is_watched(owner);
+            let reference = node.facts.owners.iter().find(is_polled).filter(|_| !node.facts.deleting)?;
+            Some((node.place.clone(), node.facts.uid.clone(), reference.clone()))
+        });
+        let Some((place, dependent, reference)) = dependent else { return Ok(Outcome::Done) };
+        let Some(live) = self.read(&place, &dependent).await? else { return Ok(Outcome::After(POLL_INTERVAL)) };
+        if let Ok(Owner::Solid) | Err(Unresolved::Failed(_)) = self.owners.find(&reference, &place, &live).await {
+            return Ok(Outcome::After(POLL_INTERVAL));
+        }
+        self.gone(uid);
+        Ok(Outcome::Done)
     }
 
     /// Returns an object's live state, or `None` if it is gone.

@@ -70,8 +70,8 @@ struct Told {
     unreadable: BTreeMap<String, CacheEntry>,
 }
 
-/// Returns whether a kind is monitored. Events are not collected and own nothing.
-fn is_monitored(kind: &StoredKind) -> bool {
+/// Returns whether a kind is monitored. Events are not collected.
+pub(super) fn is_monitored(kind: &StoredKind) -> bool {
     let verbs = [Verb::Delete, Verb::List, Verb::Watch];
     let is_event = kind.plural == "events" && matches!(kind.group.as_str(), "" | "events.k8s.io");
     !is_event && verbs.into_iter().all(|verb| kind.verbs.contains(verb))
@@ -328,11 +328,11 @@ impl Monitors {
     }
 }
 
-/// Returns whether an owner is in its cache.
+/// Returns whether an owner is in a monitored cache.
 fn is_known(list: &List, reference: &Reference, place: &Place<Source>) -> bool {
     let Some(kind) = list.find(&reference.api_version, &reference.kind) else { return false };
     let namespace = if kind.namespaced { place.namespace.as_str() } else { "" };
-    if kind.namespaced && namespace.is_empty() {
+    if !is_monitored(kind) || kind.namespaced && namespace.is_empty() {
         return false;
     }
     let Ok(snapshot) = kind.lister.cache().synced() else { return false };

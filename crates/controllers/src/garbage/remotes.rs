@@ -23,7 +23,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{facts::Facts, graph::Place, monitors::Monitors, source::Source};
+use super::{
+    facts::{Facts, Reference},
+    graph::Place,
+    monitors::{Monitors, is_monitored},
+    source::Source,
+};
 use crate::{
     client::Client,
     kinds::{Kinds, StoredKind},
@@ -95,6 +100,15 @@ impl Remotes {
 
     fn running(&self) -> MutexGuard<'_, HashMap<GroupResource, Running>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a monitor or a follower would report an owner's deletion.
+    pub(super) fn is_watched(&self, owner: &Reference) -> bool {
+        if let Some(kind) = self.kinds.list().find(&owner.api_version, &owner.kind) {
+            return is_monitored(kind);
+        }
+        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+        self.running().values().any(|follower| follower.resource.group == group && follower.resource.kind == owner.kind)
     }
 
     fn services(&self) -> Option<Arc<StoredKind>> {
