@@ -10,7 +10,7 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use apimachinery::go_text::io_error;
@@ -31,6 +31,10 @@ use crate::{
     tcp,
     tls::{ClientError, Identity, Trust, server_name},
 };
+
+/// How long a call waits for a konnectivity server that is restarting, as upstream, and the pause between attempts.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+const RESTART_PAUSE: Duration = Duration::from_millis(250);
 
 /// A class of egress destinations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,7 +243,7 @@ impl Dialer {
             traces::span(format!("Proxy via {protocol} protocol over {transport}"), |a| a.text("address", address));
         let begun = Instant::now();
         self.metrics.started(labels);
-        let connected = match self.reach().await {
+        let connected = match self.wait_for_proxy().await {
             Ok(reached) => reached,
             Err(error) => {
                 self.metrics.failed(labels, "connect");
@@ -261,6 +265,19 @@ impl Dialer {
                 span.failed(&error.to_string());
                 Err(error)
             }
+        }
+    }
+
+    /// Like [`Self::reach`], but outlasts the restart of a konnectivity server. Webhooks that fail open would otherwise be
+    /// skipped meanwhile.
+    async fn wait_for_proxy(&self) -> io::Result<Reached> {
+        let (waits, begun) = (matches!(self.proxy, Proxy::Konnectivity(_)), tokio::time::Instant::now());
+        loop {
+            match self.reach().await {
+                Err(_) if waits && begun.elapsed() < RESTART_TIMEOUT => {}
+                reached => return reached,
+            }
+            tokio::time::sleep(RESTART_PAUSE).await;
         }
     }
 

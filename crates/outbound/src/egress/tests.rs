@@ -131,6 +131,7 @@ async fn what_a_proxy_refuses_is_told_in_upstreams_words() {
         assert_eq!(error.to_string(), expect.replace("SOCKET", &socket.display().to_string()));
         assert_eq!(count(&metrics, "http_connect", Some("proxy")), 1);
     }
+    tokio::time::pause();
     let nowhere = folder.path().join("nowhere");
     for (proxy, protocol) in
         [(Proxy::ConnectSocket(nowhere.clone()), "http_connect"), (Proxy::Konnectivity(nowhere.clone()), "grpc")]
@@ -384,4 +385,17 @@ async fn what_an_agent_cannot_reach_is_told_in_its_words() {
     let Err(error) = dial(free.to_string()).await else { panic!("nobody is there") };
     assert_eq!(error.to_string(), "dial tcp: connection refused");
     assert_eq!(count(&metrics, "grpc", Some("proxy")), 1);
+}
+
+#[tokio::test]
+async fn call_waits_for_konnectivity() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("server");
+    let (egress, metrics) = egress(Proxy::Konnectivity(socket.clone()));
+    let target = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let mut call = egress.to(Network::Cluster).expect("a proxy")(target.local_addr().expect("bound").to_string());
+    assert!(futures_util::FutureExt::now_or_never(&mut call).is_none());
+    konnectivity(&socket);
+    assert!(call.await.is_ok());
+    assert_eq!(count(&metrics, "grpc", Some("connect")), 0);
 }
