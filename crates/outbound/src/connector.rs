@@ -21,6 +21,7 @@ use crate::{
     connection::{Connection, Protocol},
     failure::{EgressError, transport},
     forward_proxy::{Proxies, ProxyUrl, Scheme},
+    stream_limit::{Observed, StreamLimit},
     tcp::{self, host_and_port, unbracketed},
     tls::server_name,
 };
@@ -47,6 +48,8 @@ pub(crate) struct Connector {
     pub(crate) alpn: &'static [&'static [u8]],
     /// Whether URLs without TLS are allowed.
     pub(crate) allows_plain: bool,
+    /// Where HTTP/2 connections report their server's limit.
+    pub(crate) stream_limit: Option<StreamLimit>,
 }
 
 impl Connector {
@@ -124,7 +127,10 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let (stream, protocol) = connector.connect(&uri).await?;
+            let (mut stream, protocol) = connector.connect(&uri).await?;
+            if let Some(limit) = connector.stream_limit.filter(|_| protocol == Protocol::Http2) {
+                stream = Box::new(Observed::new(stream, limit));
+            }
             Ok(Connection(TokioIo::new(stream), protocol))
         })
     }

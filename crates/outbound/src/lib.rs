@@ -48,6 +48,7 @@ mod redirect;
 mod reloading;
 mod resolve;
 mod rotation;
+mod stream_limit;
 mod tcp;
 mod tls;
 mod webhook;

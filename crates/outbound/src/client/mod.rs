@@ -171,6 +171,7 @@ pub(crate) fn build(
             server_name: name.clone(),
             alpn: &[HTTP1],
             allows_plain: plain,
+            stream_limit: None,
         };
         Arc::new(Pools::new(connector, &environment))
     };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Request, Response, header};
+use http::{Method, Request, Response, header};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper_util::{
@@ -18,15 +18,16 @@ use hyper_util::{
 use tokio::time::Instant;
 
 use crate::{
-    body::OutboundBody,
+    body::{OutboundBody, full},
     connector::{Connector, HTTP1, HTTP2},
     environment::Environment,
     forward_proxy::ProxyUrl,
+    stream_limit::StreamLimit,
 };
 
 /// How long an idle connection is kept.
 const IDLE: Duration = Duration::from_secs(90);
-/// The streams on one HTTP/2 connection: the least that a server should allow (RFC 9113, section 6.5.2).
+/// The streams on one HTTP/2 connection, unless the server allows fewer.
 const MAX_STREAMS: usize = 100;
 /// The bytes that a server may send ahead on one stream. The connection's window holds those of all its streams, so a
 /// stalled reader blocks nobody else.
@@ -52,6 +53,7 @@ pub(super) struct Pools {
     /// response in progress. A request beyond a server's stream limit would wait for a watch to end, so a full pool is
     /// followed by another.
     http2: Option<Mutex<Vec<UsedPool>>>,
+    stream_limit: StreamLimit,
 }
 
 impl Pools {
@@ -75,7 +77,14 @@ impl Pools {
             .http2_keep_alive_while_idle(true);
         let direct: Pool = builder.build(Connector { proxies: Arc::default(), ..connector.clone() });
         let http1 = if connector.proxies.is_empty() { direct.clone() } else { builder.build(connector.clone()) };
-        Pools { connector, builder, direct, http1, http2: environment.allows_http2.then(Mutex::default) }
+        Pools {
+            connector,
+            builder,
+            direct,
+            http1,
+            http2: environment.allows_http2.then(Mutex::default),
+            stream_limit: StreamLimit::new(MAX_STREAMS),
+        }
     }
 
     /// Sends a request over HTTP/1.1.
@@ -94,25 +103,42 @@ impl Pools {
 
     /// Sends a request over HTTP/2 if possible.
     pub(super) async fn send(&self, request: Request<OutboundBody>) -> Result<Response<ResponseBody>, Error> {
-        let lease = self.http2.as_ref().filter(|_| suits_http2(&request)).map(|pools| self.lease(pools));
-        let response = match &lease {
-            Some(pool) => pool.request(request),
-            None => self.request(request),
+        let Some(pools) = self.http2.as_ref().filter(|_| suits_http2(&request)) else {
+            return Ok(self.request(request).await?.map(|body| ResponseBody { body, _lease: None }));
         };
-        Ok(response.await?.map(|body| ResponseBody { body, _lease: lease }))
+        if request.method() != Method::GET || !request.body().is_end_stream() {
+            let (pool, _) = self.lease(pools);
+            return Ok(pool.request(request).await?.map(|body| ResponseBody { body, _lease: Some(pool) }));
+        }
+        // A burst of watches can fill a pool before the server has announced its limit. Those beyond it start over.
+        let (request, mut limit) = (request.map(|_| Bytes::new()), self.stream_limit.subscribe());
+        loop {
+            let (pool, streams) = self.lease(pools);
+            let is_beyond = async { drop(limit.wait_for(|limit| *limit < streams).await) };
+            let response = tokio::select! {
+                biased;
+                () = is_beyond => continue,
+                response = pool.request(request.clone().map(full)) => response?,
+            };
+            return Ok(response.map(|body| ResponseBody { body, _lease: Some(pool) }));
+        }
     }
 
-    /// Returns the first pool with a free stream, and drops those that a past burst has left idle.
-    fn lease(&self, pools: &Mutex<Vec<(Arc<Pool>, Instant)>>) -> Arc<Pool> {
+    /// Returns the first pool with a free stream, and its streams with that one. Drops those that a burst has left idle.
+    fn lease(&self, pools: &Mutex<Vec<(Arc<Pool>, Instant)>>) -> (Arc<Pool>, usize) {
+        let limit = MAX_STREAMS.min(*self.stream_limit.borrow());
         let (mut pools, now) = (pools.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
         pools.retain(|(pool, used)| Arc::strong_count(pool) > 1 || now.duration_since(*used) < IDLE);
-        if let Some((pool, used)) = pools.iter_mut().find(|(pool, _)| Arc::strong_count(pool) <= MAX_STREAMS) {
+        if let Some((pool, used)) = pools.iter_mut().find(|(pool, _)| Arc::strong_count(pool) <= limit) {
             *used = now;
-            return pool.clone();
+            let streams = Arc::strong_count(pool);
+            return (pool.clone(), streams);
         }
-        let pool = Arc::new(self.builder.build(Connector { alpn: &[HTTP2, HTTP1], ..self.connector.clone() }));
+        let stream_limit = Some(self.stream_limit.clone());
+        let pool =
+            Arc::new(self.builder.build(Connector { alpn: &[HTTP2, HTTP1], stream_limit, ..self.connector.clone() }));
         pools.push((Arc::clone(&pool), now));
-        pool
+        (pool, 1)
     }
 }
 

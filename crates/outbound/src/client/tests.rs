@@ -50,8 +50,12 @@ where
     (address, count)
 }
 
-/// Starts a TLS server that allows 100 streams per connection. The response to `/watch` never ends.
 async fn server() -> (String, Arc<AtomicUsize>) {
+    server_allowing(100).await
+}
+
+/// Starts a TLS server that allows so many streams per connection. The response to `/watch` never ends.
+async fn server_allowing(streams: u32) -> (String, Arc<AtomicUsize>) {
     let acceptor = acceptor();
     listen(move |stream| {
         let accepting = acceptor.accept(stream);
@@ -64,7 +68,7 @@ async fn server() -> (String, Arc<AtomicUsize>) {
                 Ok::<_, std::convert::Infallible>(Response::new(StreamBody::new(frames)))
             });
             let mut builder = auto::Builder::new(TokioExecutor::new());
-            builder.http2().max_concurrent_streams(100);
+            builder.http2().max_concurrent_streams(streams);
             let _ = builder.serve_connection(TokioIo::new(stream), service).await;
         }
     })
@@ -220,4 +224,20 @@ async fn empty_data_frames_keep_connection() {
         assert_eq!(response.into_body().collect().await.expect("a body").to_bytes().len(), 100);
     }
     assert_eq!(connections.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn announced_stream_limit_is_followed() {
+    let (address, _) = server_allowing(4).await;
+    let (client, url) = (client_with(&[]), format!("https://{address}/watch"));
+    let burst = async || {
+        let watches = futures_util::future::try_join_all((0..18).map(|_| client.send(get(&url))));
+        tokio::time::timeout(Duration::from_secs(60), watches)
+            .await
+            .expect("none waits for another")
+            .expect("responses")
+    };
+    // The first comes before the limit is known.
+    let watches = [burst().await, burst().await];
+    assert!(watches.iter().flatten().all(|watch| watch.version() == Version::HTTP_2));
 }
