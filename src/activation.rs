@@ -8,6 +8,10 @@ use configuration::flags::Parsed;
 /// Takes the socket that `LISTEN_FDS` announces, if any. This removes the variables, so it must run before any thread
 /// starts.
 pub(crate) fn socket() -> Result<Option<TcpListener>> {
+    // The library also believes a `LISTEN_FDS` without a process, which may have been meant for an ancestor.
+    if std::env::var_os("LISTEN_PID").is_none_or(|pid| pid.is_empty()) {
+        return Ok(None);
+    }
     let mut passed = listenfd::ListenFd::from_env();
     let count = passed.len();
     ensure!(count <= 1, "LISTEN_FDS: got {count} sockets, but the server listens on one; keep one ListenStream=");

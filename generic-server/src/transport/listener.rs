@@ -55,6 +55,10 @@ impl Listener {
         let socket = if options.address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
         // A restarted server must not wait for its old connections' TIME_WAIT; two servers still cannot share the port.
         socket.set_reuseaddr(true)?;
+        if options.address == Ipv6Addr::UNSPECIFIED {
+            // The system's default may be otherwise (net.ipv6.bindv6only).
+            socket2::SockRef::from(&socket).set_only_v6(false)?;
+        }
         if options.share_port {
             socket.set_reuseport(true)?;
         }

@@ -139,3 +139,11 @@ fn contradictions_are_refused() {
         assert!(log.contains(error), "{log}");
     }
 }
+
+#[test]
+fn listen_fds_needs_listen_pid() {
+    let mut server = Server::prepare();
+    server.set_env("LISTEN_FDS", "1");
+    server.run();
+    assert_eq!(server.request("GET", "/version", None).status, 200);
+}
