@@ -4,7 +4,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
     path::{Path, PathBuf},
     sync::mpsc::{Receiver, SyncSender, sync_channel},
     thread,
@@ -130,6 +130,16 @@ fn time_of_stamp(stamp: &str) -> Option<Timestamp> {
     Some(Timestamp::new(whole.seconds(), millis * 1_000_000))
 }
 
+/// Opens or creates a file for appending, with another's owner, group and mode.
+fn open_like(path: &Path, model: &fs::Metadata) -> io::Result<File> {
+    let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
+    // What is not permitted is no reason to drop events. A member of the group can set that, though not the owner.
+    let _ = fchown(&file, None, Some(model.gid()));
+    let _ = file.set_permissions(fs::Permissions::from_mode(model.mode() & 0o777));
+    let _ = fchown(&file, Some(model.uid()), None);
+    Ok(file)
+}
+
 /// Replaces a file with a compressed copy.
 fn compress(path: &Path) -> io::Result<()> {
     let mut target = path.as_os_str().to_owned();
@@ -137,8 +147,8 @@ fn compress(path: &Path) -> io::Result<()> {
     let target = PathBuf::from(target);
     let write = || {
         let mut source = File::open(path)?;
-        let mode = source.metadata()?.permissions().mode() & 0o777;
-        let file = OpenOptions::new().create(true).truncate(true).write(true).mode(mode).open(&target)?;
+        let file = open_like(&target, &source.metadata()?)?;
+        file.set_len(0)?; // an earlier attempt may have been interrupted
         let mut encoder = GzEncoder::new(file, Compression::default());
         io::copy(&mut source, &mut encoder)?;
         encoder.finish()?.sync_all()
@@ -160,6 +170,7 @@ pub(super) struct Rotating {
     file: Option<File>,
     /// Whether the file is open and not a pipe or device.
     is_regular: bool,
+    /// The bytes that count toward the next rotation.
     size: u64,
     tidy: SyncSender<()>,
 }
@@ -187,9 +198,8 @@ impl Rotating {
             let why = format!("write length {first} exceeds maximum file size {}", self.max);
             return Err((1, io::Error::other(why)));
         }
-        self.open(first).map_err(|error| (lines.len(), error))?;
-        if self.size + first > self.max {
-            self.rotate().map_err(|error| (lines.len(), error))?;
+        if self.file.is_none() || self.size + first > self.max {
+            self.reopen(first).map_err(|error| (lines.len(), error))?;
         }
         let (mut count, mut size) = (0, self.size);
         for line in lines {
@@ -203,56 +213,40 @@ impl Rotating {
         Ok((count, self.file.as_mut().expect("it was opened above")))
     }
 
-    fn open(&mut self, first: u64) -> io::Result<()> {
-        if self.file.is_some() {
-            return Ok(());
-        }
-        let _ = self.tidy.try_send(());
-        let metadata = match fs::metadata(&self.options.path) {
-            Ok(metadata) => metadata,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.open_new(),
-            Err(error) => return Err(error),
-        };
-        if metadata.len() + first >= self.max {
-            return self.rotate();
-        }
-        self.file = Some(OpenOptions::new().append(true).open(&self.options.path)?);
-        self.is_regular = metadata.is_file();
-        self.size = metadata.len();
-        Ok(())
-    }
-
-    fn rotate(&mut self) -> io::Result<()> {
-        self.file = None;
+    /// Opens the file with room for a line. Its size is read anew, since another program may have rotated it. It is always
+    /// appended to: a write at the old offset of a truncated file would fill that with zeros.
+    fn reopen(&mut self, line: u64) -> io::Result<()> {
+        // The old one stays open meanwhile, or a pipe's reader would see its end.
+        let _previous = self.file.take();
         self.is_regular = false;
-        self.open_new()?;
+        let path = &self.options.path;
+        if !path.exists() {
+            self.options.ensure()?;
+        }
+        let found = fs::metadata(path)?;
+        let is_full = found.len() + line > self.max;
+        let file = if is_full && self.move_aside() {
+            open_like(path, &found)?
+        } else {
+            OpenOptions::new().append(true).open(path)?
+        };
+        self.size = if is_full { 0 } else { found.len() };
+        (self.file, self.is_regular) = (Some(file), found.is_file());
         let _ = self.tidy.try_send(()); // one pending request is enough
         Ok(())
     }
 
-    /// Rotates out the current file, if any, and creates a new one like it.
-    fn open_new(&mut self) -> io::Result<()> {
-        let path = &self.options.path;
-        let mut mode = 0o600;
-        let mut owner = None;
-        match fs::metadata(path) {
-            Ok(metadata) => {
-                mode = metadata.permissions().mode() & 0o777;
-                owner = Some((metadata.uid(), metadata.gid()));
-                fs::rename(path, self.options.aside())?;
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.options.ensure()?,
-            Err(error) => return Err(error),
-        }
-        let file = OpenOptions::new().create(true).truncate(true).write(true).mode(mode).open(path)?;
-        if let Some((uid, gid)) = owner {
-            // If this is not permitted, the server owns the file, which is no reason to drop events.
-            let _ = std::os::unix::fs::fchown(&file, Some(uid), Some(gid));
-        }
-        self.is_regular = file.metadata().is_ok_and(|file| file.is_file());
-        self.file = Some(file);
-        self.size = 0;
-        Ok(())
+    /// Renames the file, and returns whether that worked.
+    ///
+    /// Differs: upstream drops all further events if it does not, as when the file is a mount point.
+    fn move_aside(&self) -> bool {
+        let Err(error) = fs::rename(&self.options.path, self.options.aside()) else { return true };
+        tracing::warn!(
+            %error,
+            path = %self.options.path.display(),
+            "cannot rotate the audit log, so it grows beyond --audit-log-maxsize; mount a writable directory instead"
+        );
+        false
     }
 }
 
@@ -339,5 +333,45 @@ mod tests {
         assert_eq!(text, "lines\n");
         file(folder.path(), 1, 0, false).tidy().expect("tidy");
         assert_eq!(names(folder.path()), expect(&compressed[..1]));
+    }
+
+    fn write_line(log: &mut Rotating) {
+        let line = Bytes::from(vec![b'x'; 40]);
+        log.room_for(&[&line]).expect("room").1.write_all(&line).expect("written");
+    }
+
+    #[test]
+    fn truncated_log_starts_over() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let options = file(folder.path(), 0, 0, false);
+        let mut log = Rotating::new(options.clone()).expect("a log");
+        (0..3).for_each(|_| write_line(&mut log));
+        fs::write(&options.path, "").expect("truncated");
+        (0..2).for_each(|_| write_line(&mut log));
+        assert_eq!((fs::read(&options.path).expect("a file"), names(folder.path()).len()), (vec![b'x'; 80], 2));
+    }
+
+    #[test]
+    fn failed_rotation_loses_nothing() {
+        let folder = tempfile::tempdir().expect("a folder");
+        // With a timestamp, the name is too long.
+        let path = folder.path().join("a".repeat(250));
+        let mut log = Rotating::new(LogFile { path: path.clone(), ..file(folder.path(), 0, 0, false) }).expect("a log");
+        (0..7).for_each(|_| write_line(&mut log));
+        assert_eq!(fs::read(path).expect("a file").len(), 280);
+    }
+
+    #[test]
+    fn compression_keeps_owner_and_mode() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("a");
+        let source = File::create(&path).expect("a file");
+        source.set_permissions(fs::Permissions::from_mode(0o660)).expect("ours");
+        let _ = fchown(&source, Some(1234), Some(1235)); // only root can give it away
+        let access =
+            |path: &Path| fs::metadata(path).map(|file| (file.uid(), file.gid(), file.mode())).expect("a file");
+        let before = access(&path);
+        compress(&path).expect("compressed");
+        assert_eq!(access(&path.with_extension("gz")), before);
     }
 }
