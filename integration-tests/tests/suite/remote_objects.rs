@@ -184,7 +184,8 @@ fn unwatched_owners_are_polled() {
     server.made(BOXES, object("a", &[]));
     let stack = server.request("GET", "/apis/boxes.test/v1/stacks/all", None).json();
     let events = "/api/v1/namespaces/default/events";
-    let event = server.made(events, json!({"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}}));
+    let mut event = server.made(events, json!({"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}}));
+    event["apiVersion"] = json!("events.k8s.io/v1"); // validation refuses only the core group's
     let absent = json!({"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "absent", "uid": "u"}});
     let path = format!("{MAPS}/dependent");
     for (owner, collection) in [(stack, BOXES), (event, events)] {

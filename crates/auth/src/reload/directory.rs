@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{go_text::io_error, go_text::quote};
+use apimachinery::go_text::{io_error, quote};
 
 use super::{Content, Stamp, hash};
 

@@ -68,10 +68,10 @@ fn notes_work(cluster: &Cluster, needs_controllers: bool) {
     let _sample = cluster.start_sample("note-apiserver", port, &[&kubeconfig]);
     assert_eq!(send(port, "DELETE", &format!("{NOTES}/n4"), "", b"").expect("a reply").status, 200);
     agree(&[("n1", "milk")]);
-    for (after, kind) in [(1, "ADDED"), (1_000_000, "ERROR")] {
-        let mut watch = Watch::open(port, &format!("{NOTES}?watch=true&resourceVersion={after}")).expect("a watch");
-        assert_eq!(watch.next_event().expect("an event")["type"], kind);
-    }
+    let from = |version: u64| format!("{NOTES}?watch=true&resourceVersion={version}");
+    assert_eq!(Watch::open(port, &from(1)).expect("a watch").next_event().expect("an event")["type"], "ADDED");
+    let expired = send(port, "GET", &from(1_000_000), "", b"").expect("a reply").json();
+    assert_eq!((&expired["type"], &expired["object"]["code"]), (&json!("ERROR"), &json!(410)));
 }
 
 /// Starts one of kube-rs's reflectors, through the aggregator.
