@@ -127,6 +127,10 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
     if parts.uri.path() == "/apis/boxes.test/v1" {
         return Ok(document(200, &resources()));
     }
+    if parts.uri.path() == "/apis/boxes.test/v1/stacks/all" && !shared.state().objects.is_empty() {
+        let metadata = json!({"name": "all", "uid": "stack"});
+        return Ok(document(200, &json!({"apiVersion": API_VERSION, "kind": "Stack", "metadata": metadata})));
+    }
     let Some((namespace, name)) = place(parts.uri.path()) else { return Ok(failure(404)) };
     if parts.method == Method::GET && name.is_empty() && query.contains("watch=true") {
         let since = query.split('&').find_map(|pair| pair.strip_prefix("resourceVersion=")?.parse().ok());
@@ -139,7 +143,9 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
 fn resources() -> Value {
     let verbs = ["create", "delete", "deletecollection", "get", "list", "patch", "watch"];
     let boxes = json!({"name": "boxes", "singularName": "box", "namespaced": true, "kind": "Box", "verbs": verbs});
-    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API_VERSION, "resources": [boxes]})
+    // A resource without a watch, whose one object lasts as long as there are boxes.
+    let stacks = json!({"name": "stacks", "singularName": "", "namespaced": false, "kind": "Stack", "verbs": ["get"]});
+    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API_VERSION, "resources": [boxes, stacks]})
 }
 
 fn document(code: u16, value: &Value) -> Response<Body> {
@@ -241,7 +247,7 @@ impl State {
                 _ => drop(metadata.insert(member.clone(), value.clone())),
             }
         }
-        (200, self.settle(key, object))
+        (200, self.store_or_remove(key, object))
     }
 
     fn delete(&mut self, key: &(String, String), options: &Value) -> (u16, Value) {
@@ -253,11 +259,11 @@ impl State {
             }
         }
         metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        (200, self.settle(key, object))
+        (200, self.store_or_remove(key, object))
     }
 
     /// Stores an object, or removes it if it is terminating and has no finalizers left.
-    fn settle(&mut self, key: &(String, String), object: Value) -> Value {
+    fn store_or_remove(&mut self, key: &(String, String), object: Value) -> Value {
         let metadata = &object["metadata"];
         let waits = metadata["finalizers"].as_array().is_some_and(|finalizers| !finalizers.is_empty());
         let goes = metadata["deletionTimestamp"].is_string() && !waits;

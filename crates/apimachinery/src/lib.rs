@@ -19,7 +19,9 @@
 
 pub mod base64;
 pub mod codec;
+pub mod compatibility;
 pub mod config;
+pub mod fnv;
 pub mod go_text;
 pub mod json;
 pub mod jsonpath;

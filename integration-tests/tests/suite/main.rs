@@ -1,6 +1,7 @@
 //! One test binary: real processes, real HTTPS, real clients.
 
 mod admission_manifests;
+mod admitted_objects;
 mod aggregation;
 mod audit;
 mod backups;
@@ -22,6 +23,7 @@ mod credentials;
 mod disk;
 mod durability;
 mod egress;
+mod emulated_rules;
 mod emulation;
 mod encryption;
 mod envtest;

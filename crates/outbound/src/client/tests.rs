@@ -50,8 +50,12 @@ where
     (address, count)
 }
 
-/// Starts a TLS server that allows 100 streams per connection. The response to `/watch` never ends.
 async fn server() -> (String, Arc<AtomicUsize>) {
+    server_allowing(100).await
+}
+
+/// Starts a TLS server that allows so many streams per connection. The response to `/watch` never ends.
+async fn server_allowing(streams: u32) -> (String, Arc<AtomicUsize>) {
     let acceptor = acceptor();
     listen(move |stream| {
         let accepting = acceptor.accept(stream);
@@ -64,7 +68,7 @@ async fn server() -> (String, Arc<AtomicUsize>) {
                 Ok::<_, std::convert::Infallible>(Response::new(StreamBody::new(frames)))
             });
             let mut builder = auto::Builder::new(TokioExecutor::new());
-            builder.http2().max_concurrent_streams(100);
+            builder.http2().max_concurrent_streams(streams);
             let _ = builder.serve_connection(TokioIo::new(stream), service).await;
         }
     })
@@ -195,4 +199,45 @@ async fn proxy_refusal_is_reported() {
     let (address, _) = proxy(None, "HTTP/1.1 407 Who Are You\r\n\r\n", server().await.0).await;
     let error = client_with(&[("HTTPS_PROXY", &address)]).send(get("https://server.test/")).await.err();
     assert_eq!(transport(&error.expect("refused"), "", ""), "Who Are You");
+}
+
+#[tokio::test]
+async fn empty_data_frames_keep_connection() {
+    let acceptor = acceptor();
+    let (address, connections) = listen(move |stream| {
+        stream.set_nodelay(true).expect("a socket");
+        let accepting = acceptor.accept(stream);
+        async move {
+            let mut connection = h2::server::handshake(accepting.await.expect("TLS")).await.expect("HTTP/2");
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
+                let mut body = respond.send_response(Response::new(()), false).expect("a stream");
+                for (data, is_last) in [("a".repeat(100), false), (String::new(), false), (String::new(), true)] {
+                    body.send_data(Bytes::from(data), is_last).expect("it is taken");
+                }
+            }
+        }
+    })
+    .await;
+    let client = client_with(&[]);
+    for _ in 0..220 {
+        let response = client.send(get(&format!("https://{address}/"))).await.expect("a response");
+        assert_eq!(response.into_body().collect().await.expect("a body").to_bytes().len(), 100);
+    }
+    assert_eq!(connections.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn announced_stream_limit_is_followed() {
+    let (address, _) = server_allowing(4).await;
+    let (client, url) = (client_with(&[]), format!("https://{address}/watch"));
+    let burst = async || {
+        let watches = futures_util::future::try_join_all((0..18).map(|_| client.send(get(&url))));
+        tokio::time::timeout(Duration::from_secs(60), watches)
+            .await
+            .expect("none waits for another")
+            .expect("responses")
+    };
+    // The first comes before the limit is known.
+    let watches = [burst().await, burst().await];
+    assert!(watches.iter().flatten().all(|watch| watch.version() == Version::HTTP_2));
 }

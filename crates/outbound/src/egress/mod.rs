@@ -10,9 +10,10 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
+use apimachinery::go_text::io_error;
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper_util::rt::TokioIo;
@@ -30,6 +31,10 @@ use crate::{
     tcp,
     tls::{ClientError, Identity, Trust, server_name},
 };
+
+/// How long a call waits for a konnectivity server that is restarting, as upstream, and the pause between attempts.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+const RESTART_PAUSE: Duration = Duration::from_millis(250);
 
 /// A class of egress destinations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,7 +243,7 @@ impl Dialer {
             traces::span(format!("Proxy via {protocol} protocol over {transport}"), |a| a.text("address", address));
         let begun = Instant::now();
         self.metrics.started(labels);
-        let connected = match self.reach().await {
+        let connected = match self.wait_for_proxy().await {
             Ok(reached) => reached,
             Err(error) => {
                 self.metrics.failed(labels, "connect");
@@ -263,10 +268,23 @@ impl Dialer {
         }
     }
 
+    /// Like [`Self::reach`], but outlasts the restart of a konnectivity server. Webhooks that fail open would otherwise be
+    /// skipped meanwhile.
+    async fn wait_for_proxy(&self) -> io::Result<Reached> {
+        let (waits, begun) = (matches!(self.proxy, Proxy::Konnectivity(_)), tokio::time::Instant::now());
+        loop {
+            match self.reach().await {
+                Err(_) if waits && begun.elapsed() < RESTART_TIMEOUT => {}
+                reached => return reached,
+            }
+            tokio::time::sleep(RESTART_PAUSE).await;
+        }
+    }
+
     /// Connects to the proxy itself.
     async fn reach(&self) -> io::Result<Reached> {
         let unix = |error: io::Error, path: &PathBuf| {
-            failed(format!("dial unix {}: connect: {}", path.display(), go_io_error(&error)))
+            failed(format!("dial unix {}: connect: {}", path.display(), io_error(&error)))
         };
         Ok(match &self.proxy {
             Proxy::ConnectTcp { address, .. } => {
@@ -297,12 +315,6 @@ impl Dialer {
 enum Reached {
     Proxy(Box<dyn Stream>, String),
     Tunnel(Box<tunnel::Tunnel>),
-}
-
-/// Formats an OS error as Go does.
-fn go_io_error(error: &io::Error) -> String {
-    let text = error.to_string();
-    text.split_once(" (os error").map_or(text.clone(), |(plain, _)| plain.to_lowercase())
 }
 
 #[cfg(test)]

@@ -11,13 +11,17 @@ use apimachinery::{
 };
 use audit::Layer;
 use storage::{
-    Error as StoreError, Expect, KeyValue,
+    Expect, KeyValue,
     cache::{CacheEntry, ReadAt},
 };
 use traces::Span;
 
 use super::{
-    Change, Registry, Write, Written, guaranteed_update::Attempt, is_too_large, metadata, reserve::HeldReservation,
+    Change, Registry, Write, Written,
+    backend::{Put, Subject},
+    guaranteed_update::Attempt,
+    is_too_large, metadata,
+    reserve::HeldReservation,
     validate,
 };
 use crate::{
@@ -36,6 +40,8 @@ struct Creation<'a> {
     asked_name: &'a str,
     /// The update that found no object, if any.
     change: Option<&'a dyn Change>,
+    /// The whole object, if admission has mutated it in another version.
+    mutated: Option<&'a Value>,
 }
 
 impl Registry {
@@ -68,11 +74,11 @@ impl Registry {
             field_manager::track(write, self, None, &mut object).await;
         }
         let name = metadata::text(&object, "name").to_owned();
-        let attributes = write.attributes(Operation::Create, &name, None);
+        let attributes = write.attributes(Operation::Create, &name, None).with_whole_objects(self.whole_objects(None));
         if change.is_some() {
             attributes.rounds.note_create_by_update();
         }
-        self.admit(&attributes, &mut object, write.warnings).await?;
+        let mutated = self.admit(&attributes, &mut object, write.warnings).await?;
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
         if change.is_some() {
             // The object is created whatever its resourceVersion, but the value must parse.
@@ -84,7 +90,7 @@ impl Registry {
         self.keep_in_place(write, &mut object)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
-        self.create_admitted(write, object, Creation { asked_name: &name, change }).await
+        self.create_admitted(write, object, Creation { asked_name: &name, change, mutated: mutated.as_ref() }).await
     }
 
     /// Creates an object, trying again if a generated name is taken or if it fits only without managedFields.
@@ -117,7 +123,7 @@ impl Registry {
         if metadata::text(object, "name").is_empty() {
             let mut base = metadata::text(object, "generateName").to_owned();
             // What can only be created is a request, such as a review, and clients give it no name.
-            if base.is_empty() && self.external().is_some() && self.row.verbs == Verbs::CREATE {
+            if base.is_empty() && !self.row.built_in && self.row.verbs == Verbs::CREATE {
                 base = format!("{}-", self.row.singular);
             }
             if !base.is_empty() {
@@ -134,7 +140,7 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let mut held = self.reserve(write, &mut object, None).await?;
         let written = self.create_reserved(write, object, creation, &mut held).await;
-        held.settle(matches!(written, Ok(Attempt::Done(_)))).await;
+        held.commit_or_roll_back(matches!(written, Ok(Attempt::Done(_)))).await;
         written
     }
 
@@ -143,7 +149,7 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         mut object: Value,
-        Creation { asked_name, change }: Creation<'_>,
+        Creation { asked_name, change, mutated }: Creation<'_>,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
@@ -167,12 +173,14 @@ impl Registry {
         if let Some(change) = change {
             change.may_create().await?;
         }
-        let completed = match &self.complete {
-            Some(step) => Some(step.complete(write, &object, None).await?),
-            None => None,
-        };
+        let (mut completed, mut whole) = (None, None);
+        if let Some(step) = &self.complete {
+            let to_store = step.complete_mutated(write, &object, None, mutated).await?;
+            whole = self.show_completed(&mut object, &to_store, None)?;
+            completed = Some(to_store);
+        }
         let shown_name = if asked_name.is_empty() { name.as_str() } else { asked_name };
-        let attributes = write.attributes(Operation::Create, shown_name, None);
+        let attributes = write.attributes(Operation::Create, shown_name, None).with_whole_objects(whole);
         self.admission.validate(&attributes, &object, write.warnings).await?;
         let mut object = completed.unwrap_or(object);
         // Upstream leaves this to the store, which a dry run does not reach, and which ignores an invalid value.
@@ -184,7 +192,7 @@ impl Registry {
         }
         let key = self.key(write.namespace, &name);
         if self.row.built_in {
-            schema::settle(&self.row.schema, &mut object);
+            schema::normalize_empty(&self.row.schema, &mut object);
         }
         let span = if write.options.dry_run { Span::NONE } else { self.create_span(&key) };
         span.event("About to Encode", |_| {});
@@ -199,38 +207,17 @@ impl Registry {
                 None => Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true })),
             };
         }
-        if let Some(external) = self.external() {
-            let put = Box::pin(self.put_external(external, (&key, &stored), Expect::Absent)).await?;
-            return Ok(put.map(|kept| Written { bytes: kept.json(), created: true }));
-        }
         let then = self.encode_sequel(held.sequel(&object).await, object).await;
         held.writing();
-        let put = if then.is_empty() {
-            let put = self.store.put(&key, stored.clone(), Expect::Absent, self.ttl());
-            let put = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
-            put.map(|revision| (revision, revision))
-        } else {
-            let put = self.store.put_series(&key, stored.clone(), then, Expect::Absent);
-            let put = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
-            put.map(|all| (all.first().copied().unwrap_or(0), all.last().copied().unwrap_or(0)))
-        };
-        match put {
-            Ok((revision, last)) => {
-                held.written(last);
-                span.event("Txn call succeeded", |_| {});
-                self.written(&key, &stored, revision, true).map(Attempt::Done)
-            }
-            Err(StoreError::Conflict { current }) => {
-                held.refused();
-                Ok(Attempt::Conflict(current.map(|kv| *kv)))
-            }
-            Err(error) => {
-                if matches!(error, StoreError::TooLarge { .. }) {
-                    held.refused();
-                }
-                Err(self.store_error(error, "create", &name))
-            }
-        }
+        let put = Put { value: stored.clone(), then, expect: Expect::Absent, ttl: self.ttl() };
+        let put = self.backend.put(self, Subject { key: &key, name: &name, verb: "create" }, put);
+        let answer = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
+        held.answered(&answer);
+        answer?.try_map(|committed| {
+            held.written(committed.last);
+            span.event("Txn call succeeded", |_| {});
+            self.written(&key, &stored, committed, true)
+        })
     }
 
     /// Returns the error for a name already in use.
@@ -268,16 +255,17 @@ impl Registry {
         Ok(())
     }
 
-    /// Runs mutating admission, and undoes any damage to managedFields.
+    /// Runs mutating admission, and undoes any damage to managedFields. Returns the whole object, if a plugin has
+    /// mutated that in another version.
     pub(super) async fn admit(
         &self,
         attributes: &Attributes<'_>,
         object: &mut Value,
         warnings: &mut Vec<String>,
-    ) -> Result<(), Status> {
+    ) -> Result<Option<Value>, Status> {
         let managers = object.at(&["metadata", "managedFields"]).cloned();
         self.admission.mutate(attributes, object, warnings).await?;
         warnings.extend(metadata::restore_damaged_managers(object, managers));
-        Ok(())
+        Ok(attributes.whole_objects().and_then(|whole| whole.mutated()))
     }
 }

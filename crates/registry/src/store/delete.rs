@@ -10,10 +10,10 @@ use apimachinery::{
 };
 use audit::Layer;
 use bytes::Bytes;
-use storage::{Error as StoreError, Expect};
 
 use super::{
-    Registry, VersionForm, Write,
+    Previous, Registry, VersionForm, Write,
+    backend::{Put, Subject},
     guaranteed_update::{Attempt, GuaranteedUpdate, State},
     metadata,
 };
@@ -110,7 +110,7 @@ impl Registry {
             }
             let admit = admit.as_mut().map(|(write, asked_name)| (&mut **write, *asked_name));
             let attempt = self.attempt_delete((&key, name), update.state(), options, admit).await;
-            if let Some(deleted) = update.settle(attempt).await? {
+            if let Some(deleted) = update.finish_or_refresh(attempt).await? {
                 return Ok(deleted);
             }
         }
@@ -136,19 +136,19 @@ impl Registry {
         let (object, revision) = (self.decode(&found.json())?, found.revision());
         audit.took_since(Layer::Decode, begun);
         self.check_preconditions(name, &object, options)?;
-        if self.is_settled(&object, options) {
+        if self.is_redundant(&object, options) {
             return self.state_after(&object, revision).map(Deleted::Marked).map(Attempt::Done);
         }
         if let Some((write, asked_name)) = admit {
             let old = in_version.as_ref().unwrap_or(&object);
-            self.admit_delete(write, asked_name, old, options).await?;
+            self.admit_delete(write, asked_name, Previous { shown: old, stored: &object }, options).await?;
         }
         audit.timed(Layer::Storage, self.delete_once((key, name), object, revision, options)).await
     }
 
     /// Returns whether the object is already terminating and this request does not speed that up. The propagation
     /// policy is then fixed, and admission is skipped.
-    fn is_settled(&self, object: &Value, options: &DeleteOptions) -> bool {
+    fn is_redundant(&self, object: &Value, options: &DeleteOptions) -> bool {
         let strategy = &self.row.strategy;
         if strategy.traits().marks_deletion {
             return metadata::is_deleting(object) && !(strategy.traits().may_finish_deletion)(object);
@@ -170,7 +170,7 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         asked_name: &str,
-        old: &Value,
+        Previous { shown: old, stored }: Previous<'_>,
         options: &DeleteOptions,
     ) -> Result<(), Status> {
         // For a delete by name, admission sees the effective grace period, and the uid of an object that marks itself.
@@ -187,7 +187,9 @@ impl Registry {
         let attributes = Attributes {
             dry_run: options.dry_run,
             options: OperationOptions::Delete(&shown),
-            ..write.attributes(Operation::Delete, asked_name, Some(old))
+            ..write
+                .attributes(Operation::Delete, asked_name, Some(old))
+                .with_whole_objects(self.whole_objects(Some(stored)))
         };
         self.admission.mutate(&attributes, &mut Value::Null, write.warnings).await?;
         self.admission.validate(&attributes, &Value::Null, write.warnings).await
@@ -294,19 +296,14 @@ impl Registry {
                 Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
             }
         }
-        if let Some(external) = self.external() {
-            let gone = Deleted::Gone(self.state_after(object, revision)?);
-            return Ok(Box::pin(self.delete_external(external, key, revision)).await?.map(|()| gone));
-        }
-        match self.store.delete(key, revision).await {
-            Ok(removed) => {
+        match self.backend.delete(self, Subject { key, name, verb: "delete" }, revision).await? {
+            Attempt::Done(removed) => {
                 revision = removed;
                 self.release(object).await;
             }
             // Once the object is marked, the component responsible for it may remove it first.
-            Err(StoreError::Conflict { current: None }) if !is_marked => {}
-            Err(StoreError::Conflict { current }) => return Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => return Err(self.store_error(error, "delete", name)),
+            Attempt::Conflict(None) if !is_marked => {}
+            Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
         }
         self.state_after(object, revision).map(Deleted::Gone).map(Attempt::Done)
     }
@@ -314,15 +311,8 @@ impl Registry {
     /// Writes an object marked for deletion and returns the revision.
     async fn write_mark(&self, (key, name): (&str, &str), marked: &Value, at: u64) -> Result<Attempt<u64>, Status> {
         let (span, stored) = (self.update_span(key), self.form.encode_normalized(&mut marked.clone()));
-        if let Some(external) = self.external() {
-            let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(at))).await?;
-            return Ok(put.map(|kept| kept.revision()));
-        }
-        match span.within(pin!(self.store.put(key, stored, Expect::Revision(at), None))).await {
-            Ok(revision) => Ok(Attempt::Done(revision)),
-            Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => Err(self.store_error(error, "delete", name)),
-        }
+        let put = self.backend.put(self, Subject { key, name, verb: "delete" }, Put::replacing(at, stored));
+        span.within(pin!(put)).await?.try_map(|committed| Ok(committed.revision))
     }
 
     /// Encodes an object as it is, or would be, at a revision.

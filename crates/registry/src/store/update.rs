@@ -13,12 +13,11 @@ use apimachinery::{
 use async_trait::async_trait;
 use audit::Layer;
 use bytes::Bytes;
-use storage::{Error as StoreError, Expect};
 use traces::Span;
 
 use super::{
     Previous, Registry, Write, Written,
-    backing::check_size,
+    backend::{Put, Subject},
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
     reserve::HeldReservation,
@@ -94,7 +93,7 @@ impl Registry {
             let may_forget = !update.forgets_managers && !update.change.tracks_fields();
             if attempt.as_ref().is_err_and(is_too_large) && may_forget {
                 update.forgets_managers = true;
-            } else if let Some(written) = guaranteed.settle(attempt).await? {
+            } else if let Some(written) = guaranteed.finish_or_refresh(attempt).await? {
                 return Ok(written);
             }
         }
@@ -150,7 +149,11 @@ impl Registry {
         if !change.tracks_fields() {
             field_manager::track(write, self, Some(&old_versioned), &mut new).await;
         }
-        self.admit(&write.attributes(Operation::Update, name, Some(&old_versioned)), &mut new, write.warnings).await?;
+        let mutated = {
+            let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
+            let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
+            self.admit(&attributes, &mut new, write.warnings).await?
+        };
         if update.forgets_managers {
             metadata::forget_managers(&mut new);
         }
@@ -165,8 +168,8 @@ impl Registry {
         };
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
-        let attempt = self.update_reserved(write, update, (new, old), current, &mut held).await;
-        held.settle(matches!(attempt, Ok(Attempt::Done(_)))).await;
+        let attempt = self.update_reserved(write, update, (new, old), mutated.as_ref(), current, &mut held).await;
+        held.commit_or_roll_back(matches!(attempt, Ok(Attempt::Done(_)))).await;
         attempt
     }
 
@@ -176,60 +179,53 @@ impl Registry {
         write: &mut Write<'_>,
         update: &Update<'_>,
         (mut new, old): (Value, &Value),
+        mutated: Option<&Value>,
         current: &Current,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
+        let subject = Subject { key, name, verb: "update" };
         self.prepare(write, &mut new, old);
         // Another notation of a quantity is stored, but is no change to the generation or to an immutable field.
         let aligned = if self.row.built_in { schema::align_quantities(&self.row.schema, old, &new) } else { None };
         let comparable = aligned.as_ref().unwrap_or(old);
-        let mut settled = self.note_change(write, &mut new, old, comparable);
+        let mut to_store = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         self.validate(write, verb, (&new, comparable)).await?;
+        let mut whole = None;
         if let Some(step) = &self.complete {
-            settled = step.complete(write, &settled, Some(Previous { shown: old, stored: &current.value })).await?;
+            let previous = Previous { shown: old, stored: &current.value };
+            to_store = step.complete_mutated(write, &to_store, Some(previous), mutated).await?;
+            whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
-        self.admission.validate(&write.attributes(Operation::Update, name, Some(old)), &new, write.warnings).await?;
-        drop(new); // lets encoding change the settled state in place
+        let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);
+        self.admission.validate(&attributes, &new, write.warnings).await?;
+        drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
-        let (stored, new) = self.to_be_stored(write.row, settled).await?;
+        let (stored, new) = self.to_be_stored(write.row, to_store).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
-            return self.finish(write, update, &stored, current).await;
+            return self.finish(write, subject, &stored, current).await;
         }
         let spared = write.options.dry_run
-            || self.same_as_stored(&new, current, &stored) && self.is_stored(update, current, &stored).await?;
+            || self.same_as_stored(&new, current, &stored)
+                && self.backend.holds(self, subject, current, &stored).await?;
         if spared {
             return self.unwritten(&stored, current).map(Attempt::Done);
         }
-        if let Some(external) = self.external() {
-            let put = Box::pin(self.put_external(external, (key, &stored), Expect::Revision(current.revision))).await?;
-            return Ok(put.map(|kept| Written { bytes: kept.json(), created: false }));
-        }
         if !metadata::is_deleting(&current.value) {
-            check_size(&self.row, &*self.store, &stored).map_err(|error| self.store_error(error, "update", name))?;
+            self.backend.check_headroom(self, &stored).map_err(|error| self.store_error(error, "update", name))?;
         }
         held.writing();
         traces::event("Transaction prepared", |_| {});
-        let put = self.store.put(key, stored.clone(), Expect::Revision(current.revision), self.ttl());
-        match write.audit.timed(Layer::Storage, put).await {
-            Ok(revision) => {
-                traces::event("Txn call completed", |_| {});
-                traces::event("Transaction committed", |_| {});
-                self.written(key, &stored, revision, false).map(Attempt::Done)
-            }
-            Err(StoreError::Conflict { current }) => {
-                held.refused();
-                Ok(Attempt::Conflict(current.map(|kv| *kv)))
-            }
-            Err(error) => {
-                if matches!(error, StoreError::TooLarge { .. }) {
-                    held.refused();
-                }
-                Err(self.store_error(error, "update", name))
-            }
-        }
+        let put = Put { ttl: self.ttl(), ..Put::replacing(current.revision, stored.clone()) };
+        let answer = write.audit.timed(Layer::Storage, self.backend.put(self, subject, put)).await;
+        held.answered(&answer);
+        answer?.try_map(|committed| {
+            traces::event("Txn call completed", |_| {});
+            traces::event("Transaction committed", |_| {});
+            self.written(key, &stored, committed, false)
+        })
     }
 
     /// Builds the result of a write that leaves the revision unchanged.
@@ -286,22 +282,22 @@ impl Registry {
     /// fields differ from the stored object until then. `comparable` is `old` with the new notation of quantities.
     fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value, comparable: &Value) -> Value {
         const MANAGERS: &[&str] = &["metadata", "managedFields"];
-        let mut settled = new.clone();
+        let mut to_store = new.clone();
         if self.row.built_in {
-            schema::settle(&self.row.schema, &mut settled);
+            schema::normalize_empty(&self.row.schema, &mut to_store);
         }
         // Status is not desired state.
-        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&settled, comparable) {
-            for object in [&mut *new, &mut settled] {
+        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&to_store, comparable) {
+            for object in [&mut *new, &mut to_store] {
                 metadata::metadata_mut(object).insert("generation", metadata::generation(old) + 1);
             }
         }
-        if keep_times_timed(old, &mut settled) == Compared::EqualSlow
-            && let Some(managers) = settled.at(MANAGERS)
+        if keep_times_timed(old, &mut to_store) == Compared::EqualSlow
+            && let Some(managers) = to_store.at(MANAGERS)
         {
             new.set(MANAGERS, managers.clone());
         }
-        settled
+        to_store
     }
 
     async fn validate(&self, write: &mut Write<'_>, verb: Verb, (new, old): (&Value, &Value)) -> Result<(), Status> {
@@ -378,7 +374,7 @@ impl Registry {
     async fn finish(
         &self,
         write: &Write<'_>,
-        update: &Update<'_>,
+        subject: Subject<'_>,
         stored: &Bytes,
         current: &Current,
     ) -> Result<Attempt<Written>, Status> {
@@ -386,37 +382,13 @@ impl Registry {
         if write.options.dry_run {
             return Ok(Attempt::Done(written));
         }
-        if let Some(external) = self.external() {
-            return Ok(Box::pin(self.delete_external(external, update.key, current.revision)).await?.map(|()| written));
-        }
-        match write.audit.timed(Layer::Storage, self.store.delete(update.key, current.revision)).await {
-            Ok(_) => {
-                self.release(&current.value).await;
-                Ok(Attempt::Done(written))
-            }
+        match write.audit.timed(Layer::Storage, self.backend.delete(self, subject, current.revision)).await? {
+            Attempt::Done(_) => self.release(&current.value).await,
             // A concurrent update removed the last finalizer first.
-            Err(StoreError::Conflict { current: None }) if current.is_latest => Ok(Attempt::Done(written)),
-            Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
-            Err(error) => Err(self.store_error(error, "update", update.name)),
+            Attempt::Conflict(None) if current.is_latest => {}
+            Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
         }
-    }
-
-    /// Returns whether the store already holds the object as it would be written. The cache may lag or an old key may
-    /// encrypt the value, and one written in another version or with other defaults differs from what readers see.
-    /// (Otherwise the object is written, and the compare-and-swap decides.)
-    async fn is_stored(&self, update: &Update<'_>, current: &Current, stored: &Bytes) -> Result<bool, Status> {
-        if self.external().is_some() {
-            return Ok(true);
-        }
-        let failed = |error| self.store_error(error, "update", update.name);
-        if !self.form.is_verbatim() || !current.is_latest {
-            let found = self.store.get(update.key).await.map_err(failed)?.0;
-            let Some(found) = found.filter(|found| found.mod_revision == current.revision) else { return Ok(false) };
-            if !self.form.same(&found.value, stored) {
-                return Ok(false);
-            }
-        }
-        Ok(!self.store.is_stale(update.key).await.map_err(failed)?)
+        Ok(Attempt::Done(written))
     }
 
     /// Returns whether a write is a no-op for readers, and so keeps the resourceVersion.
