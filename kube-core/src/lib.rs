@@ -31,6 +31,8 @@ pub mod simulated;
 mod strategy;
 pub mod subresources;
 mod validation;
+#[doc(hidden)]
+pub mod workload_pods;
 
 pub use compatible::{resources_as, resources_for};
 pub use groups::{

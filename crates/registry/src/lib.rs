@@ -20,6 +20,7 @@ pub mod decode;
 mod derived;
 pub mod docs;
 pub mod features;
+pub mod fields;
 pub mod options;
 pub mod printer;
 pub mod resource;

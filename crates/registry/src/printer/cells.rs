@@ -5,6 +5,8 @@ use apimachinery::{
     meta::{TimeForm, Timestamp},
 };
 
+pub use crate::fields::{condition, flag, holds, int, items};
+
 /// The placeholder for an unset field.
 pub const NONE: &str = "<none>";
 /// The placeholder that upstream uses for some unset optional fields.
@@ -25,21 +27,6 @@ pub fn text_or(object: &Value, path: &[&str], other: &str) -> Value {
     Value::from(object.str_at(path).filter(|t| !t.is_empty()).unwrap_or(other))
 }
 
-/// Returns the integer at a path, or zero.
-pub fn int(object: &Value, path: &[&str]) -> i64 {
-    object.at(path).and_then(Value::as_i64).unwrap_or(0)
-}
-
-/// Returns the boolean at a path, or false.
-pub fn flag(object: &Value, path: &[&str]) -> bool {
-    object.at(path).and_then(Value::as_bool).unwrap_or(false)
-}
-
-/// Returns the items of the list at a path.
-pub fn items<'a>(object: &'a Value, path: &[&str]) -> &'a [Value] {
-    object.at(path).and_then(Value::as_array).unwrap_or_default()
-}
-
 /// Returns the number of fields in the object at a path.
 pub fn count(object: &Value, path: &[&str]) -> i64 {
     object.at(path).and_then(Value::as_object).map_or(0, |m| m.len() as i64)
@@ -57,16 +44,6 @@ pub fn scalar(value: Option<&Value>) -> Option<String> {
         Value::Int(number) => Some(number.to_string()),
         _ => None,
     }
-}
-
-/// Returns the condition of the given type.
-pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
-    items(object, &["status", "conditions"]).iter().find(|c| c.str_at(&["type"]) == Some(kind))
-}
-
-/// Returns whether a condition's status is `True`.
-pub fn holds(object: &Value, kind: &str) -> bool {
-    condition(object, kind).and_then(|c| c.str_at(&["status"])) == Some("True")
 }
 
 /// Returns whether a condition is present, regardless of its status.

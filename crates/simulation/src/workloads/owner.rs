@@ -17,6 +17,7 @@ use controllers::framework::{
 };
 use futures_util::future::join_all;
 use http::Method;
+use kube_core::workload_pods::{controller_reference, from_template};
 
 use super::{
     dependents::{Dependent, Item},
@@ -133,14 +134,7 @@ impl Owner {
 
     /// Returns a pod of the workload that is made from a template.
     pub(super) fn new_pod(&self, template: &Value) -> Value {
-        let metadata = object! {
-            "generateName" => format!("{}-", self.key.name),
-            "labels" => template.part(&["metadata", "labels"]),
-            "annotations" => template.part(&["metadata", "annotations"]),
-            "finalizers" => template.part(&["metadata", "finalizers"]),
-            "ownerReferences" => array![self.reference()],
-        };
-        object! { "apiVersion" => "v1", "kind" => "Pod", "metadata" => metadata, "spec" => template.part(&["spec"]) }
+        from_template(template, self.reference())
     }
 
     /// Creates an object in the workload's namespace.
@@ -269,13 +263,6 @@ impl Owner {
             self.wake_at(next + wait);
         }
         cutoff
-    }
-}
-
-pub(super) fn controller_reference(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
-    object! {
-        "apiVersion" => api_version, "kind" => kind, "name" => name, "uid" => uid,
-        "controller" => true, "blockOwnerDeletion" => true,
     }
 }
 

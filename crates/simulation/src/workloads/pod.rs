@@ -3,18 +3,10 @@
 use std::{cmp::Reverse, collections::HashMap};
 
 use apimachinery::{Str, Value, json::scan};
+pub(super) use kube_core::workload_pods::{INDEX, INDEX_FAILURES, REVISION, TRACKING};
 use storage::cache::Object;
 
 use super::fields::{Fields, scanned, true_condition};
-
-/// The finalizer that keeps a pod until its Job has counted it.
-pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
-/// The label with the revision of a StatefulSet's or DaemonSet's pod.
-pub(super) const REVISION: &str = "controller-revision-hash";
-/// The annotation and label with the index of a Job's pod.
-pub(super) const INDEX: &str = "batch.kubernetes.io/job-completion-index";
-/// The annotation with the number of pods of the same index that failed before.
-pub(super) const INDEX_FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 
 /// A pod's phase. Active pods in an earlier one are deleted first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -20,7 +20,7 @@ use http::{
 };
 use http_body_util::BodyExt as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use registry::{Lister, Listers, printer::items, resource::Resource};
+use registry::{Lister, Listers, fields::items, resource::Resource};
 use storage::{Expect, KeyValue, Store};
 
 use super::collector::{ADMITTED, Collector, Notes};

@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{Meta, Status, kind_of},
 };
 use generic_server::table::TableEntry;
-use registry::{Registry, printer::holds};
+use registry::{Registry, fields::holds};
 
 use super::{
     Session,

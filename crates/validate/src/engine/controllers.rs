@@ -8,7 +8,7 @@ use apimachinery::{
     object,
     value::Content,
 };
-use registry::printer::items;
+use registry::fields::items;
 
 use super::{
     cluster::{Cluster, list},

@@ -9,8 +9,8 @@ use apimachinery::{
 };
 use registry::{
     decode::conform,
+    fields::items,
     findings_of_new,
-    printer::items,
     resource::{Resource, WriteContext},
 };
 

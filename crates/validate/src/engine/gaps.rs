@@ -6,7 +6,7 @@ use apimachinery::{
     Value,
     meta::{GroupKind, Meta, kind_of},
 };
-use registry::{printer::items, resource::Resource};
+use registry::{fields::items, resource::Resource};
 
 use super::{
     findings::unchecked,

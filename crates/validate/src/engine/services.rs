@@ -15,7 +15,7 @@ use apimachinery::{
     },
     object,
 };
-use registry::{Registry, printer::items};
+use registry::{Registry, fields::items};
 
 use super::cluster::Cluster;
 

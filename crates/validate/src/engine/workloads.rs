@@ -1,27 +1,17 @@
 //! The pods and claims of a workload, as its controller would create them.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 
 use apimachinery::{
-    Str, Value, array,
+    Str, Value,
     meta::{Meta, kind_of},
-    object,
 };
 use auth::User;
-use registry::printer::{flag, int, items};
+use kube_core::workload_pods as pods;
+use registry::fields::{flag, int, items};
 
 /// Stands for the hash of a template, with its usual length.
 const HASH: &str = "bcdfghjklm";
-
-/// The taints that the pods of a DaemonSet tolerate, with their effects.
-const DAEMON_TOLERATIONS: [(&str, &str); 6] = [
-    ("not-ready", "NoExecute"),
-    ("unreachable", "NoExecute"),
-    ("disk-pressure", "NoSchedule"),
-    ("memory-pressure", "NoSchedule"),
-    ("pid-pressure", "NoSchedule"),
-    ("unschedulable", "NoSchedule"),
-];
 
 /// An admitted object whose controller creates pods.
 pub(super) struct Workload<'a> {
@@ -74,58 +64,54 @@ impl<'a> Workload<'a> {
 
     /// Returns its first pod.
     pub(super) fn pod(&self) -> Option<Value> {
-        let template = self.object.at(self.template_path())?;
-        let mut pod = object! { "apiVersion" => "v1", "kind" => "Pod", "spec" => template.get("spec")?.clone() };
-        for field in ["labels", "annotations", "finalizers"] {
-            pod.set(&["metadata", field], template.at(&["metadata", field]).cloned());
-        }
+        let template = self.object.at(self.template_path()).filter(|template| template.get("spec").is_some())?;
         let meta = Meta::of(self.object);
         let (kind, name) = match self.kind.as_str() {
             "Deployment" => ("ReplicaSet", format!("{}-{HASH}", super::cut(meta.name(), 242))),
             "CronJob" => ("Job", format!("{}-30000000", meta.name())),
             kind => (kind, meta.name().to_owned()),
         };
-        let owner = object! {
-            "apiVersion" => self.object.get("apiVersion").cloned(), "kind" => kind, "name" => name.as_str(),
-            "uid" => super::STAND_IN_UID, "controller" => true, "blockOwnerDeletion" => true,
-        };
-        pod.set(&["metadata", "ownerReferences"], array![owner]);
-        pod.set(&["metadata", "namespace"], meta.namespace());
-        let base = format!("{}-", super::cut(&name, 252));
-        pod.set(&["metadata", "name"], super::generated_name(&base, 0));
-        pod.set(&["metadata", "generateName"], base);
-        match self.kind.as_str() {
-            "Deployment" => label(&mut pod, "pod-template-hash", HASH),
-            "StatefulSet" => self.give_identity(&mut pod),
-            "DaemonSet" => make_daemon(&mut pod),
-            "CronJob" => {
-                for prefix in ["", "batch.kubernetes.io/"] {
-                    label(&mut pod, &format!("{prefix}job-name"), &name);
-                    label(&mut pod, &format!("{prefix}controller-uid"), super::STAND_IN_UID);
-                }
+        let owner = pods::controller_reference(self.object.str_at(&["apiVersion"])?, kind, &name, super::STAND_IN_UID);
+        let mut pod = pods::from_template(template, owner.clone());
+        match kind {
+            "ReplicaSet" if self.kind == "Deployment" => label(&mut pod, "pod-template-hash", HASH),
+            "StatefulSet" => pod = pods::numbered(pod, self.object, self.ordinal(), &format!("{name}-{HASH}")),
+            "DaemonSet" => {
+                pod = pods::pinned(pods::from_template(&pods::daemon_template(self.object, HASH), owner), "node")
             }
+            "Job" => pod = self.of_job(pod, &name),
             _ => {}
         }
+        let base = format!("{}-", super::cut(Meta::of(&pod).generate_name().strip_suffix('-')?, 252));
+        if Meta::of(&pod).name().is_empty() {
+            pod.set(&["metadata", "name"], super::generated_name(&base, 0));
+        }
+        pod.set(&["metadata", "generateName"], base);
+        pod.set(&["metadata", "namespace"], meta.namespace());
         Some(pod)
+    }
+
+    fn of_job(&self, mut pod: Value, name: &str) -> Value {
+        let planned = self.object.at(&["spec", "jobTemplate"]);
+        // The server adds these to the template of a Job that it stores.
+        for prefix in ["", "batch.kubernetes.io/"].into_iter().filter(|_| planned.is_some()) {
+            label(&mut pod, &format!("{prefix}job-name"), name);
+            label(&mut pod, &format!("{prefix}controller-uid"), super::STAND_IN_UID);
+        }
+        let job = planned.unwrap_or(self.object);
+        if job.str_at(&["spec", "completionMode"]) == Some("Indexed") {
+            pod = pods::indexed(pod, name, 0);
+        }
+        if job.at(&["spec", "backoffLimitPerIndex"]).is_some() {
+            pod.set(&["metadata", "annotations", pods::INDEX_FAILURES], "0");
+        }
+        pods::tracked(pod)
     }
 
     /// Returns the claims of a StatefulSet's first pod, in the order of their templates.
     pub(super) fn claims(&self) -> Vec<Value> {
-        let claim = |template: &Value| {
-            let metadata = object! {
-                "namespace" => Meta::of(self.object).namespace(), "name" => self.claim_name(template),
-                "labels" => template.at(&["metadata", "labels"]).cloned(),
-                "annotations" => template.at(&["metadata", "annotations"]).cloned(),
-            };
-            let mut claim = object! { "apiVersion" => "v1", "kind" => "PersistentVolumeClaim", "metadata" => metadata };
-            claim.set(&["spec"], template.get("spec").cloned());
-            let selected = self.object.at(&["spec", "selector", "matchLabels"]).and_then(Value::as_object);
-            for (key, value) in selected.into_iter().flatten() {
-                claim.set(&["metadata", "labels", key], value.clone());
-            }
-            claim
-        };
-        self.claim_templates().iter().map(claim).collect()
+        let pod = format!("{}-{}", Meta::of(self.object).name(), self.ordinal());
+        self.claim_templates().iter().map(|template| pods::claim(self.object, template, &pod)).collect()
     }
 
     /// Returns the workload's field that a field of its pod comes from.
@@ -137,7 +123,7 @@ impl<'a> Workload<'a> {
             "metadata.name" | "metadata.generateName" => "metadata.name".to_owned(),
             "spec.hostname" | "metadata.labels" if is_set && is_of_name => "metadata.name".to_owned(),
             "spec.subdomain" if is_set => "spec.serviceName".to_owned(),
-            _ => format!("{template}.{field}"),
+            _ => self.source_of_volume(field).unwrap_or_else(|| format!("{template}.{field}")),
         }
     }
 
@@ -149,45 +135,19 @@ impl<'a> Workload<'a> {
         int(self.object, &["spec", "ordinals", "start"])
     }
 
-    fn claim_name(&self, template: &Value) -> String {
-        format!("{}-{}-{}", Meta::of(template).name(), Meta::of(self.object).name(), self.ordinal())
-    }
-
-    fn give_identity(&self, pod: &mut Value) {
-        let set = Meta::of(self.object).name();
-        let name = format!("{set}-{}", self.ordinal());
-        label(pod, "statefulset.kubernetes.io/pod-name", &name);
-        label(pod, "apps.kubernetes.io/pod-index", &self.ordinal().to_string());
-        label(pod, "controller-revision-hash", &format!("{set}-{HASH}"));
-        pod.set(&["metadata", "name"], name.as_str());
-        pod.set(&["spec", "hostname"], name);
-        pod.set(&["spec", "subdomain"], self.object.at(&["spec", "serviceName"]).cloned());
-        // The template's volumes keep their indexes, so that errors name the right ones.
-        let mut volumes = items(pod, &["spec", "volumes"]).to_vec();
-        let own = volumes.iter().enumerate().map(|(index, volume)| (volume.str_at(&["name"]).map(Str::from), index));
-        let own: HashMap<_, _> = own.collect();
-        for template in self.claim_templates() {
-            let (name, source) = (Meta::of(template).name(), object! { "claimName" => self.claim_name(template) });
-            let volume = object! { "name" => name, "persistentVolumeClaim" => source };
-            match own.get(&Some(name.into())) {
-                Some(index) => volumes[*index] = volume,
-                None => volumes.push(volume),
-            }
-        }
-        pod.set(&["spec", "volumes"], volumes);
+    /// Returns the source of a field in a volume of a StatefulSet's pod, whose claims come first.
+    fn source_of_volume(&self, field: &str) -> Option<String> {
+        let (index, rest) = field.strip_prefix("spec.volumes[")?.split_once(']')?;
+        let Some(index) = index.parse::<usize>().ok()?.checked_sub(self.claim_templates().len()) else {
+            return Some(format!("spec.volumeClaimTemplates[{index}].metadata.name"));
+        };
+        let claimed: HashSet<_> = self.claim_templates().iter().map(|claim| Some(Meta::of(claim).name())).collect();
+        let written = items(self.object, &["spec", "template", "spec", "volumes"]).iter().enumerate();
+        let (index, _) = written.filter(|(_, volume)| !claimed.contains(&volume.str_at(&["name"]))).nth(index)?;
+        Some(format!("spec.template.spec.volumes[{index}]{rest}"))
     }
 }
 
 fn label(pod: &mut Value, key: &str, value: &str) {
     pod.set(&["metadata", "labels", key], value);
-}
-
-fn make_daemon(pod: &mut Value) {
-    label(pod, "controller-revision-hash", HASH);
-    label(pod, "pod-template-generation", "1");
-    let added = DAEMON_TOLERATIONS.map(|(taint, effect)| {
-        object! { "key" => format!("node.kubernetes.io/{taint}"), "operator" => "Exists", "effect" => effect }
-    });
-    let tolerations = [items(pod, &["spec", "tolerations"]), &added].concat();
-    pod.set(&["spec", "tolerations"], tolerations);
 }

@@ -5,10 +5,11 @@ mod plan;
 use std::collections::HashMap;
 
 use apimachinery::{
-    Value, array,
+    Value,
     meta::{GrRef, status::Status},
     object,
 };
+use kube_core::workload_pods::{daemon_template, pinned};
 use plan::{Node, Update};
 use storage::cache::Object;
 
@@ -17,22 +18,12 @@ use super::{
     history::{self, History},
     kind::{Kind, Owned},
     owner::{BURST, Owner},
-    pod::{Phase, Pod, REVISION},
+    pod::{Phase, Pod},
 };
 use crate::placement::{matches_node, tolerates};
 
 pub(super) const NODES: GrRef<'static> = GrRef::new("", "nodes");
 
-/// The taints under `node.kubernetes.io/` that every daemon tolerates. The last is only for the host's network.
-const TOLERATED: [(&str, &str); 7] = [
-    ("not-ready", "NoExecute"),
-    ("unreachable", "NoExecute"),
-    ("disk-pressure", "NoSchedule"),
-    ("memory-pressure", "NoSchedule"),
-    ("pid-pressure", "NoSchedule"),
-    ("unschedulable", "NoSchedule"),
-    ("network-unavailable", "NoSchedule"),
-];
 /// The seconds after its creation at which a finished pod is replaced at the earliest.
 const REPLACEMENT_DELAY: i64 = 2;
 
@@ -43,7 +34,7 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     let claimed = owner.claim(Owned::Pods, |_| true).await?;
     let history = History::record(owner).await?;
     let revision = history::label(Kind::DaemonSet, &history.latest);
-    let template = template(&owner.object, revision);
+    let template = daemon_template(&owner.object, revision);
     let mut pods: Vec<&Pod> = claimed.iter().map(|pod| pod.pod()).collect();
     pods.retain(|pod| !(pod.is_finished() && pod.is_terminating));
     pods.sort_by_key(|pod| (!pod.is_bound, pod.created));
@@ -67,7 +58,7 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     step.delete.extend(by_node.into_values().flatten().filter(|pod| !pod.is_bound && pod.is_active()));
     step.delete.extend(finished(owner, &pods).await);
     step.delete.truncate(BURST);
-    let new: Vec<Value> = step.create.iter().take(BURST).map(|node| new_pod(owner, &template, node)).collect();
+    let new: Vec<Value> = step.create.iter().take(BURST).map(|node| pinned(owner.new_pod(&template), node)).collect();
     let created = owner.create_pods(&new).await;
     let deleted = owner.delete_pods(&step.delete).await;
     let used = claimed.iter().map(|pod| pod.pod().revision.as_str()).collect();
@@ -77,27 +68,6 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     };
     let written = owner.write_status(status(&owner.object, &update, &nodes)).await;
     outcome.and(written)
-}
-
-/// Returns the set's template, with the labels and tolerations that its pods get.
-fn template(set: &Value, revision: &str) -> Value {
-    let mut template = set.part(&["spec", "template"]);
-    template.set(&["metadata", "labels", REVISION], revision);
-    if let Some(generation) = set.at(&["metadata", "annotations", "deprecated.daemonset.template.generation"]) {
-        template.set(&["metadata", "labels", "pod-template-generation"], generation.clone());
-    }
-    let mut tolerations = template.items(&["spec", "tolerations"]).to_vec();
-    for (name, effect) in &TOLERATED[..TOLERATED.len() - usize::from(!template.is_true(&["spec", "hostNetwork"]))] {
-        let new =
-            object! { "key" => format!("node.kubernetes.io/{name}"), "operator" => "Exists", "effect" => *effect };
-        let is_same = |old: &Value| ["key", "operator", "effect"].iter().all(|field| old.get(field) == new.get(field));
-        match tolerations.iter().position(is_same) {
-            Some(old) => tolerations[old] = new,
-            None => tolerations.push(new),
-        }
-    }
-    template.set(&["spec", "tolerations"], tolerations);
-    template
 }
 
 fn judge<'a>(spec: &Value, node: &'a Object, pods: Vec<&'a Pod>) -> Node<'a> {
@@ -143,15 +113,6 @@ async fn finished<'a>(owner: &Owner, pods: &[&'a Pod]) -> Vec<&'a Pod> {
         due.push(pod);
     }
     due
-}
-
-/// Returns a pod that the scheduler can bind to this node only.
-fn new_pod(owner: &Owner, template: &Value, node: &str) -> Value {
-    let field = object! { "key" => "metadata.name", "operator" => "In", "values" => array![node] };
-    let required = object! { "nodeSelectorTerms" => array![object! { "matchFields" => array![field] }] };
-    let mut pod = owner.new_pod(template);
-    pod.set(&["spec", "affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution"], required);
-    pod
 }
 
 fn status(set: &Value, update: &Update<'_>, nodes: &[Node<'_>]) -> Value {

@@ -2,14 +2,14 @@
 
 use std::collections::{HashMap, HashSet};
 
-use apimachinery::{Value, object};
+use apimachinery::Value;
+use kube_core::workload_pods::{indexed, tracked};
 
 use super::tally::{Tally, awaits_termination, index_failures};
 use crate::workloads::{
     fields::{Fields, count, length},
     owner::{BURST, Owner},
-    pod::{INDEX, INDEX_FAILURES, Phase, Pod, TRACKING, most_expendable},
-    template::suffixed,
+    pod::{INDEX_FAILURES, Phase, Pod, most_expendable},
 };
 
 /// The failures in a row after which a pod is still replaced at once: the default `backoffLimit`.
@@ -18,9 +18,6 @@ use crate::workloads::{
 const PROMPT_RETRIES: i64 = 6;
 /// The longest wait before a failed pod is replaced, in seconds.
 const MAX_BACKOFF: i64 = 600;
-/// The length to which `generateName` is cut.
-const PREFIX_LENGTH: usize = 58;
-const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 
 /// Returns the number of pods that should be active.
 fn wanted(job: &Value, tally: &Tally<'_>, active: i64) -> i64 {
@@ -65,10 +62,7 @@ pub(super) fn missing(owner: &Owner, tally: &Tally<'_>, pods: &[&Pod]) -> Vec<Va
         owner.wake_at(time);
         return Vec::new();
     }
-    let mut pod = owner.new_pod(&job.part(&["spec", "template"]));
-    let finalizers = pod.items(&["metadata", "finalizers"]).iter().filter(|name| name.text(&[]) != TRACKING);
-    let finalizers: Value = finalizers.cloned().chain([TRACKING.into()]).collect();
-    pod.set(&["metadata", "finalizers"], finalizers);
+    let pod = tracked(owner.new_pod(&job.part(&["spec", "template"])));
     let Some(completed) = &tally.completed else { return vec![pod; missing] };
     let running = present.iter().filter_map(|pod| pod.index).map(|index| index..index + 1);
     let taken = completed.with(tally.abandoned.ranges().chain(running));
@@ -92,24 +86,4 @@ fn backoff(pods: &[&Pod], is_per_index: bool) -> Option<i64> {
     }
     let long = streaks.into_values().filter(|(failures, _)| *failures > PROMPT_RETRIES);
     long.map(|(failures, last)| last + MAX_BACKOFF.min(1 << (failures - PROMPT_RETRIES - 1).min(10))).max()
-}
-
-fn indexed(mut pod: Value, job: &str, index: i64) -> Value {
-    let suffix = format!("{index}-");
-    pod.set(&["metadata", "generateName"], suffixed(job, PREFIX_LENGTH - 1 - suffix.len(), &suffix));
-    pod.set(&["metadata", "annotations", INDEX], index.to_string());
-    pod.set(&["metadata", "labels", INDEX], index.to_string());
-    pod.set(&["spec", "hostname"], format!("{job}-{index}"));
-    let source = object! { "fieldRef" => object! { "fieldPath" => format!("metadata.labels['{INDEX}']") } };
-    let variable = object! { "name" => INDEX_VARIABLE, "valueFrom" => source };
-    for list in ["initContainers", "containers"] {
-        for container in pod.at_mut(&["spec", list]).as_array_mut().into_iter().flatten() {
-            let mut variables = container.items(&["env"]).to_vec();
-            if !variables.iter().any(|known| known.text(&["name"]) == INDEX_VARIABLE) {
-                variables.push(variable.clone());
-                container.set(&["env"], variables);
-            }
-        }
-    }
-    pod
 }

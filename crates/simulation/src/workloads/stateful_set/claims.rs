@@ -5,14 +5,14 @@ use std::ops::Range;
 use apimachinery::{
     Value,
     meta::{GrRef, Meta, status::Status},
-    object,
 };
+use kube_core::workload_pods::{self, claim_name, controller_reference};
 use registry::Lister;
 use storage::cache::{Object, Snapshot};
 
 use crate::workloads::{
     fields::{Fields, scanned},
-    owner::{Owner, controller_reference},
+    owner::Owner,
     pod::{Phase, Pod},
 };
 
@@ -28,20 +28,6 @@ pub(super) struct Claims<'a> {
 
 fn templates(owner: &Owner) -> &[Value] {
     owner.object.items(&["spec", "volumeClaimTemplates"])
-}
-
-fn claim_name(template: &Value, pod: &str) -> String {
-    format!("{}-{pod}", Meta::of(template).name())
-}
-
-/// Returns the volumes of the pod with this name: its claims, and then those of its template that they do not replace.
-pub(super) fn volumes(owner: &Owner, pod: &str, others: &[Value]) -> Value {
-    let claimed = templates(owner).iter().map(|template| {
-        let source = object! { "claimName" => claim_name(template, pod) };
-        object! { "name" => Meta::of(template).name(), "persistentVolumeClaim" => source }
-    });
-    let is_claimed = |name: &str| templates(owner).iter().any(|template| Meta::of(template).name() == name);
-    claimed.chain(others.iter().filter(|volume| !is_claimed(volume.text(&["name"]))).cloned()).collect()
 }
 
 impl<'a> Claims<'a> {
@@ -114,16 +100,7 @@ impl<'a> Claims<'a> {
 
     async fn create(&self, template: &Value, pod: &str) -> Result<(), Status> {
         let (name, set) = (claim_name(template, pod), &self.owner.key.name);
-        let mut claim = object! {
-            "apiVersion" => "v1", "kind" => "PersistentVolumeClaim",
-            "metadata" => template.part(&["metadata"]), "spec" => template.part(&["spec"]),
-        };
-        claim.set(&["metadata", "name"], name.as_str());
-        claim.set(&["metadata", "namespace"], &self.owner.key.namespace);
-        let labels = self.owner.object.part(&["spec", "selector", "matchLabels"]);
-        for (label, value) in labels.as_object().into_iter().flatten() {
-            claim.set(&["metadata", "labels", label], value.clone());
-        }
+        let mut claim = workload_pods::claim(&self.owner.object, template, pod);
         if self.deletes("whenDeleted") && Meta::of(&claim).owner_references().len() == 0 {
             claim.set(&["metadata", "ownerReferences"], vec![self.owner.reference()]);
         }

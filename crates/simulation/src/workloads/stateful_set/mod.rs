@@ -11,6 +11,7 @@ use apimachinery::{
     object,
 };
 use claims::Claims;
+use kube_core::workload_pods::{POD_NAME, identity, numbered};
 use plan::Goal;
 
 use super::{
@@ -19,10 +20,8 @@ use super::{
     history::{self, History},
     kind::Owned,
     owner::{Owner, patch_metadata},
-    pod::{Pod, REVISION},
+    pod::Pod,
 };
-
-const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     if owner.meta().is_terminating() {
@@ -100,22 +99,8 @@ async fn advance(
     owner.create_pods(&new).await.and(provided).and(deleted)
 }
 
-fn identity(name: &str, ordinal: i64) -> Value {
-    object! { POD_NAME => name, "apps.kubernetes.io/pod-index" => ordinal.to_string() }
-}
-
 fn new_pod(owner: &Owner, ordinal: i64, revision: &Value) -> Value {
-    let name = format!("{}-{ordinal}", owner.key.name);
-    let mut pod = owner.new_pod(&history::template_of(revision));
-    pod.set(&["metadata", "name"], name.as_str());
-    pod.set(&["metadata", "labels", REVISION], Meta::of(revision).name());
-    for (label, value) in identity(&name, ordinal).as_object().into_iter().flatten() {
-        pod.set(&["metadata", "labels", label], value.clone());
-    }
-    pod.set(&["spec", "volumes"], claims::volumes(owner, &name, pod.items(&["spec", "volumes"])));
-    pod.set(&["spec", "subdomain"], owner.object.text(&["spec", "serviceName"]));
-    pod.set(&["spec", "hostname"], name);
-    pod
+    numbered(owner.new_pod(&history::template_of(revision)), &owner.object, ordinal, Meta::of(revision).name())
 }
 
 fn status(owner: &Owner, goal: &Goal<'_>, current: &str, pods: &[&Pod]) -> Value {
