@@ -7,3 +7,11 @@
   args: [.]
   files: (?i)\.(ya?ml|json)$
   pass_filenames: false
+- id: kube-apiserver-validate-wheel
+  name: Validate Kubernetes manifests
+  description: The same, with the wheel whose path or URL is in additional_dependencies.
+  language: python
+  entry: kube-apiserver validate
+  args: [.]
+  files: (?i)\.(ya?ml|json|tpl)$
+  pass_filenames: false

@@ -44,6 +44,7 @@ pub(crate) struct Command {
 /// All subcommands, in help order.
 pub(crate) static COMMANDS: &[Command] = &[
     validate::COMMAND,
+    validate::kubeconform::COMMAND,
     check::COMMAND,
     kubeconfig::COMMAND,
     backup::COMMAND,
@@ -60,6 +61,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut arguments = arguments.into_iter().peekable();
     let command = arguments.peek().and_then(|first| COMMANDS.iter().find(|command| first == command.name));
     let ended = match command {
+        Some(command) if command.name == validate::kubeconform::COMMAND.name => {
+            return validate::kubeconform::main(arguments.skip(1));
+        }
         Some(command) => subcommand(command, arguments.skip(1)),
         None => server(arguments),
     };
@@ -103,7 +107,12 @@ fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> R
         error => error.into(),
     })?;
     let missing = command.operands.get(flags.operands.len()..).unwrap_or_default();
-    ensure!(missing.is_empty(), "missing {}; see kube-apiserver {} --help", missing.join(" "), command.name);
+    ensure!(
+        missing.is_empty() || is_validate(command),
+        "missing {}; see kube-apiserver {} --help",
+        missing.join(" "),
+        command.name
+    );
     let _handover = (!is_validate(command)).then(|| Handover::begin(&config::data_dir(&flags), None));
     (command.run)(&flags)
 }

@@ -1,21 +1,18 @@
 //! The `validate` subcommand: applies manifests to a control plane in memory, and reports what it says.
 
+pub(super) mod kubeconform;
 mod settings;
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use ::validate::{
-    Outcome, Totals,
-    engine::{self, Inputs, Options},
+    CheckError, Outcome, Plan, Totals,
     input::Reader,
-    output::{self, Format, Progress, Report},
+    output::{self, Format, Report},
 };
-use anyhow::{Context as _, Result, anyhow};
-use assembly::{chain, instance};
-use configuration::{config::Config, flags::Parsed};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use assembly::chain;
+use configuration::flags::Parsed;
 
 pub(super) use self::settings::parse;
 use super::Command;
@@ -24,14 +21,15 @@ pub(super) const COMMAND: Command = Command {
     name: "validate",
     summary: "Find what a cluster would say to manifests, with no cluster",
     description: "Applies files, directories or standard input (-) to a control plane in memory, and reports all \
-        that the server would refuse or warn of, also in the pods that workloads would create. It opens no port, \
-        writes no file and calls no webhook. The exit status is 0 if no document is invalid, 1 if one is, and 2 for \
+        that the server would refuse or warn of, also in the pods that workloads would create. It opens no port \
+        and calls no webhook. The exit status is 0 if no document is invalid, 1 if one is, and 2 for \
         a wrong call.\n\n  \
+        kube-apiserver validate --render . --schema-location CATALOGUE\n  \
         helm template shop ./chart | kube-apiserver validate -\n  \
         kube-apiserver validate manifests/ --with policy/ --against last-release/\n\n\
         Of the server's flags, it takes those for feature gates, API versions and admission, --authorization-mode, \
         --allow-privileged (true here), --service-cluster-ip-range, --service-node-port-range and --etcd-prefix.",
-    operands: &["PATH..."],
+    operands: &["[PATH...]"],
     flags: settings::OWN,
     run,
 };
@@ -42,15 +40,24 @@ pub(super) const COMMAND: Command = Command {
 pub(super) struct Invalid;
 
 fn run(flags: &Parsed) -> Result<()> {
+    if flags.bool("export") {
+        return json_thread(|| export(flags));
+    }
+    let (flags, file) = settings::with_file(flags)?;
     let format: Format = flags.text("output").parse().map_err(|why| anyhow!("--output: {why}"))?;
-    let (config, options) = (settings::config(flags)?, settings::options(flags)?);
+    let mut plan = settings::plan(&flags)?;
+    plan.settings = file;
+    plan.catalogue.verify().context("--schema-location")?;
+    ensure!(
+        plan.renders || !flags.operands.is_empty() || !io::stdin().is_terminal(),
+        "missing PATH...; see kube-apiserver validate --help"
+    );
     json_thread(|| {
         let mut reader = Reader::new(&flags.list("ignore-filename-pattern"))?;
-        let (inputs, mut outcomes) = read(flags, &config, &mut reader)?;
-        outcomes.extend(judge(&config, inputs, &options)?);
+        let outcomes = judge(&flags, plan, &mut reader)?;
         let (reader, outcomes, verbose) = (&reader, &outcomes[..], flags.bool("verbose"));
         let report = |colored| Report { reader, outcomes, format, verbose, colored };
-        if options.keeps_objects {
+        if flags.bool("print") {
             output::print_stored(outcomes, &mut io::stdout().lock()).context("cannot write to standard output")?;
             report(output::is_colored(&io::stderr())).write(&mut io::stderr().lock())?;
         } else {
@@ -65,38 +72,43 @@ fn run(flags: &Parsed) -> Result<()> {
 fn json_thread(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     apimachinery::json::allow_upstream_depth();
     std::thread::scope(|scope| {
-        let thread =
-            std::thread::Builder::new().stack_size(apimachinery::json::DEEP_STACK).spawn_scoped(scope, work)?;
+        let thread = std::thread::Builder::new()
+            .stack_size(apimachinery::json::DEEP_STACK)
+            .spawn_scoped(scope, work)
+            .context("cannot start a thread")?;
         thread.join().map_err(|_| anyhow!("the check has failed; please report this bug"))?
     })
 }
 
-/// Returns the documents, and the outcomes of what could not be read as one.
-fn read(flags: &Parsed, config: &Config, reader: &mut Reader) -> Result<(Inputs, Vec<Outcome>)> {
-    let paths = |flag| flags.list(flag).into_iter().map(PathBuf::from).collect::<Vec<_>>();
-    let (snapshots, with): (Vec<_>, Vec<_>) = paths("with").into_iter().partition(|path| backup::is_snapshot(path));
-    let documents = reader.read_some(&Vec::from_iter(flags.operands.iter().map(PathBuf::from)))?;
-    let (with, against) = (reader.read(&with).context("--with")?, reader.read(&paths("against")).context("--against")?);
-    let mut inputs = Inputs::default();
-    (inputs.documents, inputs.with, inputs.against) = (documents.documents, with.documents, against.documents);
-    for path in snapshots.iter().map(Path::new) {
-        let objects = backup::objects(path, &config.storage.prefix);
-        inputs.snapshot.extend(objects.with_context(|| format!("--with: cannot use {}", path.display()))?);
+fn export(flags: &Parsed) -> Result<()> {
+    ensure!(
+        flags.operands.is_empty() && flags.arguments().count() == 1,
+        "--export takes no other argument; it uses kubectl's current context, and writes to standard output"
+    );
+    let (objects, omitted) = ::validate::export().context("--export")?;
+    for what in omitted {
+        writeln!(io::stderr(), "Warning: left out {what}")?;
     }
-    let secrets = inputs.snapshot.iter().filter(|object| object.str_at(&["kind"]) == Some("Secret"));
-    secrets.for_each(|secret| reader.hide(secret));
-    Ok((inputs, [documents.refused, with.refused, against.refused].concat()))
+    super::print(&String::from_utf8_lossy(&objects))
 }
 
-fn judge(config: &Config, inputs: Inputs, options: &Options) -> Result<Vec<Outcome>> {
-    // One request follows another, so further threads would only cost their wakeups.
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_time().thread_stack_size(apimachinery::json::DEEP_STACK).build()?;
-    let progress = Progress::new();
-    let outcomes = runtime.block_on(async {
-        let cluster = chain::offline::start(config).await?;
-        Ok(engine::run(cluster, inputs, options, |done, total| progress.show(done, total)).await?)
-    });
-    instance::end_runtime(runtime);
-    outcomes
+fn judge(flags: &Parsed, mut plan: Plan, reader: &mut Reader) -> Result<Vec<Outcome>> {
+    let (config, options) = (settings::config(flags)?, settings::options(flags)?);
+    for path in plan.with.extract_if(.., |path| backup::is_snapshot(path)) {
+        let objects = backup::objects(&path, &config.storage.prefix);
+        plan.snapshot.extend(objects.with_context(|| format!("--with: cannot use {}", path.display()))?);
+    }
+    let secrets = plan.snapshot.iter().filter(|object| object.str_at(&["kind"]) == Some("Secret"));
+    secrets.for_each(|secret| reader.hide(secret));
+    if options.namespace.parse::<u8>().is_ok() {
+        let name = &options.namespace;
+        writeln!(
+            io::stderr(),
+            "Warning: -n {name} is the namespace {name:?} here, not a number of workers; see kube-apiserver kubeconform"
+        )?;
+    }
+    let config = &config;
+    Ok(::validate::check(&plan, &options, reader, &|| {
+        Box::pin(async move { chain::offline::start(config).await.map_err(CheckError::new) })
+    })?)
 }

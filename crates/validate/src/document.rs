@@ -1,5 +1,7 @@
 //! One object of the input.
 
+use std::collections::{BTreeSet, HashMap};
+
 use apimachinery::Value;
 
 use crate::outcome::{Finding, Origin};
@@ -14,3 +16,33 @@ pub struct Document {
     /// What only its text shows, such as duplicate keys.
     pub findings: Vec<Finding>,
 }
+
+/// Begins the stand-in for a value that is not known. It is valid in names, labels and hosts.
+pub(crate) const UNKNOWN: &str = "unknown--";
+
+/// How a tool sends its objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ApplyMode {
+    /// As `kubectl apply`: a create, or a three-way merge.
+    ClientSide,
+    /// A forced server-side apply by this field manager.
+    ServerSide(&'static str),
+    /// As Helm 3, which patches a custom resource without regard to the live one, and writes no annotation.
+    Helm,
+}
+
+/// How a document reaches its cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Delivery {
+    pub(crate) mode: Option<ApplyMode>,
+    /// Whether the object is created again if it cannot be updated.
+    pub(crate) is_forced: bool,
+    /// Whether no kustomization uses it, although it lies among them.
+    pub(crate) is_unused: bool,
+    /// The variables for which it has stand-ins.
+    pub(crate) unknown: BTreeSet<String>,
+}
+
+/// The deliveries that differ from the default.
+pub(crate) type Deliveries = HashMap<Origin, Delivery>;

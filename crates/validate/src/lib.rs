@@ -1,10 +1,27 @@
 //! Finds what a cluster would say to manifests, by applying them to a control plane in memory.
 
+mod catalogue;
+mod check;
 mod document;
 pub mod engine;
+mod error;
+mod export;
+mod git;
 pub mod input;
+mod kustomization;
 mod outcome;
 pub mod output;
+mod program;
+mod render;
+mod revise;
+mod settings;
+mod threads;
+mod variables;
 
-pub use document::Document;
+pub use catalogue::Catalogue;
+pub use check::{Plan, Starting, check};
+pub use document::{ApplyMode, Document};
+pub use error::CheckError;
+pub use export::export;
 pub use outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Totals, Verdict};
+pub use settings::Settings;

@@ -47,6 +47,17 @@ pub enum Verdict {
     Skipped,
 }
 
+impl Verdict {
+    /// Returns the conclusion from a document's findings.
+    pub(crate) fn of(findings: &[Finding]) -> Verdict {
+        match findings.iter().map(|finding| finding.severity).min() {
+            Some(Severity::Error) => Verdict::Invalid,
+            Some(Severity::Unchecked) => Verdict::NotFullyChecked,
+            Some(Severity::Warning) | None => Verdict::Valid,
+        }
+    }
+}
+
 /// One thing that is wrong with a document, or that could not be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
@@ -102,6 +113,8 @@ pub enum Rule {
     Webhook,
     /// The server sent a warning.
     Warning,
+    /// A kustomization or a chart cannot be rendered, or not all of it.
+    Render,
 }
 
 impl Rule {
@@ -119,6 +132,7 @@ impl Rule {
             Rule::Authorization => "authorization",
             Rule::Webhook => "webhook",
             Rule::Warning => "warning",
+            Rule::Render => "render",
         }
     }
 }

@@ -3,6 +3,10 @@
 mod context;
 mod governance;
 mod pods;
+mod programs;
+mod repositories;
+mod schemas;
+mod tree;
 
 use std::{
     fs,

@@ -1,6 +1,10 @@
 //! The flags of `validate`, and the control plane and options that they stand for.
 
-use std::ffi::OsString;
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use apimachinery::meta::names;
@@ -8,17 +12,29 @@ use configuration::{
     config::Config,
     flags::{
         FLAGS, Flag, Parsed,
-        ValueKind::{Bool, String as Text, StringArray, Strings},
+        ValueKind::{Bool, Int, String as Text, StringArray, Strings},
     },
 };
 use flags::Parser;
 use registry::features::{BINARY, Minor, OLDEST};
-use validate::engine::{self, Options};
+use validate::{
+    ApplyMode, Plan, Settings,
+    engine::{self, Options},
+};
 
 #[rustfmt::skip]
 pub(super) const OWN: &[Flag] = &[
+    Flag::new("render", Bool, "", "Find the kustomizations, charts, Flux Kustomizations and Argo CD Applications in the directories, render them with kustomize, kubectl or helm, and judge each cluster by itself."),
+    Flag::new("schema-location", StringArray, "", "A catalogue of JSON schemas for kinds without a CRD: a directory, a URL, or a template such as schemas/{{.Group}}/{{.ResourceKind}}_{{.ResourceAPIVersion}}.json. Repeat the flag for several."),
+    Flag::new("cache", Text, "", "A directory that keeps downloaded schemas."),
+    Flag::new("schema-timeout-seconds", Int, "30", "The time for one request for a schema."),
+    Flag::new("insecure-skip-tls-verify", Bool, "", "Accept any certificate from the servers of schemas."),
+    Flag::new("substitute", StringArray, "", "The value of a variable of Flux, as NAME=VALUE. Repeat the flag for several."),
+    Flag::new("apply-mode", Text, "", "How the documents are sent: client-side, server-side or helm3. Unset: as the tool that owns each."),
+    Flag::new("config", Text, "", "The settings file; none if empty. Unset: .kube-apiserver-validate.yaml at the repository's root."),
+    Flag::new("export", Bool, "", "Instead of validating, write what governs manifests in the cluster of kubectl's current context, for --with. No Secret is read."),
     Flag::new("with", StringArray, "", "What the cluster already has, such as CRDs, policies and namespaces, which is not judged. A file, a directory, the output of kubectl get -o yaml, or a snapshot. Repeat the flag for several."),
-    Flag::new("against", StringArray, "", "The manifests that were applied before, as a file or directory. The documents are then checked as updates. Repeat the flag for several."),
+    Flag::new("against", StringArray, "", "The manifests that were applied before, as a file, a directory or a git revision. The documents are then checked as updates. Repeat the flag for several."),
     Flag::new("as", Text, "", "The user who applies the documents, such as system:serviceaccount:ci:deployer. Unset: an administrator."),
     Flag::new("as-group", StringArray, "", "A group of that user. Repeat the flag for several groups."),
     Flag::new("namespace", Text, "default", "The namespace of the documents that name none. Also -n."),
@@ -29,7 +45,7 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("summary", Bool, "", "End the report with the totals, as it always does."),
     Flag::new("strict", Bool, "true", "Treat unknown and duplicate fields as errors. If false, they are warnings."),
     Flag::new("warnings-as-errors", Bool, "", "Treat warnings, and what could not be checked, as errors."),
-    Flag::new("ignore-missing-schemas", Bool, "", "Skip the documents of kinds that have no CRD, which are otherwise errors."),
+    Flag::new("ignore-missing-schemas", Bool, "", "Skip the documents of kinds that have no CRD or schema, which are otherwise errors. This is the default with --render."),
     Flag::new("ignore-filename-pattern", StringArray, "", "A regular expression for paths that are not read. Repeat the flag for several."),
     Flag::new("skip", Strings, "", "Kinds that are not judged, such as Secret or apps/v1/Deployment."),
     Flag::new("reject", Strings, "", "Kinds that are errors, in the same form."),
@@ -88,6 +104,66 @@ pub(in crate::commands) fn parse(arguments: impl Iterator<Item = OsString>) -> P
     Parser::new("kube-apiserver", FLAGS).with(OWN).operands(usize::MAX).single_dash().parse(arguments.map(spelled_out))
 }
 
+/// Reads the settings file, and returns the flags with those of its own that the command line does not give.
+pub(super) fn with_file(flags: &Parsed) -> Result<(Parsed, Settings)> {
+    let first = flags.operands.first().filter(|path| *path != "-").map_or(Path::new("."), Path::new);
+    let file = match flags.text("config") {
+        _ if !flags.is_given("config") => Settings::find(first),
+        path => (!path.is_empty()).then(|| path.into()),
+    };
+    let settings = file.map(|file| Settings::read(&file)).transpose()?.unwrap_or_default();
+    let (file, mut words) = (settings.file.display(), Vec::new());
+    for (flag, value) in settings.flags() {
+        ensure!(
+            !["config", "export", "help", "print"].contains(&flag),
+            "{file}: --{flag} is only for the command line"
+        );
+        let path = settings.file.with_file_name(&value);
+        let is_path = match flag {
+            "with" | "cache" | "admission-control-config-file" => true,
+            "schema-location" => value != "default" && !value.contains("://"),
+            "against" => path.exists(),
+            // The same repository also has its single files and pipes checked.
+            "render" if flags.operands.iter().any(|path| !Path::new(path).is_dir()) => continue,
+            _ => false,
+        };
+        words.push(format!("--{flag}={}", if is_path { path.display().to_string() } else { value }).into());
+    }
+    let own = parse(words.into_iter()).valid().map_err(|error| anyhow!("{file}: {error}"))?;
+    let own = own.arguments().filter(|(flag, _)| !flags.is_given(flag) || *flag == "substitute");
+    Ok((flags.with_arguments(own.chain(flags.arguments())), settings))
+}
+
+/// Returns what the flags ask to be read.
+pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
+    let mut plan = Plan::default();
+    plan.renders = flags.bool("render");
+    plan.paths = flags.operands.iter().map(PathBuf::from).collect();
+    if plan.paths.is_empty() {
+        plan.paths.push(if plan.renders { "." } else { "-" }.into());
+    }
+    plan.with = flags.list("with").into_iter().map(PathBuf::from).collect();
+    plan.against = flags.list("against");
+    for pair in flags.list("substitute") {
+        let (name, value) = pair.split_once('=').ok_or_else(|| anyhow!("--substitute: {pair:?} is not NAME=VALUE"))?;
+        plan.variables.push((name.to_owned(), value.to_owned()));
+    }
+    let version =
+        flags.arguments().filter(|(flag, _)| ["kubernetes-version", "emulated-version"].contains(flag)).last();
+    let version = version.and_then(|(_, version)| minor(version.trim_start_matches("kube=")).ok());
+    plan.version = format!("{}.0", version.unwrap_or_else(|| Minor(BINARY).to_string()));
+    let seconds = flags.int("schema-timeout-seconds");
+    ensure!((1..=3600).contains(&seconds), "--schema-timeout-seconds: {seconds} is not between 1 and 3600");
+    let catalogue = &mut plan.catalogue;
+    catalogue.locations = flags.list("schema-location");
+    catalogue.cache = Some(flags.text("cache")).filter(|cache| !cache.is_empty()).map(PathBuf::from);
+    catalogue.version = flags.text("kubernetes-version");
+    catalogue.is_strict = flags.bool("strict");
+    catalogue.is_insecure = flags.bool("insecure-skip-tls-verify");
+    catalogue.timeout = Duration::from_secs(seconds.unsigned_abs());
+    Ok(plan)
+}
+
 /// Returns the configuration of the control plane.
 pub(super) fn config(flags: &Parsed) -> Result<Config> {
     let mut arguments: Vec<_> = flags.arguments().filter(|(flag, _)| OWN.iter().all(|own| own.name != *flag)).collect();
@@ -126,7 +202,15 @@ pub(super) fn options(flags: &Parsed) -> Result<Options> {
     options.user = (!user.is_empty()).then(|| engine::user(&user, &groups));
     options.skipped = flags.list("skip");
     options.rejected = flags.list("reject");
-    options.ignores_missing_schemas = flags.bool("ignore-missing-schemas");
+    options.ignores_missing_schemas =
+        flags.bool(if flags.is_given("ignore-missing-schemas") { "ignore-missing-schemas" } else { "render" });
+    options.apply_mode = match &*flags.text("apply-mode") {
+        "" => None,
+        "client-side" => Some(ApplyMode::ClientSide),
+        "server-side" => Some(ApplyMode::ServerSide("kubectl")),
+        "helm3" => Some(ApplyMode::Helm),
+        other => bail!("--apply-mode: {other:?} is not client-side, server-side or helm3"),
+    };
     options.allows_unknown_fields = !flags.bool("strict");
     options.treats_warnings_as_errors = flags.bool("warnings-as-errors");
     options.stops_at_error = flags.bool("exit-on-error");

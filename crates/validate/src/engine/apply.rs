@@ -1,4 +1,4 @@
-//! Applies one document as `kubectl apply` does, and collects all that is wrong with it.
+//! Applies one document as its tool does, and collects all that is wrong with it.
 
 use std::sync::Arc;
 
@@ -19,12 +19,16 @@ use super::{
     context::LAST_APPLIED,
     decoding,
     definitions::without_webhook,
+    doubts,
     findings::{self, error, unchecked, warning},
     merge,
     order::{RBAC, Stage, defined_kind},
-    quotas,
+    owners, quotas,
 };
-use crate::outcome::{Finding, Origin, Rule};
+use crate::{
+    document::ApplyMode,
+    outcome::{Finding, Origin, Rule},
+};
 
 /// The metadata that a server sets, and that a document has if it was read from a cluster.
 const SERVER_SET: [&str; 6] =
@@ -48,6 +52,8 @@ pub(super) struct Applied {
     pub(super) old: Option<Value>,
     /// The server's response, if it accepted the document.
     pub(super) stored: Option<Bytes>,
+    /// Whether it was judged as new beside the object of its name, which holds its ports and its share of quotas.
+    pub(super) is_repeat: bool,
 }
 
 /// Gives an object the default namespace if it needs one, and removes one that it cannot have, as kubectl does.
@@ -82,23 +88,28 @@ impl Session<'_> {
             findings.push(unchecked(Rule::Kind, format!("a {} is not stored, and was only decoded", row.kind), None));
             return Ok(Applied { findings, ..Applied::default() });
         };
-        if let Some(duplicate) = self.duplicate(key(registry, object), object, origin) {
-            findings.push(duplicate);
-            return Ok(Applied { findings, ..Applied::default() });
-        }
+        let duplicate = self.duplicate(key(registry, object), object, origin);
         let mut sent = object.clone();
         // Such an object is judged as a new one, and not stored.
         let is_apart = !self.prepare(row, &mut sent, &mut findings).await? || self.services.replaces_stand_in(&sent);
         let old = find(registry, Meta::of(&sent).namespace(), Meta::of(&sent).name()).await?.filter(|_| !is_apart);
+        let is_renewed = old.is_some() && self.is_renewed(&sent, origin, stage);
+        let is_repeat = is_renewed || duplicate.is_some();
+        let (is_apart, old) = (is_apart || is_repeat, old.filter(|_| !is_repeat));
+        let mode = self.mode(registry, &sent, Some(origin));
+        // A server-side apply would find the object that exists, and stops at an unknown field.
+        let sent_as = if is_apart || !findings.is_empty() { ApplyMode::ClientSide } else { mode };
+        findings.extend(duplicate);
         let is_definition = Stage::of(&sent) == Stage::Definitions;
         let existing = if is_definition && old.is_some() { self.existing(&sent).await? } else { Vec::new() };
 
         let is_dry_run = is_apart || stage >= Stage::Others && !self.is_worth_storing(row, &sent).await?;
-        let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), is_dry_run).await?;
+        let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), sent_as, is_dry_run).await?;
         found.extend(self.review_invalid(&self.user, row, &answer.notes, old.as_ref()).await);
         found.retain(|finding| !decoding::is_consequence(finding, &findings));
+        doubts::of_webhooks(&mut found);
         findings.extend(found);
-        findings.extend(self.limitations(row, registry, &sent));
+        findings.extend(self.limitations(row, registry, &sent, mode));
         let (stored, admitted, mut breaks) = (answer.result.ok(), answer.notes.object, Vec::new());
         if let Some(admitted) = admitted.as_ref().filter(|_| stored.is_some() && !is_apart) {
             self.controllers.notice(admitted);
@@ -112,7 +123,20 @@ impl Session<'_> {
                 findings.extend(self.ratcheted(row, admitted));
             }
         }
-        Ok(Applied { findings, breaks, admitted, old, stored })
+        Ok(Applied { findings, breaks, admitted, old, stored, is_repeat })
+    }
+
+    /// Returns whether a document is judged as a new object although there is one. What governs others is always updated.
+    fn is_renewed(&self, object: &Value, origin: Origin, stage: Stage) -> bool {
+        let is_forced = self.delivery(Some(origin)).is_some_and(|delivery| delivery.is_forced);
+        (stage == Stage::RoleBindings || stage >= Stage::Classes)
+            && (is_forced || owners::is_recreated(object) || owners::is_created_only(object))
+    }
+
+    /// Returns how an object is sent.
+    pub(super) fn mode(&self, registry: &Registry, object: &Value, origin: Option<Origin>) -> ApplyMode {
+        let known = self.options.apply_mode.or_else(|| self.delivery(origin)?.mode).or_else(|| owners::mode_of(object));
+        known.or_else(|| self.earlier.get(&key(registry, object))?.mode).unwrap_or(ApplyMode::ClientSide)
     }
 
     /// Returns whether it makes a difference to store an object that governs no other.
@@ -175,6 +199,7 @@ impl Session<'_> {
         entry: &TableEntry,
         object: &Value,
         old: Option<&Value>,
+        mode: ApplyMode,
         is_dry_run: bool,
     ) -> Result<(Answer, Vec<Finding>), Status> {
         let (row, mut findings) = (&entry.row, Vec::new());
@@ -187,28 +212,46 @@ impl Session<'_> {
         }
         let offline = without_webhook(object);
         let mut sender = Sender { user: &self.user, is_judged: true, is_dry_run: is_dry_run || offline.is_some() };
-        let mut answer = self.write(sender, entry, object, old).await?;
+        let mut answer = self.write((sender, mode), entry, object, old).await?;
         let mut found = findings::of_answer(row, &answer);
         if self.options.user.is_some() && found.iter().any(|finding| finding.rule == Rule::Authorization) {
             findings.extend(found.into_iter().filter(|finding| finding.rule == Rule::Authorization));
             // A binding that the user may not make must not allow the documents after it.
             let is_binding = row.group == RBAC && row.kind.ends_with("Binding");
             sender = Sender { user: &self.administrator, is_dry_run: sender.is_dry_run || is_binding, ..sender };
-            answer = self.write(sender, entry, object, old).await?;
+            answer = self.write((sender, mode), entry, object, old).await?;
             found = findings::of_answer(row, &answer);
         }
         findings.extend(found);
         if let Some(offline) = offline.filter(|_| answer.result.is_ok()) {
             let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run };
-            findings.extend(findings::of_result(&self.write(sender, entry, &offline, old).await?));
+            findings.extend(findings::of_result(&self.write((sender, mode), entry, &offline, old).await?));
         }
         Ok((answer, findings))
     }
 
-    /// Creates an object, or patches the one that is `live`.
+    /// Sends an object as its tool would.
     pub(super) async fn write(
         &self,
-        sender: Sender<'_>,
+        (sender, mode): (Sender<'_>, ApplyMode),
+        entry: &TableEntry,
+        object: &Value,
+        live: Option<&Value>,
+    ) -> Result<Answer, Status> {
+        let ApplyMode::ServerSide(manager) = mode else { return self.merge((sender, mode), entry, object, live).await };
+        let answer = self.cluster.apply(sender, &entry.row, &without_server_metadata(object.clone()), manager).await;
+        if answer.notes.object.is_some() || answer.result.as_ref().is_err_and(|status| status.code == 403) {
+            return Ok(answer);
+        }
+        // It could not be merged. Validation names the fields, if it objects too.
+        let merged = self.merge((Sender { is_dry_run: true, ..sender }, mode), entry, object, live).await?;
+        Ok(if findings::of_result(&merged).is_empty() { Answer { result: answer.result, ..merged } } else { merged })
+    }
+
+    /// Creates an object, or patches the one that is `live`.
+    async fn merge(
+        &self,
+        (sender, mode): (Sender<'_>, ApplyMode),
         entry: &TableEntry,
         object: &Value,
         live: Option<&Value>,
@@ -220,7 +263,10 @@ impl Session<'_> {
         let live = registry.value_as(row, live.clone()).await?;
         let earlier = self.earlier.get(&key(registry, &object)).filter(|earlier| earlier.refusal.is_none());
         let last = without_server_metadata(earlier.map(|earlier| earlier.applied.clone()).unwrap_or_default());
-        let patch = merge::patch(row.built_in.then(|| &*row.schema), &last, &object, &live);
+        let patch = match mode {
+            ApplyMode::Helm if !row.built_in => merge::difference(&last, &object),
+            _ => merge::patch(row.built_in.then(|| &*row.schema), &last, &object, &live),
+        };
         Ok(self.cluster.patch(sender, row, &object, &patch).await)
     }
 
@@ -240,7 +286,7 @@ impl Session<'_> {
     }
 
     /// Returns what was not checked about an object, and what only kubectl would refuse.
-    fn limitations(&self, row: &Resource, registry: &Registry, object: &Value) -> Vec<Finding> {
+    fn limitations(&self, row: &Resource, registry: &Registry, object: &Value, mode: ApplyMode) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.conversion(row));
         if let Some(earlier) = self.earlier.get(&key(registry, object))
             && let Some(refusal) = &earlier.refusal
@@ -248,7 +294,7 @@ impl Session<'_> {
             let message = format!("not compared with the earlier document, which is invalid: {refusal}");
             findings.push(unchecked(Rule::Validation, message, earlier.origin));
         }
-        if json::is_longer_than(object, ANNOTATIONS_SIZE) {
+        if mode == ApplyMode::ClientSide && json::is_longer_than(object, ANNOTATIONS_SIZE) {
             let message = format!("too large for the annotation {LAST_APPLIED}; use kubectl apply --server-side");
             findings.push(warning(Rule::Warning, "", message));
         }

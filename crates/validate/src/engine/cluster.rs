@@ -28,6 +28,8 @@ use super::collector::{ADMITTED, Collector, Notes};
 /// The characters that are escaped in a segment of a path.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':');
 
+const CLIENT_SIDE: &str = "fieldManager=kubectl-client-side-apply";
+
 /// A started control plane that nothing else writes to.
 pub struct Cluster {
     pipeline: Arc<Pipeline>,
@@ -118,12 +120,19 @@ impl Cluster {
     /// Creates an object.
     pub(super) async fn create(&self, sender: Sender<'_>, row: &Resource, object: &Value) -> Answer {
         let path = collection(row, Meta::of(object).namespace());
-        self.write(sender, (Method::POST, "application/json"), &path, object).await
+        self.write(sender, (Method::POST, "application/json", CLIENT_SIDE), &path, object).await
     }
 
     /// Sends a JSON merge patch for an object.
     pub(super) async fn patch(&self, sender: Sender<'_>, row: &Resource, object: &Value, patch: &Value) -> Answer {
-        self.write(sender, (Method::PATCH, "application/merge-patch+json"), &path(row, object), patch).await
+        self.write(sender, (Method::PATCH, "application/merge-patch+json", CLIENT_SIDE), &path(row, object), patch)
+            .await
+    }
+
+    /// Sends a server-side apply that takes over the fields of others.
+    pub(super) async fn apply(&self, sender: Sender<'_>, row: &Resource, object: &Value, manager: &str) -> Answer {
+        let query = format!("fieldManager={manager}&force=true");
+        self.write(sender, (Method::PATCH, "application/apply-patch+yaml", &query), &path(row, object), object).await
     }
 
     /// Returns the refusal, if a user may not read an object.
@@ -132,10 +141,16 @@ impl Cluster {
         result.err().filter(|status| status.code == 403).map_or(Ok(()), Err)
     }
 
-    async fn write(&self, sender: Sender<'_>, (method, media): (Method, &str), path: &str, body: &Value) -> Answer {
+    async fn write(
+        &self,
+        sender: Sender<'_>,
+        (method, media, query): (Method, &str, &str),
+        path: &str,
+        body: &Value,
+    ) -> Answer {
         // Unknown fields have been reported, and must not hide what comes after decoding.
         let dry_run = if sender.is_dry_run { "&dryRun=All" } else { "" };
-        let uri = format!("{path}?fieldManager=kubectl-client-side-apply&fieldValidation=Ignore{dry_run}");
+        let uri = format!("{path}?{query}&fieldValidation=Ignore{dry_run}");
         let request = http::Request::builder().method(method).uri(uri).header(CONTENT_TYPE, media);
         self.collector.begin(sender.user, sender.is_judged);
         let (result, warnings) = self.send(sender.user, request, json::encode(body).into()).await;
@@ -170,7 +185,9 @@ impl Cluster {
     /// Stores an object as it is, with its UID and status, as if another server had written it.
     pub(super) async fn put(&self, lister: &Lister, mut object: Value) -> Result<(), Status> {
         object.remove_at(&["metadata", "resourceVersion"]);
-        object.remove_at(&["metadata", "managedFields"]);
+        if !self.collector.keeps_managed_fields() {
+            object.remove_at(&["metadata", "managedFields"]);
+        }
         let key = key(lister, &object);
         let value = Bytes::from(json::encode(&object));
         let stored = KeyValue { key: key.as_str().into(), value: value.clone(), create_revision: 1, mod_revision: 1 };

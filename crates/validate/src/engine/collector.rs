@@ -74,6 +74,10 @@ impl Collector {
         self.state().keeps_managed_fields = true;
     }
 
+    pub(super) fn keeps_managed_fields(&self) -> bool {
+        self.state().keeps_managed_fields
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

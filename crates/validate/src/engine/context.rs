@@ -18,9 +18,14 @@ use super::{
     definitions::without_webhook,
     findings::{self, has_error},
     order::{Stage, configures_admission},
+    owners,
+    unknown::Unknown,
     unserved::{self, Unserved},
 };
-use crate::outcome::{Finding, Origin, Rule};
+use crate::{
+    document::ApplyMode,
+    outcome::{Finding, Origin, Rule},
+};
 
 /// The annotation in which kubectl keeps what it has applied.
 pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -50,6 +55,8 @@ pub(super) struct Earlier {
     pub(super) version: Str,
     /// What was applied, whose fields the next apply removes unless it has them too.
     pub(super) applied: Value,
+    /// How it was sent, if it shows that.
+    pub(super) mode: Option<ApplyMode>,
     /// Why it could not be loaded.
     pub(super) refusal: Option<String>,
 }
@@ -83,6 +90,11 @@ impl Session<'_> {
         let Some(registry) = entry.registry.as_ref().filter(|_| !Meta::of(&context.value).name().is_empty()) else {
             return Ok(());
         };
+        if Unknown::take(&mut context.value, self.delivery(context.origin).map(|delivery| &delivery.unknown)).is_some()
+        {
+            // This gives the stand-ins their types.
+            decoding::check(&entry.row, &mut context.value);
+        }
         place(&entry.row, &mut context.value, &self.options.namespace);
         let (object, meta) = (&context.value, Meta::of(&context.value));
         if entry.row.namespaced {
@@ -95,6 +107,7 @@ impl Session<'_> {
         let earlier = Earlier {
             origin: context.origin,
             version: kind.version,
+            mode: owners::mode_of(object),
             applied: if is_exported(object) { annotated().unwrap_or_default() } else { object.clone() },
             refusal: findings.last().filter(|_| !is_stored).map(|last| format!("{}: {}", last.field, last.message)),
         };
@@ -134,7 +147,8 @@ impl Session<'_> {
             }
             let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run: false };
             let live = find(registry, Meta::of(&object).namespace(), Meta::of(&object).name()).await?;
-            let answer = self.write(sender, entry, &object, live.as_ref()).await?;
+            let mode = self.mode(registry, &object, context.origin);
+            let answer = self.write((sender, mode), entry, &object, live.as_ref()).await?;
             findings.extend(findings::of_result(&answer));
             let is_there = is_exported(&object) || context.source == Source::With;
             if answer.result.is_ok() && context.source == Source::With {

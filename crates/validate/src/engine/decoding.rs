@@ -11,8 +11,11 @@ use registry::{
     resource::Resource,
 };
 
-use super::{findings::error, merge::without_nulls};
-use crate::outcome::{Finding, Rule, Severity};
+use super::{findings::error, merge::without_nulls, unknown::NUMBER};
+use crate::{
+    document::UNKNOWN,
+    outcome::{Finding, Rule, Severity},
+};
 
 /// The number of values of a wrong type that are reported for one document.
 const MAX_MISMATCHES: usize = 100;
@@ -138,6 +141,11 @@ impl Repair<'_> {
 
 /// Returns what a value of the wrong type probably means: itself with or without quotes. Otherwise, null.
 fn stand_in(schema: &Schema, value: &Value) -> Value {
+    if value.as_str().is_some_and(|text| text.contains(UNKNOWN)) {
+        // The last is `{}` in base64, which suits every type of Secret.
+        let mut candidates = [Value::Int(NUMBER), Value::Bool(false), "e30=".into()].into_iter();
+        return candidates.find(|candidate| schema::decode(schema, candidate.clone()).is_ok()).unwrap_or_default();
+    }
     let meant = match value {
         Value::String(text) => json::decode(text.as_bytes()).unwrap_or_default(),
         Value::Bool(_) | Value::Int(_) | Value::Float(_) => json::encode_text(value).into(),

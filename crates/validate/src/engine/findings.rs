@@ -47,7 +47,12 @@ pub(super) fn of_result(answer: &Answer) -> Vec<Finding> {
     match &answer.result {
         Err(status) if status.is(REFUSED) => Vec::new(),
         Err(status) if status.code == 403 => of_status(Rule::Authorization, "", status),
-        Err(status) => of_status(Rule::Validation, "", status),
+        Err(status) => {
+            // A server-side apply that cannot be merged has the field in its message.
+            let rest =
+                status.message.strip_prefix("failed to create typed patch").and_then(|rest| rest.split_once(" ."));
+            of_status(Rule::Validation, rest.and_then(|(_, rest)| rest.split(": ").next()).unwrap_or(""), status)
+        }
         Ok(_) => Vec::new(),
     }
 }

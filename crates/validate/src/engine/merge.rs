@@ -102,7 +102,7 @@ fn keyed<'a>(list: &'a Value, key: Option<&str>) -> Vec<((Content<'a>, usize), &
 }
 
 /// Returns the JSON merge patch from one value to another.
-fn difference(from: &Value, to: &Value) -> Value {
+pub(super) fn difference(from: &Value, to: &Value) -> Value {
     let (Value::Object(from), Value::Object(to)) = (from, to) else { return to.clone() };
     let removed = from.keys().filter(|name| !to.contains_key(name)).map(|name| (name.clone(), Value::Null));
     let changed = to.iter().filter(|(name, value)| from.get(name) != Some(value));

@@ -7,14 +7,19 @@ mod context;
 mod controllers;
 mod decoding;
 mod definitions;
+mod doubts;
 mod findings;
 mod gaps;
+mod library;
 mod merge;
 mod order;
+mod owners;
 mod pods;
+mod printed;
 mod quotas;
 mod services;
 mod session;
+mod unknown;
 mod unserved;
 mod workloads;
 
@@ -23,7 +28,16 @@ use auth::User;
 
 use self::session::Session;
 pub use self::{cluster::Cluster, collector::Collector, session::run};
-use crate::document::Document;
+pub(crate) use self::{
+    doubts::{drop_lone_sequel, of_references as doubt_references},
+    library::{BY_SCHEMA, Library},
+    order::Parameters,
+    session::{is_listed, run_within},
+};
+use crate::{
+    document::{ApplyMode, Deliveries, Document},
+    outcome::{Finding, Identity, Origin},
+};
 
 /// Stands for the UID of an object that a controller would create.
 const STAND_IN_UID: &str = "00000000-0000-4000-8000-000000000000";
@@ -40,6 +54,15 @@ pub struct Inputs {
     pub snapshot: Vec<Value>,
     /// What was applied before.
     pub against: Vec<Document>,
+}
+
+/// What the clusters of one run share.
+#[derive(Clone, Copy)]
+pub(crate) struct Surroundings<'a> {
+    pub(crate) library: &'a Library,
+    pub(crate) deliveries: &'a Deliveries,
+    /// Has the last word on a document's findings.
+    pub(crate) revise: &'a (dyn Fn(Origin, &Identity, &mut Vec<Finding>) + Sync),
 }
 
 /// How documents are judged.
@@ -66,6 +89,8 @@ pub struct Options {
     pub keeps_objects: bool,
     /// Whether the control plane has the real cluster's range of cluster IPs.
     pub knows_service_range: bool,
+    /// How all documents are sent; as their own tools would if `None`.
+    pub apply_mode: Option<ApplyMode>,
 }
 
 /// Returns an authenticated user. A service account is in the groups of its kind too.

@@ -79,7 +79,7 @@ pub(super) fn defined_kind(definition: &Value) -> GroupKind {
 
 /// The objects that bindings refer to, by kind.
 #[derive(Default)]
-pub(super) struct Parameters(HashMap<GroupKind, References>);
+pub(crate) struct Parameters(HashMap<GroupKind, References>);
 
 #[derive(Default)]
 struct References {
@@ -90,7 +90,7 @@ struct References {
 
 impl Parameters {
     /// Reads the policies and bindings among these objects.
-    pub(super) fn of<'a>(objects: impl Iterator<Item = &'a Value>) -> Self {
+    pub(crate) fn of<'a>(objects: impl Iterator<Item = &'a Value>) -> Self {
         let objects: Vec<_> = objects.filter(|object| kind_of(object).group == ADMISSION).collect();
         let (mut kinds, mut parameters) = (HashMap::new(), Parameters::default());
         for policy in &objects {
@@ -109,7 +109,7 @@ impl Parameters {
         parameters
     }
 
-    fn has(&self, kind: &GroupVersionKind, object: &Value) -> bool {
+    pub(crate) fn has(&self, kind: &GroupVersionKind, object: &Value) -> bool {
         self.0.get(&kind.group_kind()).is_some_and(|references| {
             references.names.contains(Meta::of(object).name())
                 || references.selectors.values().any(|selector| selector.matches_object(object))

@@ -12,20 +12,21 @@ use super::{
     Session,
     cluster::{Sender, find},
     decoding::is_consequence,
-    findings, quotas,
+    doubts, findings, quotas,
     workloads::Workload,
 };
 use crate::outcome::{Finding, Rule, Severity};
 
 /// The fields of a pod that name an object which the real cluster may have, although the input does not.
-const REFERENCES: [&str; 3] = ["spec.serviceAccountName", "spec.priorityClassName", "spec.runtimeClassName"];
+pub(super) const REFERENCES: [&str; 3] = ["spec.serviceAccountName", "spec.priorityClassName", "spec.runtimeClassName"];
 
 impl Session<'_> {
-    /// Adds to a workload's findings. `old` is the object that it replaces.
+    /// Adds to a workload's findings. `old` is the object that it replaces. A repeat is not charged again.
     pub(super) async fn check_pods(
         &self,
         object: &Value,
         old: Option<&Value>,
+        is_repeat: bool,
         findings: &mut Vec<Finding>,
     ) -> Result<(), Status> {
         let Some(workload) = Workload::of(object) else { return Ok(()) };
@@ -33,7 +34,7 @@ impl Session<'_> {
         let (user, namespace) = (Arc::new(workload.user()), Meta::of(object).namespace());
         let is_invalid =
             findings.iter().any(|found| found.severity == Severity::Error && found.rule == Rule::Validation);
-        let is_charged = !is_invalid && quotas::exist(&self.cluster, namespace).await?;
+        let is_charged = !is_invalid && !is_repeat && quotas::exist(&self.cluster, namespace).await?;
         let replicas = if is_charged { workload.replicas() } else { 0 };
         let old = old.and_then(Workload::of).filter(|_| is_charged);
         // The pods of an earlier manifest are in the usage that a real cluster has reported, but in no other.
@@ -44,12 +45,11 @@ impl Session<'_> {
         }
 
         let mut found = Vec::new();
-        for mut finding in self.create_copies(&user, &pod, replicas).await? {
-            let is_missing = REFERENCES.contains(&&*finding.field) && finding.message.ends_with("found");
-            if is_missing && !self.knows_cluster {
-                finding.severity = Severity::Unchecked;
-                finding.message.push_str(", unless the cluster has it; give it with --with");
-            }
+        let mut of_pod = self.create_copies(&user, &pod, replicas).await?;
+        if !self.knows_cluster {
+            doubts::of_references(&mut of_pod);
+        }
+        for finding in of_pod {
             found.push(Finding { field: workload.source_of(&finding.field, &finding.message), ..finding });
         }
         for (index, claim) in workload.claims().iter().enumerate() {
@@ -104,6 +104,7 @@ impl Session<'_> {
                 }
             }
         }
+        doubts::of_webhooks(&mut found);
         Ok(found)
     }
 }

@@ -85,12 +85,12 @@ fn registry(cluster: &Cluster) -> Option<Arc<Registry>> {
     cluster.entry(&GroupVersionKind::new("", "v1", "Service"))?.registry.clone()
 }
 
-fn is_service(object: &Value) -> bool {
+pub(super) fn is_service(object: &Value) -> bool {
     let kind = kind_of(object);
     kind.group.is_empty() && kind.kind == "Service"
 }
 
-fn node_ports(service: &Value) -> impl Iterator<Item = i64> {
+pub(super) fn node_ports(service: &Value) -> impl Iterator<Item = i64> {
     let ports = items(service, &["spec", "ports"]).iter().filter_map(|port| port.get("nodePort"));
     let ports = ports.chain(service.at(&["spec", "healthCheckNodePort"]));
     ports.filter_map(Value::as_i64).filter(|port| (1..=i64::from(u16::MAX)).contains(port))

@@ -13,20 +13,24 @@ use apimachinery::{
 use auth::User;
 
 use super::{
-    Cluster, Inputs, Options,
-    apply::{Applied, without_server_metadata},
+    Cluster, Inputs, Options, Surroundings,
+    apply::Applied,
     cluster,
     context::{Context, Earlier, Source},
     controllers::Controllers,
+    doubts::PartialExport,
     findings::{self, error, has_error},
     gaps::Gaps,
+    library::{self, BY_SCHEMA, Library},
     order::{ADMISSION, Parameters, Stage, configures_admission},
+    owners, printed,
     services::Services,
+    unknown::Unknown,
     unserved::{self, Unserved},
     user,
 };
 use crate::{
-    document::Document,
+    document::{ApplyMode, Deliveries, Delivery, Document},
     outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Verdict},
 };
 
@@ -41,8 +45,21 @@ pub async fn run(
     options: &Options,
     progress: impl Fn(usize, usize),
 ) -> Result<Vec<Outcome>, Status> {
+    let (library, deliveries) = (Library::default(), Deliveries::new());
+    let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &|_, _, _| () };
+    run_within(surroundings, cluster, inputs, options, progress).await
+}
+
+/// Like [`run`], for one of several clusters.
+pub(crate) async fn run_within(
+    surroundings: Surroundings<'_>,
+    cluster: Cluster,
+    inputs: Inputs,
+    options: &Options,
+    progress: impl Fn(usize, usize),
+) -> Result<Vec<Outcome>, Status> {
     let Inputs { documents, with, snapshot, against } = inputs;
-    let mut session = Session::new(cluster, options, &documents, !snapshot.is_empty());
+    let mut session = Session::new(surroundings, cluster, options, &documents, !snapshot.is_empty());
     let of = |source| move |Document { value, origin, .. }| Context { value, origin: Some(origin), source };
     let snapshot = snapshot.into_iter().map(|value| Context { value, origin: None, source: Source::With });
     let mut context: Vec<Context> = snapshot
@@ -52,13 +69,25 @@ pub async fn run(
     context.sort_by_cached_key(|context| Stage::of(&context.value));
 
     let values: Vec<&Value> = documents.iter().map(|document| &document.value).collect();
+    library::retain_needed(&mut context, &values);
+    session.borrow_definitions(&context, &values).await?;
+    if !session.knows_cluster {
+        session.export = PartialExport::of(&context, &options.namespace);
+    }
     let all = || context.iter().map(|context| &context.value).chain(values.iter().copied());
     let stages = Parameters::of(all()).stages(&values, &options.namespace);
     let is_default_range =
         |object: &Value| kind_of(object).kind == "ServiceCIDR" && Meta::of(object).name() == "kubernetes";
     session.services.knows_range =
         options.knows_service_range || context.iter().any(|context| is_default_range(&context.value));
-    if all().any(configures_admission) {
+    let is_applied = |context: &Context| {
+        let mode = options
+            .apply_mode
+            .or_else(|| session.delivery(context.origin)?.mode)
+            .or_else(|| owners::mode_of(&context.value));
+        matches!(mode, Some(ApplyMode::ServerSide(_)))
+    };
+    if all().any(configures_admission) || context.iter().any(is_applied) {
         session.cluster.collector.keep_managed_fields();
     }
     session.services.hold(&session.cluster, all()).await;
@@ -87,6 +116,7 @@ pub async fn run(
 
 /// The state of a run. Objects are identified by their keys in the store.
 pub(super) struct Session<'a> {
+    pub(super) surroundings: Surroundings<'a>,
     pub(super) cluster: Cluster,
     pub(super) options: &'a Options,
     pub(super) user: Arc<User>,
@@ -110,6 +140,11 @@ pub(super) struct Session<'a> {
     pub(super) converted: HashSet<GroupKind>,
     /// The namespaces whose quotas have come with their usage.
     pub(super) with_usage: HashSet<Str>,
+    /// The kinds that JSON schemas define, each with the note on what its CRD lacks.
+    pub(super) from_schemas: HashMap<GroupKind, Option<Finding>>,
+    export: PartialExport,
+    /// The documents that have stand-ins.
+    unknown: HashMap<Origin, Unknown>,
     /// The number of generated names.
     pub(super) generated: usize,
     /// Whether a ClusterRole has been applied.
@@ -122,7 +157,13 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn new(cluster: Cluster, options: &'a Options, documents: &[Document], knows_cluster: bool) -> Self {
+    fn new(
+        surroundings: Surroundings<'a>,
+        cluster: Cluster,
+        options: &'a Options,
+        documents: &[Document],
+        knows_cluster: bool,
+    ) -> Self {
         let administrator = Arc::new(user("kubernetes-admin", &[User::MASTERS.to_owned()]));
         let mut described = HashSet::new();
         for Document { value, .. } in documents {
@@ -147,6 +188,10 @@ impl<'a> Session<'a> {
             changed: HashMap::new(),
             converted: HashSet::new(),
             with_usage: HashSet::new(),
+            surroundings,
+            from_schemas: HashMap::new(),
+            export: PartialExport::default(),
+            unknown: HashMap::new(),
             generated: 0,
             has_roles: false,
             has_failed: false,
@@ -155,7 +200,13 @@ impl<'a> Session<'a> {
         }
     }
 
+    pub(super) fn delivery(&self, origin: Option<Origin>) -> Option<&'a Delivery> {
+        self.surroundings.deliveries.get(&origin?)
+    }
+
     async fn judge(&mut self, stage: Stage, mut document: Document) -> Result<(), Status> {
+        let variables = self.delivery(Some(document.origin)).map(|delivery| &delivery.unknown);
+        self.unknown.extend(Unknown::take(&mut document.value, variables).map(|unknown| (document.origin, unknown)));
         let (kind, origin) = (kind_of(&document.value), document.origin);
         if self.has_failed && self.options.stops_at_error {
             self.skip(&document, Vec::new());
@@ -179,6 +230,7 @@ impl<'a> Session<'a> {
         let mut applied = self.apply(&entry, &mut document.value, (origin, stage)).await?;
         applied.findings.splice(0..0, std::mem::take(&mut document.findings));
         self.relax(&mut applied.findings);
+        self.excuse(origin, &mut applied.findings);
         // Neither of these keeps the object from governing others.
         let is_harmless = |finding: &Finding| matches!(finding.rule, Rule::Authorization | Rule::DuplicateObject);
         if applied.findings.iter().any(|finding| finding.severity == Severity::Error && !is_harmless(finding)) {
@@ -199,11 +251,21 @@ impl<'a> Session<'a> {
         let duplicate = self.duplicate(key, &document.value, document.origin);
         document.findings.extend(duplicate);
         self.relax(&mut document.findings);
-        let finding = match unserved::explain(&self.cluster, &self.gaps, kind).await? {
+        let why = match self.from_schemas.get(&kind.group_kind()) {
+            // The schema of one version does not tell which others there are.
+            Some(gap) => {
+                document.findings.extend(gap.clone());
+                Unserved::WithoutDefinition(Finding { severity: Severity::Error, ..unserved::without_definition(kind) })
+            }
+            None => unserved::explain(&self.cluster, &self.gaps, kind).await?,
+        };
+        let finding = match why {
             Unserved::WithoutDefinition(_) if self.options.ignores_missing_schemas => {
                 let note = unserved::without_definition(kind);
                 if !has_error(&document.findings) {
-                    self.skip(&document, vec![note]);
+                    let gaps =
+                        document.findings.iter().filter(|finding| matches!(finding.rule, Rule::Kind | Rule::Render));
+                    self.skip(&document, gaps.cloned().chain([note]).collect());
                     return Ok(());
                 }
                 note
@@ -225,18 +287,35 @@ impl<'a> Session<'a> {
     }
 
     async fn finish(&mut self, document: Document, applied: Applied) -> Result<(), Status> {
-        let Applied { mut findings, breaks, admitted, old, stored } = applied;
-        let stored = stored.filter(|_| self.options.keeps_objects && !has_error(&findings));
+        let Applied { mut findings, breaks, admitted, old, stored, is_repeat } = applied;
+        let stored = stored.filter(|_| {
+            self.options.keeps_objects && !has_error(&findings) && !self.unknown.contains_key(&document.origin)
+        });
         findings.extend(breaks);
         if let Some(entry) = self.cluster.entry(&kind_of(&document.value)) {
             let gaps = self.gaps.of(&entry.row, Meta::of(&document.value).namespace());
             findings.extend(gaps.into_iter().filter(|gap| gap.related != Some(document.origin)));
         }
         if let Some(admitted) = &admitted {
-            self.check_pods(admitted, old.as_ref(), &mut findings).await?;
+            self.check_pods(admitted, old.as_ref(), is_repeat, &mut findings).await?;
+        }
+        if is_repeat {
+            findings.retain(|found| {
+                !["already allocated", "exceeded quota"].iter().any(|words| found.message.contains(words))
+            });
+        }
+        self.export.doubt(&document.value, old.is_none(), &mut findings);
+        if let Some(gap) = self.from_schemas.get(&kind_of(&document.value).group_kind()) {
+            findings
+                .iter_mut()
+                .filter(|found| found.rule == Rule::UnknownField)
+                .for_each(|found| found.message.push_str(BY_SCHEMA));
+            findings.extend(gap.clone());
         }
         // A CRD with a conversion webhook was judged by a dry run, which has no response.
-        let stored = stored.and_then(|stored| json::decode(&stored).ok().or(admitted)).map(without_server_metadata);
+        let stored = stored
+            .and_then(|stored| json::decode(&stored).ok().or(admitted))
+            .map(|stored| printed::repeatable(stored, &document.value));
         self.conclude(document, findings, stored);
         Ok(())
     }
@@ -263,37 +342,42 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn skip(&mut self, document: &Document, findings: Vec<Finding>) {
+    fn excuse(&self, origin: Origin, findings: &mut Vec<Finding>) {
+        if let Some(unknown) = self.unknown.get(&origin) {
+            unknown.excuse(findings);
+        }
+    }
+
+    fn skip(&mut self, document: &Document, mut findings: Vec<Finding>) {
         let outcome = self.outcome(document.origin, &document.value, Vec::new());
+        (self.surroundings.revise)(document.origin, &outcome.identity, &mut findings);
         self.outcomes.push(Outcome { verdict: Verdict::Skipped, findings, ..outcome });
     }
 
     fn conclude(&mut self, mut document: Document, findings: Vec<Finding>, stored: Option<Value>) {
         document.findings.extend(findings);
+        self.excuse(document.origin, &mut document.findings);
         let outcome = self.outcome(document.origin, &document.value, document.findings);
         self.has_failed |= outcome.verdict == Verdict::Invalid;
         self.outcomes.push(Outcome { stored: stored.map(|stored| json::encode(&stored).into()), ..outcome });
     }
 
     pub(super) fn outcome(&self, origin: Origin, object: &Value, mut findings: Vec<Finding>) -> Outcome {
-        findings::deduplicate(&mut findings);
-        if self.options.treats_warnings_as_errors {
-            findings.iter_mut().for_each(|finding| finding.severity = Severity::Error);
-        }
-        let verdict = match findings.iter().map(|finding| finding.severity).min() {
-            Some(Severity::Error) => Verdict::Invalid,
-            Some(Severity::Unchecked) => Verdict::NotFullyChecked,
-            Some(Severity::Warning) | None => Verdict::Valid,
-        };
         let (meta, text) = (Meta::of(object), |field| object.str_at(&[field]).unwrap_or_default().to_owned());
         let name = if meta.name().is_empty() { meta.generate_name() } else { meta.name() }.to_owned();
         let identity =
             Identity { api_version: text("apiVersion"), kind: text("kind"), namespace: meta.namespace().into(), name };
-        Outcome { origin, identity, verdict, findings, stored: None }
+        findings::deduplicate(&mut findings);
+        (self.surroundings.revise)(origin, &identity, &mut findings);
+        if self.options.treats_warnings_as_errors {
+            findings.iter_mut().for_each(|finding| finding.severity = Severity::Error);
+        }
+        Outcome { origin, identity, verdict: Verdict::of(&findings), findings, stored: None }
     }
 }
 
-fn is_listed(list: &[String], kind: &GroupVersionKind) -> bool {
+/// Returns whether a list has a kind, as `Kind` or `apiVersion/Kind`.
+pub(crate) fn is_listed(list: &[String], kind: &GroupVersionKind) -> bool {
     list.iter().any(|listed| match listed.rsplit_once('/') {
         Some((version, name)) => kind.kind == name && kind.api_version() == version,
         None => kind.kind == *listed,

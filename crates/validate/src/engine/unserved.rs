@@ -61,7 +61,7 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
         let meant = nearest(&kind.kind, kinds.iter().map(Str::as_str));
         at("kind", &meant.map_or("there is no such kind".to_owned(), |meant| format!("did you mean {meant}?")))
     } else {
-        let why = "give its CustomResourceDefinition with --with, or use --ignore-missing-schemas";
+        let why = "give its CustomResourceDefinition with --with or a schema with --schema-location, or use --ignore-missing-schemas";
         return Ok(Unserved::WithoutDefinition(at("kind", why)));
     }))
 }
@@ -70,6 +70,13 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
 pub(super) fn without_definition(kind: &GroupVersionKind) -> Finding {
     let message = format!("no CustomResourceDefinition for kind {:?} in version {:?}", kind.kind, kind.api_version());
     Finding { severity: Severity::Unchecked, ..error(Rule::Kind, "kind", message) }
+}
+
+/// Returns whether a group is left to CRDs and aggregated servers.
+pub(super) fn is_custom(group: &str) -> bool {
+    group.contains('.')
+        && !["apiextensions.k8s.io", "apiregistration.k8s.io"].contains(&group)
+        && ROWS.iter().all(|row| row.group != group)
 }
 
 /// Returns whether no CRD can define a kind's group.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, ops::Range};
 
 use super::{
-    Entry, Reader,
+    Entry, Provenance, Reader,
     file::{Position, SourceFile},
     outline::{NodeId, Outline},
     secret::{self, Words},
@@ -21,9 +21,10 @@ const MAX_MESSAGE: usize = 4096;
 /// A finding as a report may show it.
 pub(crate) struct Located<'a> {
     pub(crate) finding: &'a Finding,
+    pub(crate) file: String,
     pub(crate) field: String,
     pub(crate) message: String,
-    /// `None` for a file that could not be read.
+    /// `None` for a file that could not be read, and where the line of a template is not known.
     pub(crate) position: Option<Position>,
     /// `None` also where the line may hold a Secret.
     pub(crate) excerpt: Option<Excerpt>,
@@ -63,10 +64,11 @@ impl<'a> Locator<'a> {
         let mut related: Vec<Origin> = findings.filter_map(|finding| finding.related).collect();
         related.sort_unstable();
         for origin in related {
-            let entry = &reader.entries[origin.0];
+            let source = reader.entries[origin.0].provenance.as_ref().and_then(|provenance| provenance.1.source);
+            let entry = &reader.entries[source.unwrap_or(origin).0];
             let parsed = Parsed::cached(&mut locator.current, reader, entry);
             let start = parsed.outline.item(&entry.item).map_or(entry.range.start, |root| parsed.span(root).start);
-            locator.starts.insert(origin, parsed.file.position(start));
+            locator.starts.insert(origin, parsed.file.position(if entry.provenance.is_some() { 0 } else { start }));
         }
         locator
     }
@@ -98,11 +100,17 @@ impl<'a> Locator<'a> {
             }
             // A policy may have any Secret as its parameter, and the old object.
             let is_partly_known = !parsed.outline.is_whole && outcome.identity.kind == "Secret";
-            if may_quote && (is_partly_known || message.contains("AdmissionPolicy") || message.contains("policy '")) {
+            if may_quote
+                && (is_partly_known
+                    || finding.rule == Rule::Render && message.starts_with("cannot")
+                    || message.contains("AdmissionPolicy")
+                    || message.contains("policy '"))
+            {
                 message = self.words.get_or_insert_with(|| Words::of_secrets(&self.reader.secrets)).mask(&message);
             }
             located.push(Located {
                 finding,
+                file: self.reader.name(outcome.origin).to_owned(),
                 field: clipped(field),
                 message: clipped(message),
                 position: span.as_ref().map(|span| parsed.file.position(span.start)),
@@ -110,9 +118,57 @@ impl<'a> Locator<'a> {
                 related: finding.related.and_then(|origin| Some((origin, *self.starts.get(&origin)?))),
             });
         }
+        if let Some(provenance) = &entry.provenance {
+            trace(self.reader, &provenance.1, (parsed, root), &mut located);
+        }
         located.sort_by_key(|located| located.position);
         located
     }
+}
+
+/// Moves the findings of a rendered document to the manifest or patch that has the same text in that field, or else to
+/// the nearest place in the manifest.
+fn trace(
+    reader: &Reader,
+    provenance: &Provenance,
+    (rendered, root): (&Parsed<'_>, Option<NodeId>),
+    findings: &mut [Located<'_>],
+) {
+    let Some((source, root)) = provenance.source.zip(root) else {
+        let template = crate::kustomization::read_text(&provenance.file).unwrap_or_default();
+        for located in findings {
+            located.position = located.excerpt.as_ref().and_then(|excerpt| only_line(&template, excerpt));
+        }
+        return;
+    };
+    let mut open: Vec<_> = findings.iter_mut().collect();
+    for origin in [&source].into_iter().chain(&provenance.patches) {
+        let (entry, mut slot) = (&reader.entries[origin.0], None);
+        let parsed = Parsed::cached(&mut slot, reader, entry);
+        let Some(start) = parsed.outline.item(&entry.item) else { continue };
+        open.retain_mut(|located| {
+            let node = parsed.outline.find(start, located.finding);
+            let is_same =
+                parsed.outline.text(node) == rendered.outline.text(rendered.outline.find(root, located.finding));
+            if is_same || *origin == source {
+                let span = parsed.span(node);
+                located.file.clone_from(&parsed.file.name);
+                (located.position, located.excerpt) = (Some(parsed.file.position(span.start)), parsed.excerpt(span));
+            }
+            !is_same
+        });
+    }
+}
+
+/// Returns the place of the one line of a template that is the rendered line, or else has its key.
+fn only_line(template: &str, Excerpt { before, marked, after }: &Excerpt) -> Option<Position> {
+    let rendered = format!("{before}{marked}{after}");
+    let starts = [rendered.trim(), rendered.trim().split_inclusive(':').next()?];
+    starts.into_iter().find_map(|start| {
+        let mut lines = (1..).zip(template.lines()).filter(|(_, text)| text.trim_start().starts_with(start));
+        let (line, text) = lines.next()?;
+        lines.next().is_none().then(|| Position { line, column: text.len() - text.trim_start().len() + 1 })
+    })
 }
 
 impl<'a> Parsed<'a> {

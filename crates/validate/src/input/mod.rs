@@ -8,6 +8,7 @@ mod file;
 mod locate;
 mod outline;
 mod parse;
+mod rendered;
 mod secret;
 mod skip;
 mod split;
@@ -22,6 +23,7 @@ use std::{
     io::{self, Read},
     ops::Range,
     path::PathBuf,
+    sync::Arc,
 };
 
 use apimachinery::Value;
@@ -30,6 +32,7 @@ use regex_automata::meta::Regex;
 pub(crate) use self::{
     file::Position,
     locate::{Located, Locator},
+    rendered::Provenance,
     skip::SkipReason,
 };
 use self::{
@@ -60,6 +63,9 @@ pub struct Reader {
     secrets: Vec<Value>,
     bytes: usize,
     has_read_stdin: bool,
+    /// Directories, and what reports write in their place.
+    aliases: Vec<(PathBuf, String)>,
+    notes: Vec<String>,
 }
 
 /// The documents of some paths, in their order.
@@ -96,6 +102,7 @@ pub enum InputError {
 }
 
 /// Where a document is written.
+#[derive(Clone)]
 struct Entry {
     file: usize,
     /// The YAML or JSON document in the file's text.
@@ -103,6 +110,10 @@ struct Entry {
     /// The path of the item in a `List`, such as `items[2]`, or nothing.
     item: String,
     is_parsed: bool,
+    names_namespace: bool,
+    unit: Option<Arc<str>>,
+    /// What it was rendered from, with the name of that file.
+    provenance: Option<Arc<(String, Provenance)>>,
 }
 
 impl Reader {
@@ -126,9 +137,34 @@ impl Reader {
     /// # Errors
     /// A path does not exist, or the input is over a limit.
     pub fn read(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+        self.read_candidates(walk::candidates(paths, &self.ignored)?)
+    }
+
+    /// Like [`read`](Self::read), without the patches of kustomizations and what git ignores.
+    pub(crate) fn read_manifests(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+        let mut candidates = walk::candidates(paths, &self.ignored)?;
+        walk::skip_untracked(paths, &mut candidates);
+        walk::skip_patches(&mut candidates);
+        self.read_candidates(candidates)
+    }
+
+    /// Reads as kubeconform does, to which a missing path is one more invalid document.
+    pub(crate) fn read_existing(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+        let (found, missing): (Vec<_>, Vec<_>) =
+            paths.iter().cloned().partition(|path| path.as_os_str() == "-" || path.try_exists().unwrap_or(true));
+        let mut candidates = walk::candidates(&found, &self.ignored)?;
+        walk::skip_patches(&mut candidates);
+        candidates.extend(missing.into_iter().map(|path| Candidate {
+            kind: Kind::Unreadable(format!("lstat {}: no such file or directory", path.display())),
+            path,
+        }));
+        self.read_candidates(candidates)
+    }
+
+    fn read_candidates(&mut self, candidates: Vec<Candidate>) -> Result<Input, InputError> {
         let mut input = Input::default();
-        for candidate in walk::candidates(paths, &self.ignored)? {
-            let name = candidate.name();
+        for candidate in candidates {
+            let name = self.shown(candidate.name().as_ref());
             let read = match candidate.kind {
                 Kind::Skipped(reason) => {
                     self.skipped.push((name, reason));
@@ -162,7 +198,7 @@ impl Reader {
     /// Also if there is no document.
     pub fn read_some(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
         let before = self.skipped.len();
-        let input = self.read(paths)?;
+        let input = self.read_manifests(paths)?;
         if !input.documents.is_empty() || !input.refused.is_empty() {
             return Ok(input);
         }
@@ -176,7 +212,7 @@ impl Reader {
             text += &format!(" (files skipped: {})", skipped.len());
         }
         if skipped.iter().any(|(_, reason)| *reason == SkipReason::HelmTemplate) {
-            text += "; for a chart, pipe the output of `helm template` to this command";
+            text += "; for a chart, use --render, or pipe the output of `helm template` to this command";
         }
         Err(InputError::Empty(text))
     }
@@ -194,7 +230,8 @@ impl Reader {
 
     /// Returns what reports call a document's file.
     pub(crate) fn name(&self, origin: Origin) -> &str {
-        &self.files[self.entries[origin.0].file].name
+        let entry = &self.entries[origin.0];
+        entry.provenance.as_ref().map_or(&self.files[entry.file].name, |provenance| &provenance.0)
     }
 
     /// Returns the Helm template that a document comes from.
@@ -205,6 +242,35 @@ impl Reader {
 
     pub(crate) fn skipped(&self) -> &[(String, SkipReason)] {
         &self.skipped
+    }
+
+    /// Forgets the skipped files after the first `count`.
+    pub(crate) fn forget_skipped(&mut self, count: usize) {
+        self.skipped.truncate(count);
+    }
+
+    /// Adds a remark about the whole run to the report.
+    pub fn note(&mut self, text: String) {
+        self.notes.push(text);
+    }
+
+    /// Returns those remarks.
+    pub fn notes(&self) -> &[String] {
+        &self.notes
+    }
+
+    /// Returns the number of files that have been read, or `None` if that was only standard input.
+    pub(crate) fn files_read(&self) -> Option<usize> {
+        (!self.has_read_stdin || self.files.len() > 1).then_some(self.files.len())
+    }
+
+    pub(crate) fn names_namespace(&self, origin: Origin) -> bool {
+        self.entries[origin.0].names_namespace
+    }
+
+    /// Returns whether a document may have `${`. The text of a list is not searched again for each item.
+    pub(crate) fn has_variables(&self, origin: Origin) -> bool {
+        !self.entries[origin.0].item.is_empty() || self.text(origin).contains("${")
     }
 
     /// Reads at most one byte more than the limit leaves room for.
@@ -219,7 +285,7 @@ impl Reader {
         if total > MAX_BYTES {
             return Err(InputError::TooLarge(candidate.name()));
         }
-        let mut file = SourceFile::new(candidate.name(), &bytes);
+        let mut file = SourceFile::new(self.shown(candidate.name().as_ref()), &bytes);
         drop(bytes);
         file.is_stdin = candidate.kind == Kind::Stdin;
         let is_found = candidate.kind == Kind::Found;
@@ -252,7 +318,17 @@ impl Reader {
     fn keep(&mut self, file: SourceFile, objects: Vec<Object>, input: &mut Input) {
         for Object { range, item, value, findings, is_refused } in objects {
             let origin = Origin(self.entries.len());
-            self.entries.push(Entry { file: self.files.len(), range, item, is_parsed: value.is_some() });
+            let names_namespace =
+                value.as_ref().is_some_and(|value| value.str_at(&["metadata", "namespace"]).is_some());
+            self.entries.push(Entry {
+                file: self.files.len(),
+                range,
+                item,
+                is_parsed: value.is_some(),
+                names_namespace,
+                unit: None,
+                provenance: None,
+            });
             let value = value.unwrap_or_default();
             if value.str_at(&["kind"]) == Some("Secret") {
                 self.hide(&value);
@@ -269,7 +345,7 @@ impl Reader {
 
     /// Returns the number of files that documents come from.
     pub(crate) fn count_files(&self, origins: impl Iterator<Item = Origin>) -> usize {
-        origins.map(|origin| self.entries[origin.0].file).collect::<HashSet<_>>().len()
+        origins.map(|origin| self.name(origin)).collect::<HashSet<_>>().len()
     }
 }
 

@@ -23,8 +23,17 @@ const TOOL_FILES: &[&str] = &[
 ];
 
 /// The API groups of configuration files, which no server serves. Subgroups such as `kustomize.config.k8s.io` count.
-const TOOL_GROUPS: &[&str] =
-    &["audit.k8s.io", "config.k8s.io", "k3d.io", "kind.x-k8s.io", "kubeadm.k8s.io", "skaffold"];
+const TOOL_GROUPS: &[&str] = &[
+    "audit.k8s.io",
+    "config.k8s.io",
+    "cli.kyverno.io",
+    "eksctl.io",
+    "k3d.io",
+    "kpt.dev",
+    "kind.x-k8s.io",
+    "kubeadm.k8s.io",
+    "skaffold",
+];
 
 /// Why a file was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +41,9 @@ pub(crate) enum SkipReason {
     NotManifest,
     HelmTemplate,
     Ignored,
+    Untracked,
+    Patch,
+    Unused,
 }
 
 impl SkipReason {
@@ -39,6 +51,9 @@ impl SkipReason {
         match self {
             SkipReason::NotManifest => "not a manifest",
             SkipReason::HelmTemplate => "a Helm template, not checked: validate the output of helm template",
+            SkipReason::Untracked => "ignored by git",
+            SkipReason::Patch => "a patch or other input of a kustomization: use --render",
+            SkipReason::Unused => "not checked: no unit uses it",
             SkipReason::Ignored => "matches --ignore-filename-pattern",
         }
     }
@@ -75,7 +90,11 @@ fn configures_tool(value: &Value) -> bool {
     let group = version.split('/').next().unwrap_or_default();
     let is_within = |known: &&str| group.strip_suffix(known).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
     let is_kubeconfig = version == "v1" && value.str_at(&["kind"]) == Some("Config");
+    // Talos has such files, and SOPS may encrypt a whole one.
+    let is_foreign = version == "v1alpha1" && value.get("metadata").is_none() || version.starts_with("ENC[");
     is_kubeconfig
+        || is_foreign
+        || version == "builtin"
         || TOOL_GROUPS.iter().any(is_within)
         || value.str_at(&["metadata", "annotations", "config.kubernetes.io/local-config"]) == Some("true")
 }

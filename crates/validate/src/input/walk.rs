@@ -10,6 +10,10 @@ use std::{
 use regex_automata::meta::Regex;
 
 use super::{InputError, skip::SkipReason};
+use crate::{
+    git,
+    kustomization::{self, Role},
+};
 
 /// A file, and what to do with it.
 pub(super) struct Candidate {
@@ -55,6 +59,40 @@ pub(super) fn candidates(paths: &[PathBuf], ignored: &[Regex]) -> Result<Vec<Can
         }
     }
     Ok(walk.found)
+}
+
+/// Skips what git ignores in the directories among `paths`, unless that is all of one: it is then a build's output.
+pub(super) fn skip_untracked(paths: &[PathBuf], candidates: &mut [Candidate]) {
+    for directory in paths.iter().filter(|path| path.is_dir()) {
+        let (ignored, start) =
+            (git::ignored(directory), if directory == Path::new(".") { Path::new("") } else { directory });
+        let found = candidates
+            .iter_mut()
+            .filter(|found| matches!(found.kind, Kind::Found | Kind::Unreadable(_)) && found.path.starts_with(start));
+        let is_ignored = |path: &Path| path.ancestors().any(|part| ignored.contains(part));
+        let (skipped, kept): (Vec<_>, Vec<_>) =
+            found.partition(|found| found.path.strip_prefix(start).is_ok_and(is_ignored));
+        skipped
+            .into_iter()
+            .filter(|_| !kept.is_empty())
+            .for_each(|found| found.kind = Kind::Skipped(SkipReason::Untracked));
+    }
+}
+
+/// Skips the files that kustomizations use, but never as resources.
+pub(super) fn skip_patches(candidates: &mut [Candidate]) {
+    let files = candidates.iter().filter(|found| kustomization::is_named(&found.path) && found.path.is_file());
+    let (resources, others): (Vec<_>, Vec<_>) =
+        files.flat_map(|file| kustomization::local_paths(&file.path)).partition(|(role, _)| *role == Role::Resource);
+    let mut inputs: HashSet<_> = others.into_iter().map(|(_, path)| path).collect();
+    for (_, path) in &resources {
+        inputs.remove(path);
+    }
+    for found in candidates.iter_mut().filter(|found| found.kind == Kind::Found && !inputs.is_empty()) {
+        if found.path.canonicalize().is_ok_and(|path| inputs.contains(&path)) {
+            found.kind = Kind::Skipped(SkipReason::Patch);
+        }
+    }
 }
 
 /// The device and inode.

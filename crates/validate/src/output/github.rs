@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::{Report, relative, text, visible};
+use super::{Report, place, relative, text, visible};
 use crate::outcome::{Severity, Verdict};
 
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
@@ -14,12 +14,14 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
                 Severity::Unchecked => "notice",
             };
             let mut properties = String::new();
-            if let Some(path) = report.reader.path(outcome.origin) {
-                properties = format!("file={},", property(relative(path)));
+            if let Some(template) = report.reader.piped_template(outcome.origin) {
+                properties = format!("file={},", property(&template));
+            } else if report.reader.path(outcome.origin).is_some() {
+                properties = format!("file={},", property(relative(&located.file)));
                 properties.extend(located.position.map(|at| format!("line={},col={},", at.line, at.column)));
             }
             // The log shows only the message, so that has the place too.
-            let place = report.place(outcome.origin, located.position);
+            let place = place(&located.file, located.position);
             let message = data(&format!("{place}: {}", report.sentence(outcome, located)));
             writeln!(out, "::{command} {properties}title={}::{message}", located.finding.rule.name())?;
         }

@@ -16,13 +16,17 @@ struct Whole<'a> {
     findings: Vec<Finding<'a>>,
     documents: Vec<Document<'a>>,
     skipped_files: Vec<SkippedFile<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    notes: &'a [String],
     summary: Summary,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Object<'a> {
-    file: &'a str,
+    file: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unit: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     template: Option<&'a str>,
     api_version: &'a str,
@@ -90,7 +94,7 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
     let (errors, warnings) = (report.count(Severity::Error), report.count(Severity::Warning));
     let summary = Summary { valid, invalid, not_fully_checked, skipped, skipped_files: files.len(), errors, warnings };
     let skipped_files = files.iter().map(|(file, reason)| SkippedFile { file, reason: reason.text() }).collect();
-    write_pretty(&Whole { findings, documents, skipped_files, summary }, out)
+    write_pretty(&Whole { findings, documents, skipped_files, notes: report.reader.notes(), summary }, out)
 }
 
 fn object<'a>(report: &Report<'a>, outcome: &'a Outcome) -> Object<'a> {
@@ -98,7 +102,8 @@ fn object<'a>(report: &Report<'a>, outcome: &'a Outcome) -> Object<'a> {
     let short = |text: &'a str| &text[..text.floor_char_boundary(512)];
     let identity = &outcome.identity;
     Object {
-        file: report.reader.name(outcome.origin),
+        file: report.reader.name(outcome.origin).to_owned(),
+        unit: report.reader.unit(outcome.origin).map(|unit| &**unit),
         template: report.reader.template(outcome.origin),
         api_version: short(&identity.api_version),
         kind: short(&identity.kind),
@@ -108,11 +113,11 @@ fn object<'a>(report: &Report<'a>, outcome: &'a Outcome) -> Object<'a> {
 }
 
 fn finding<'a>(report: &Report<'a>, outcome: &'a Outcome, located: Located<'a>) -> Finding<'a> {
-    let Located { finding, field, message, position, excerpt, related } = located;
+    let Located { finding, file, field, message, position, excerpt, related } = located;
     Finding {
         severity: severity_name(finding.severity),
         rule: finding.rule.name(),
-        object: object(report, outcome),
+        object: Object { file, ..object(report, outcome) },
         line: position.map(|at| at.line),
         column: position.map(|at| at.column),
         field,

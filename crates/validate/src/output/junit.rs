@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use annotate_snippets::Renderer;
 
-use super::{Report, headline, object_name, text, verdict_name, visible};
+use super::{Report, headline, object_name, place, text, verdict_name, visible};
 use crate::{
     input::Located,
     outcome::{Outcome, Totals, Verdict},
@@ -13,9 +13,8 @@ use crate::{
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     let files: Vec<_> = report.listed_files().collect();
     let totals = Totals::of(report.outcomes);
-    let skipped = totals.skipped + totals.not_fully_checked + files.len();
     writeln!(out, r#"<?xml version="1.0" encoding="UTF-8"?>"#)?;
-    let all = counts(report.outcomes.len() + files.len(), totals.invalid, skipped);
+    let all = format!(r#"tests="{}" failures="{}" errors="0""#, report.outcomes.len() + files.len(), totals.invalid);
     writeln!(out, r#"<testsuites name="kube-apiserver validate" {all}>"#)?;
     let documents: Vec<_> = report.documents().collect();
     for suite in documents.chunk_by(|a, b| report.reader.name(a.0.origin) == report.reader.name(b.0.origin)) {
@@ -34,6 +33,10 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
         writeln!(out, r#"    <testcase name="{file}" classname="{file}"><skipped message="{reason}"/></testcase>"#)?;
         writeln!(out, "  </testsuite>")?;
     }
+    for note in report.reader.notes() {
+        let (counts, note) = (counts(0, 0, 0), escaped(note));
+        writeln!(out, r#"  <testsuite name="note" {counts}><system-out>{note}</system-out></testsuite>"#)?;
+    }
     writeln!(out, "</testsuites>")
 }
 
@@ -45,9 +48,10 @@ fn write_case(report: &Report<'_>, outcome: &Outcome, findings: &[Located<'_>], 
     let file = escaped(report.reader.name(outcome.origin));
     let mut name = escaped(&object_name(&outcome.identity));
     if name.is_empty() {
-        name = escaped(&report.place(outcome.origin, findings.first().and_then(|located| located.position)));
+        name =
+            escaped(&place(report.reader.name(outcome.origin), findings.first().and_then(|located| located.position)));
     }
-    write!(out, r#"    <testcase name="{name}" classname="{file}" file="{file}""#)?;
+    write!(out, r#"    <testcase name="{name}" classname="{file}""#)?;
     if findings.is_empty() && outcome.verdict == Verdict::Valid {
         return writeln!(out, "/>");
     }
@@ -69,7 +73,7 @@ fn write_case(report: &Report<'_>, outcome: &Outcome, findings: &[Located<'_>], 
 }
 
 /// Escapes a line for an attribute or for character data. XML has no way to write most control characters.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let replacements = [
         ('&', "&amp;"),
         ('<', "&lt;"),

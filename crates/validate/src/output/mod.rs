@@ -6,6 +6,7 @@
 mod github;
 mod json;
 mod junit;
+mod kubeconform;
 mod progress;
 mod sarif;
 #[cfg(test)]
@@ -21,10 +22,10 @@ use std::{
 
 use apimachinery::codec::yaml;
 
-pub use self::progress::Progress;
+pub use self::{kubeconform::KubeconformReport, progress::Progress};
 use crate::{
     input::{Located, Locator, Position, Reader, SkipReason},
-    outcome::{Identity, Origin, Outcome, Severity, Totals, Verdict},
+    outcome::{Identity, Outcome, Severity, Totals, Verdict},
 };
 
 /// The form of a report.
@@ -101,7 +102,10 @@ impl<'a> Report<'a> {
 
     /// Returns the skipped files that are worth a line. A template is, because it is a manifest that was not checked.
     fn listed_files(&self) -> impl Iterator<Item = &(String, SkipReason)> {
-        self.reader.skipped().iter().filter(|(_, reason)| self.verbose || *reason == SkipReason::HelmTemplate)
+        self.reader
+            .skipped()
+            .iter()
+            .filter(|(_, reason)| self.verbose || matches!(reason, SkipReason::HelmTemplate | SkipReason::Unused))
     }
 
     fn count(&self, severity: Severity) -> usize {
@@ -124,21 +128,19 @@ impl<'a> Report<'a> {
         line
     }
 
-    /// Returns `file:line:column`.
-    fn place(&self, origin: Origin, position: Option<Position>) -> String {
-        let name = self.reader.name(origin);
-        position.map_or_else(|| name.to_owned(), |at| format!("{name}:{}:{}", at.line, at.column))
-    }
-
     /// Returns what a finding's place and message leave out: the object, its template, and the related document.
     fn notes(&self, outcome: &Outcome, located: &Located<'_>) -> Vec<String> {
         let object = Some(object_name(&outcome.identity)).filter(|name| !name.is_empty());
         let notes = [
             object.map(|name| format!("in {name}")),
-            self.reader.template(outcome.origin).map(|template| format!("from the template {template}")),
+            self.reader.unit(outcome.origin).map(|unit| format!("in the unit {unit}")),
+            self.reader
+                .template(outcome.origin)
+                .filter(|template| !self.reader.is_rendered(outcome.origin) || !located.file.ends_with(template))
+                .map(|template| format!("from the template {template}")),
             located.related.map(|(origin, position)| {
                 let template = self.reader.template(origin).map(|template| format!(" ({template})"));
-                format!("see also {}{}", self.place(origin, Some(position)), template.unwrap_or_default())
+                format!("see also {}{}", place(self.reader.name(origin), Some(position)), template.unwrap_or_default())
             }),
         ];
         notes.into_iter().flatten().collect()
@@ -187,6 +189,11 @@ fn sorted(outcomes: &[Outcome]) -> Vec<&Outcome> {
     let mut sorted: Vec<&Outcome> = outcomes.iter().collect();
     sorted.sort_by_key(|outcome| outcome.origin);
     sorted
+}
+
+/// Returns `file:line:column`.
+fn place(file: &str, position: Option<Position>) -> String {
+    position.map_or_else(|| file.to_owned(), |at| format!("{file}:{}:{}", at.line, at.column))
 }
 
 fn counted(count: usize, noun: &str) -> String {

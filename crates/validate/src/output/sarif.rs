@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Report, json::write_pretty, relative, text, visible};
 use crate::{
     input::{Located, Position},
-    outcome::{Origin, Outcome, Severity, Verdict},
+    outcome::{Outcome, Severity, Verdict},
 };
 
 const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
@@ -57,6 +57,7 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
     let skipped = report.outcomes.iter().filter(|found| found.findings.is_empty() && found.verdict != Verdict::Valid);
     let notes = (skipped.map(|outcome| text::verdict_line(report, outcome)))
         .chain(report.listed_files().map(|(file, reason)| format!("skipped: {file}: {}", reason.text())))
+        .chain(report.reader.notes().iter().cloned())
         .chain([report.summary()]);
     let notes: Vec<Value> = notes.map(|note| json!({"level": "note", "message": message(&note)})).collect();
     let run = Run {
@@ -69,6 +70,7 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
 }
 
 fn result(report: &Report<'_>, outcome: &Outcome, located: &Located<'_>) -> Value {
+    let template = report.reader.piped_template(outcome.origin).map(|template| location(&template, None));
     let mut result = json!({
         "ruleId": located.finding.rule.name(),
         "level": match located.finding.severity {
@@ -77,21 +79,21 @@ fn result(report: &Report<'_>, outcome: &Outcome, located: &Located<'_>) -> Valu
             Severity::Unchecked => "note",
         },
         "message": message(&report.sentence(outcome, located)),
-        "locations": [location(report, outcome.origin, located.position)],
+        "locations": [template.unwrap_or_else(|| location(&located.file, located.position))],
     });
     if let Some((origin, position)) = located.related {
-        result["relatedLocations"] = json!([location(report, origin, Some(position))]);
+        result["relatedLocations"] = json!([location(report.reader.name(origin), Some(position))]);
     }
     result
 }
 
-/// In a message, `[text](target)` would be a link.
+/// In a message, `[text](target)` would be a link, and `{0}` a placeholder.
 fn message(text: &str) -> Value {
-    json!({"text": visible(text).replace("](", "\\](")})
+    json!({"text": visible(text).replace("](", "\\](").replace('{', "{{").replace('}', "}}")})
 }
 
-fn location(report: &Report<'_>, origin: Origin, position: Option<Position>) -> Value {
-    let path = relative(report.reader.name(origin));
+fn location(file: &str, position: Option<Position>) -> Value {
+    let path = relative(file);
     let scheme = if path.starts_with('/') { "file://" } else { "" };
     let uri = format!("{scheme}{}", utf8_percent_encode(path, ESCAPED_IN_PATH));
     let mut physical = json!({"artifactLocation": {"uri": uri}});

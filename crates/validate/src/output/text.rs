@@ -1,6 +1,9 @@
 //! The report for people, in a compiler's form.
 
-use std::io::{self, Write};
+use std::{
+    collections::HashSet,
+    io::{self, Write},
+};
 
 use annotate_snippets::{AnnotationKind, Group, Level, Origin, Renderer, Snippet};
 
@@ -15,13 +18,27 @@ const WIDTH: usize = 2000;
 
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     let renderer = if report.colored { Renderer::styled() } else { Renderer::plain() }.term_width(WIDTH);
+    let (mut shown, mut repeats) = (HashSet::new(), 0);
     for (outcome, findings) in report.documents() {
         for located in &findings {
+            // Units share their bases, and one unknown variable or missing schema concerns many documents.
+            let place =
+                (located.finding.severity != Severity::Unchecked).then(|| (located.file.clone(), located.position));
+            if !report.verbose
+                && report.reader.unit(outcome.origin).is_some()
+                && !shown.insert((place, headline(located)))
+            {
+                repeats += 1;
+                continue;
+            }
             writeln!(out, "{}\n", render(report, &renderer, outcome, located))?;
         }
         if report.verbose || findings.is_empty() && outcome.verdict != Verdict::Valid {
             writeln!(out, "{}", verdict_line(report, outcome))?;
         }
+    }
+    if repeats > 0 {
+        writeln!(out, "note: repeated findings that only --verbose shows: {repeats}")?;
     }
     write_end(report, out)
 }
@@ -35,6 +52,9 @@ pub(super) fn verdict_line(report: &Report<'_>, outcome: &Outcome) -> String {
 pub(super) fn write_end(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     for (file, reason) in report.listed_files() {
         writeln!(out, "skipped: {}: {}", visible(file), reason.text())?;
+    }
+    for note in report.reader.notes() {
+        writeln!(out, "note: {}", visible(note))?;
     }
     writeln!(out, "{}", report.summary())
 }
@@ -51,7 +71,7 @@ pub(super) fn render(report: &Report<'_>, renderer: &Renderer, outcome: &Outcome
     let title = level.clone().primary_title(lines.next().unwrap_or_default()).id(located.finding.rule.name());
     let mut notes: Vec<_> = lines.map(|line| Level::NOTE.no_name().message(line)).collect();
     notes.extend(report.notes(outcome, located).iter().map(|note| Level::NOTE.message(visible(note))));
-    let mut origin = Origin::path(visible(report.reader.name(outcome.origin)));
+    let mut origin = Origin::path(visible(&located.file));
     let Some(position) = located.position else {
         return renderer.render(&[title.element(origin).elements(notes)]);
     };

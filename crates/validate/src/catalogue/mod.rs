@@ -1,0 +1,156 @@
+//! Finds the JSON schemas of custom resources, at locations that are written as kubeconform's.
+
+mod convert;
+mod download;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use apimachinery::{Value, codec::yaml, config::redact_urls, meta::GroupVersionKind};
+use futures_util::{StreamExt as _, stream};
+
+pub(crate) use self::convert::{OPTIONAL_KEYWORDS, definition};
+use self::download::Downloader;
+use crate::{error::CheckError, kustomization::read_text, threads};
+
+/// The layouts below a location that names no file: kubeconform's, and that of the public catalogue of CRDs.
+const LAYOUTS: [&str; 2] = [
+    "{{.NormalizedKubernetesVersion}}-standalone{{.StrictSuffix}}/{{.ResourceKind}}{{.KindSuffix}}.json",
+    "{{.Group}}/{{.ResourceKind}}_{{.ResourceAPIVersion}}.json",
+];
+
+const CONCURRENT_DOWNLOADS: usize = 4;
+
+pub(crate) type Schemas = BTreeMap<GroupVersionKind, Value>;
+
+/// Where schemas are looked for.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Catalogue {
+    /// Templates of paths and URLs, in order. `default` stands for the built-in kinds, which need no schema.
+    pub locations: Vec<String>,
+    /// The directory that keeps downloads.
+    pub cache: Option<PathBuf>,
+    /// The Kubernetes version as the user wrote it, or nothing.
+    pub version: String,
+    /// Whether `StrictSuffix` is `-strict`.
+    pub is_strict: bool,
+    /// Whether any server's certificate is accepted.
+    pub is_insecure: bool,
+    /// The time for one request.
+    pub timeout: Duration,
+}
+
+impl Catalogue {
+    /// Checks the locations.
+    ///
+    /// # Errors
+    /// A template is invalid, or a location without variables does not exist.
+    pub fn verify(&self) -> Result<(), CheckError> {
+        for location in self.locations.iter().filter(|location| *location != "default") {
+            let place = self.expand(location, &GroupVersionKind::default())?;
+            if place == *location && !is_url(location) && !Path::new(location).exists() {
+                return Err(CheckError(format!("{location:?} does not exist")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the schemas that there are for these kinds.
+    pub(crate) fn load(&self, mut kinds: BTreeSet<GroupVersionKind>) -> Result<Schemas, CheckError> {
+        // A document must not lead to other files or hosts.
+        let is_word =
+            |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        kinds.retain(|kind| kind.group.split('.').all(is_word) && is_word(&kind.version) && is_word(&kind.kind));
+        if kinds.is_empty() || self.locations.is_empty() {
+            return Ok(Schemas::new());
+        }
+        threads::block_on(async {
+            let (downloader, mut schemas) = (Downloader::new(self), Schemas::new());
+            let searches = stream::iter(&kinds).map(|kind| self.find(&downloader, kind));
+            let mut found = searches.buffered(CONCURRENT_DOWNLOADS).zip(stream::iter(&kinds));
+            while let Some((schema, kind)) = found.next().await {
+                schemas.extend(schema?.map(|schema| (kind.clone(), schema)));
+            }
+            Ok(schemas)
+        })
+    }
+
+    async fn find(&self, downloader: &Downloader<'_>, kind: &GroupVersionKind) -> Result<Option<Value>, CheckError> {
+        let templates = |location: &String| match location.ends_with("json") || location.contains(".ResourceKind") {
+            true => vec![location.clone()],
+            false => LAYOUTS.map(|layout| format!("{}/{layout}", location.trim_end_matches('/'))).to_vec(),
+        };
+        for template in self.locations.iter().filter(|location| *location != "default").flat_map(templates) {
+            let place = self.expand(&template, kind)?;
+            let found = match is_url(&place) {
+                true => downloader.get(&place).await,
+                false => read(Path::new(place.trim_start_matches("file://"))),
+            };
+            let found =
+                found.map_err(|why| CheckError(redact_urls(&format!("cannot use the schema {place} ({why})"))))?;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    fn expand(&self, template: &str, kind: &GroupVersionKind) -> Result<String, CheckError> {
+        let mut parts = template.split("{{");
+        let mut place = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (name, rest) = part.split_once("}}").ok_or_else(|| CheckError::new("a {{ is not closed"))?;
+            place += &match name.trim_matches([' ', '-']) {
+                ".Group" => kind.group.to_string(),
+                ".ResourceKind" => kind.kind.to_lowercase(),
+                ".ResourceAPIVersion" => kind.version.to_string(),
+                ".KindSuffix" => format!("-{}-{}", kind.group.split('.').next().unwrap_or_default(), kind.version),
+                ".StrictSuffix" => if self.is_strict { "-strict" } else { "" }.to_owned(),
+                ".NormalizedKubernetesVersion" if matches!(&*self.version, "" | "master") => "master".to_owned(),
+                ".NormalizedKubernetesVersion" => format!("v{}", self.version.trim_start_matches('v')),
+                other => {
+                    let known = ".Group, .ResourceKind, .ResourceAPIVersion, .KindSuffix, .StrictSuffix";
+                    return Err(CheckError(format!("{other:?} is not {known} or .NormalizedKubernetesVersion")));
+                }
+            };
+            place += rest;
+        }
+        Ok(place)
+    }
+}
+
+fn is_url(place: &str) -> bool {
+    place.starts_with("http://") || place.starts_with("https://")
+}
+
+fn read(path: &Path) -> Result<Option<Value>, String> {
+    path.try_exists().map_err(|error| error.to_string())?.then(|| parse(read_text(path)?.as_bytes())).transpose()
+}
+
+fn parse(text: &[u8]) -> Result<Value, String> {
+    let schema = match text.trim_ascii_start().first() {
+        Some(b'{' | b'/' | b'<') => {
+            apimachinery::json::decode(text).map_err(|error| format!("invalid JSON: {error}"))?
+        }
+        _ => yaml::decode_fully(text).map_err(|error| error.to_string())?.value,
+    };
+    let has_keyword = [
+        "type",
+        "properties",
+        "$ref",
+        "$schema",
+        "allOf",
+        "anyOf",
+        "oneOf",
+        "required",
+        "description",
+        "x-kubernetes-preserve-unknown-fields",
+    ]
+    .iter()
+    .any(|key| schema.get(key).is_some());
+    if has_keyword || schema == Value::object() { Ok(schema) } else { Err("it is not a JSON schema".to_owned()) }
+}

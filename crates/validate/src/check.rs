@@ -1,0 +1,328 @@
+//! A whole run: reads or renders the input, finds the definitions that it needs, and judges each cluster by itself.
+
+use std::{
+    collections::{HashMap, HashSet},
+    path::{Path, PathBuf},
+    pin::Pin,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+};
+
+use apimachinery::{
+    Value,
+    meta::{Meta, kind_of},
+};
+
+use crate::{
+    catalogue::Catalogue,
+    document::{Deliveries, Delivery, Document},
+    engine::{self, Cluster, Inputs, Library, Options, Surroundings},
+    error::CheckError,
+    git,
+    input::{InputError, Reader},
+    outcome::{Finding, Identity, Origin, Outcome, Severity, Verdict},
+    output::Progress,
+    render::{self, Bundle, Request},
+    revise::Reviser,
+    settings::{ListedUnit, Settings},
+    threads,
+    variables::{self, Variables},
+};
+
+/// What a run reads.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Plan {
+    /// What is judged.
+    pub paths: Vec<PathBuf>,
+    /// Whether those are trees whose units are rendered.
+    pub renders: bool,
+    /// What every cluster has.
+    pub with: Vec<PathBuf>,
+    /// The objects of snapshots.
+    pub snapshot: Vec<Value>,
+    /// What was applied before: paths, or else git revisions.
+    pub against: Vec<String>,
+    /// The values of Flux's variables, which take precedence over those of the tree.
+    pub variables: Vec<(String, String)>,
+    /// The Kubernetes version that charts are rendered for.
+    pub version: String,
+    /// Where the schemas of custom resources are.
+    pub catalogue: Catalogue,
+    /// The units and exceptions.
+    pub settings: Settings,
+    /// The minor version that was asked for, if the run stands in for kubeconform. The input may then be empty, and
+    /// describe an object twice.
+    pub kubeconform: Option<u32>,
+}
+
+/// A control plane that is being started.
+pub type Starting<'a> = Pin<Box<dyn Future<Output = Result<Cluster, CheckError>> + 'a>>;
+
+impl From<InputError> for CheckError {
+    fn from(error: InputError) -> Self {
+        CheckError::new(error)
+    }
+}
+
+/// Returns the outcome of each document. `start` is called for each cluster, in a runtime of its own.
+///
+/// # Errors
+/// The input, a revision or a schema cannot be read, or a control plane has failed.
+pub fn check<'a>(
+    plan: &Plan,
+    options: &Options,
+    reader: &mut Reader,
+    start: &(dyn Fn() -> Starting<'a> + Sync),
+) -> Result<Vec<Outcome>, CheckError> {
+    let variables = plan.variables.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
+    let mut gathering =
+        Gathering { plan, options, reader, variables, deliveries: Deliveries::new(), problems: Vec::new() };
+    let bundles = gathering.current()?;
+    let with = gathering.reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")))?;
+    let earlier = gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")))?;
+    let Gathering { deliveries, problems, .. } = gathering;
+    let library = library(plan, options, reader, &bundles, &with.documents)?;
+
+    let (exceptions, knows_cluster) = (&plan.settings.exceptions, !plan.snapshot.is_empty());
+    let reviser = Reviser { reader, deliveries: &deliveries, exceptions, knows_cluster, kubeconform: plan.kubeconform };
+    let revise =
+        |origin: Origin, object: &Identity, findings: &mut Vec<Finding>| reviser.revise(origin, object, findings);
+    let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &revise };
+    let (progress, finished, has_failed) = (Progress::new(), AtomicUsize::new(0), AtomicBool::new(false));
+    let total = bundles.iter().map(|bundle| bundle.documents.len()).sum();
+    let judged = threads::map(bundles, |Bundle { key, namespace, documents }| {
+        let (count, mut options) = (documents.len(), options.clone());
+        options.namespace = namespace.unwrap_or(options.namespace);
+        if options.stops_at_error && has_failed.load(Relaxed) {
+            options.skipped.extend(
+                documents.iter().map(|document| kind_of(&document.value).kind.to_string()).collect::<HashSet<_>>(),
+            );
+        }
+        // What has no key was applied to every cluster.
+        let keys = [Some(""), Some(&*key).filter(|key| !key.is_empty())];
+        let against = keys.into_iter().filter_map(|key| earlier.get(key?)).flatten().cloned().collect();
+        let inputs = Inputs { documents, against, with: with.documents.clone(), snapshot: plan.snapshot.clone() };
+        let show = |done: usize, all: usize| progress.show(finished.load(Relaxed) + done * count / all, total);
+        let outcomes = threads::block_on(async {
+            engine::run_within(surroundings, start().await?, inputs, &options, show).await.map_err(CheckError::new)
+        })?;
+        finished.fetch_add(count, Relaxed);
+        has_failed.fetch_or(outcomes.iter().any(|outcome| outcome.verdict == Verdict::Invalid), Relaxed);
+        Ok::<_, CheckError>(outcomes)
+    });
+    let mut outcomes = Vec::new();
+    for mut problem in problems.into_iter().chain(with.refused) {
+        revise(problem.origin, &problem.identity, &mut problem.findings);
+        problem
+            .findings
+            .iter_mut()
+            .filter(|_| options.treats_warnings_as_errors)
+            .for_each(|finding| finding.severity = Severity::Error);
+        problem.verdict = if problem.findings.is_empty() { Verdict::Skipped } else { Verdict::of(&problem.findings) };
+        outcomes.push(problem);
+    }
+    for of_cluster in judged {
+        outcomes.extend(of_cluster?);
+    }
+    // Every cluster reports an invalid object of the context.
+    outcomes.sort_by_key(|outcome| outcome.origin);
+    outcomes.dedup_by_key(|outcome| outcome.origin);
+    for (index, exception) in
+        exceptions.iter().enumerate().filter(|(_, exception)| !exception.has_matched.load(Relaxed))
+    {
+        reader.note(format!(
+            "{}: exceptions[{index}] matches nothing: {}",
+            reader.shown(&plan.settings.file),
+            exception.reason
+        ));
+    }
+    Ok(outcomes)
+}
+
+/// Collects the CRDs of all bundles, and the schemas of the kinds that have none.
+fn library(
+    plan: &Plan,
+    options: &Options,
+    reader: &mut Reader,
+    bundles: &[Bundle],
+    with: &[Document],
+) -> Result<Library, CheckError> {
+    let documents = || bundles.iter().flat_map(|bundle| &bundle.documents).map(|document| &document.value);
+    let mut library = Library::default();
+    library.add(with.iter().map(|document| &document.value).chain(&plan.snapshot).chain(documents()));
+    let mut kinds: std::collections::BTreeSet<_> = documents().map(kind_of).collect();
+    for skipped in
+        options.skipped.chunks(1).filter(|skipped| !kinds.iter().any(|kind| engine::is_listed(skipped, kind)))
+    {
+        reader.note(format!("--skip {} matches nothing", skipped[0]));
+    }
+    kinds.retain(|kind| {
+        library.lacks(kind) && !engine::is_listed(&options.skipped, kind) && !engine::is_listed(&options.rejected, kind)
+    });
+    library.schemas = plan.catalogue.load(kinds)?;
+    if !library.schemas.is_empty() {
+        let limits = "A schema does not tell a kind's scope, and may lack its CEL rules or be of another release";
+        reader.note(format!(
+            "kinds checked by JSON schemas: {}. {limits}; a CRD given with --with is exact",
+            library.schemas.len()
+        ));
+    }
+    Ok(library)
+}
+
+/// The reading of the documents, now and before.
+struct Gathering<'a> {
+    plan: &'a Plan,
+    options: &'a Options,
+    reader: &'a mut Reader,
+    variables: Variables,
+    deliveries: Deliveries,
+    /// What could not be read or rendered.
+    problems: Vec<Outcome>,
+}
+
+impl Gathering<'_> {
+    fn current(&mut self) -> Result<Vec<Bundle>, CheckError> {
+        let paths = &self.plan.paths;
+        if !self.plan.renders {
+            let input = if self.plan.kubeconform.is_some() {
+                self.reader.read_existing(paths)?
+            } else {
+                self.reader.read_some(paths)?
+            };
+            self.problems = input.refused;
+            return Ok(vec![self.plain(input.documents)]);
+        }
+        self.reader.alias(canonical(Path::new("."))?, String::new());
+        let mut all = Vec::new();
+        for path in paths {
+            if !canonical(path)?.is_dir() {
+                return Err(CheckError(format!("--render takes directories, but {} is a file", path.display())));
+            }
+            let (bundles, problems) = self.rendered(path, path, &self.plan.settings.units)?;
+            if bundles.is_empty() && problems.is_empty() {
+                return Err(InputError::Empty(path.display().to_string()).into());
+            }
+            all.extend(bundles.into_iter().filter(|bundle| !bundle.documents.is_empty()));
+            self.problems.extend(problems);
+        }
+        Ok(all)
+    }
+
+    /// Makes one bundle of documents. They have variables if a flag gives some, or a Kustomization among them does.
+    fn plain(&mut self, mut documents: Vec<Document>) -> Bundle {
+        let substitutes = |Document { value, .. }: &Document| {
+            render::is_kustomization(value) && value.at(&["spec", "postBuild"]).is_some()
+        };
+        if !self.variables.is_empty() || self.plan.kubeconform.is_some() || documents.iter().any(substitutes) {
+            for document in documents.iter_mut().filter(|document| self.reader.has_variables(document.origin)) {
+                let unknown = variables::substitute(&mut document.value, &self.variables);
+                self.deliveries.insert(document.origin, Delivery { unknown, ..Delivery::default() });
+            }
+        }
+        Bundle { documents, ..Bundle::default() }
+    }
+
+    /// Renders a directory that stands for the operand `origin`.
+    fn rendered(
+        &mut self,
+        directory: &Path,
+        origin: &Path,
+        units: &[ListedUnit],
+    ) -> Result<(Vec<Bundle>, Vec<Outcome>), CheckError> {
+        let (namespace, version, variables) = (&self.options.namespace, &self.plan.version, &self.variables);
+        let request = Request { directory: &canonical(directory)?, origin, units, namespace, version, variables };
+        let (mut bundles, problems) = render::render(self.reader, &request, &mut self.deliveries)?;
+        bundles.iter_mut().for_each(|bundle| bundle.key = format!("{} {}", origin.display(), bundle.key));
+        Ok((bundles, problems))
+    }
+
+    /// Returns what was applied before, by the key of its bundle.
+    fn earlier(&mut self) -> Result<HashMap<String, Vec<Document>>, CheckError> {
+        let (plan, mut bundles, mut files) = (self.plan, Vec::new(), Vec::new());
+        for against in &plan.against {
+            let path = Path::new(against);
+            match &plan.paths[..] {
+                _ if against != "-" && !path.exists() => bundles.extend(self.revision(against)?),
+                [only] if plan.renders && path.is_dir() => {
+                    bundles.extend(self.counterpart(only, &canonical(only)?, &canonical(path)?)?)
+                }
+                _ if plan.renders && path.is_dir() => {
+                    return Err(CheckError::new("a directory can be compared with only one that is rendered"));
+                }
+                _ => files.push(path.to_owned()),
+            }
+        }
+        let input = self.reader.read_manifests(&files)?;
+        self.problems.extend(input.refused);
+        bundles.push(self.plain(input.documents));
+        let mut earlier: HashMap<_, Vec<_>> = HashMap::new();
+        bundles.into_iter().for_each(|bundle| earlier.entry(bundle.key).or_default().extend(bundle.documents));
+        Ok(earlier)
+    }
+
+    /// Reads the operands as they were in a git revision.
+    fn revision(&mut self, revision: &str) -> Result<Vec<Bundle>, CheckError> {
+        let neither =
+            |why: &str| CheckError(format!("cannot read {revision}: it is neither a path nor a git revision ({why})"));
+        let root = self
+            .plan
+            .paths
+            .first()
+            .and_then(|path| git::root(path))
+            .ok_or_else(|| neither("the input is not in a repository"))?;
+        let scratch = tempfile::tempdir().map_err(CheckError::new)?;
+        let tree = git::check_out(&root, revision, &canonical(scratch.path())?).map_err(|why| neither(&why))?;
+        self.reader.alias(tree.clone(), format!("{revision}:"));
+        let mut bundles = Vec::new();
+        for path in &self.plan.paths {
+            bundles.extend(self.counterpart(path, &root, &tree)?);
+        }
+        // Of several documents for one object, only the first is judged as an update.
+        let mut seen = HashSet::new();
+        for Bundle { key, documents, .. } in &mut bundles {
+            documents.retain(|Document { value, .. }| {
+                let meta = Meta::of(value);
+                seen.insert((
+                    key.clone(),
+                    kind_of(value).group_kind(),
+                    meta.namespace().to_owned(),
+                    meta.name().to_owned(),
+                ))
+            });
+        }
+        Ok(bundles)
+    }
+
+    /// Reads what corresponds to an operand below `root` in the earlier tree `other`.
+    fn counterpart(&mut self, operand: &Path, root: &Path, other: &Path) -> Result<Vec<Bundle>, CheckError> {
+        let moved = |path: &PathBuf| other.join(path.strip_prefix(root).ok()?).canonicalize().ok();
+        let listed = &self.plan.settings.units;
+        let units = listed.iter().filter_map(|unit| {
+            Some(ListedUnit {
+                path: moved(&unit.path)?,
+                values: unit.values.iter().filter_map(moved).collect(),
+                ..unit.clone()
+            })
+        });
+        let Some(path) = moved(&canonical(operand)?) else { return Ok(Vec::new()) };
+        let skipped = self.reader.skipped().len();
+        let (bundles, problems) = if self.plan.renders {
+            self.rendered(&path, operand, &units.collect::<Vec<_>>())?
+        } else {
+            let input = self.reader.read_manifests(&[path])?;
+            (vec![self.plain(input.documents)], input.refused)
+        };
+        self.reader.forget_skipped(skipped);
+        // A change that repairs the earlier tree must pass.
+        for problem in problems.iter().filter(|problem| problem.verdict == Verdict::Invalid) {
+            self.reader
+                .note(format!("{} is invalid, so nothing was compared with it", self.reader.name(problem.origin)));
+        }
+        Ok(bundles)
+    }
+}
+
+fn canonical(path: &Path) -> Result<PathBuf, InputError> {
+    path.canonicalize().map_err(|error| InputError::Path(path.display().to_string(), error))
+}

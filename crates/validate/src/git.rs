@@ -1,0 +1,57 @@
+//! What git knows of a tree: its root, what it ignores, its remotes, and earlier revisions.
+
+use std::{
+    collections::HashSet,
+    ffi::OsStr,
+    os::unix::ffi::OsStrExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use crate::program;
+
+/// Returns the root of the work tree that a path is in.
+pub(crate) fn root(path: &Path) -> Option<PathBuf> {
+    path.canonicalize().ok()?.ancestors().find(|directory| directory.join(".git").exists()).map(Path::to_owned)
+}
+
+fn git(root: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new("git");
+    command.current_dir(root).args(["-c", "core.fsmonitor=false", "-c", "core.splitIndex=false"]).args(arguments);
+    command
+}
+
+/// Returns the ignored files and directories below a directory, relative to it. Without git there are none.
+pub(crate) fn ignored(directory: &Path) -> HashSet<PathBuf> {
+    let Some((root, directory)) = root(directory).zip(directory.canonicalize().ok()) else { return HashSet::new() };
+    let list = git(&root, &["ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory"]);
+    let listed = program::output(list).unwrap_or_default();
+    let paths = listed.split(|byte| *byte == 0).map(|name| root.join(OsStr::from_bytes(name)));
+    let paths = paths.filter(|path| *path != directory);
+    paths.filter_map(|path| path.strip_prefix(&directory).ok().map(Path::to_owned)).collect()
+}
+
+/// Returns the [`repository_name`] of each remote.
+pub(crate) fn remotes(root: &Path) -> Vec<String> {
+    let listed = program::output(git(root, &["config", "--get-regexp", r"^remote\..*\.url$"])).unwrap_or_default();
+    String::from_utf8_lossy(&listed).lines().map(repository_name).collect()
+}
+
+/// Returns the last part of a repository's URL, which its forks and mirrors share.
+pub(crate) fn repository_name(url: &str) -> String {
+    url.trim_end_matches('/').trim_end_matches(".git").rsplit(['/', ':']).next().unwrap_or_default().to_lowercase()
+}
+
+/// Writes the files of a revision below `scratch`, and returns their root. The repository does not change.
+pub(crate) fn check_out(root: &Path, revision: &str, scratch: &Path) -> Result<PathBuf, String> {
+    let tree = scratch.join("tree");
+    // This marks the root.
+    std::fs::create_dir_all(tree.join(".git")).map_err(|error| error.to_string())?;
+    let prefix = format!("--prefix={}/", tree.display());
+    for arguments in [["read-tree", "--", revision], ["checkout-index", "--all", &prefix]] {
+        let mut command = git(root, &arguments);
+        command.env("GIT_INDEX_FILE", scratch.join("index"));
+        program::output(command)?;
+    }
+    Ok(tree)
+}

@@ -1,0 +1,238 @@
+//! Runs the renderers, and reads what they print.
+
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, HashMap, HashSet},
+    path::{Path, PathBuf},
+};
+
+use apimachinery::{Value, codec::yaml, meta::Meta};
+
+use super::{
+    Request, helm, kustomize,
+    tree::{Tree, parts},
+    unit::{Method, Unit, text},
+};
+use crate::{
+    document::{ApplyMode, Document},
+    input::{InputError, Provenance, Reader},
+    kustomization::Role,
+    outcome::{Finding, Outcome, Rule, Severity},
+    program, threads,
+};
+
+/// The number of units whose output is held before it is read.
+const BATCH: usize = 32;
+
+/// Renders units, each recipe once.
+pub(super) struct Builder<'a> {
+    pub(super) reader: &'a mut Reader,
+    pub(super) tree: Tree,
+    request: &'a Request<'a>,
+    pub(super) helm: LazyCell<Option<ApplyMode>>,
+    /// The documents of each recipe, with their source files.
+    pub(super) built: HashMap<String, Vec<(Document, PathBuf)>>,
+    /// What could not be rendered or read.
+    pub(super) problems: Vec<Outcome>,
+    reported: HashSet<(PathBuf, String)>,
+}
+
+/// What has become of a job. Its scratch directory lasts as long, because origins lead through it.
+struct Output {
+    printed: Result<Vec<u8>, String>,
+    base: PathBuf,
+    omitted: Vec<(PathBuf, String)>,
+    scratch: tempfile::TempDir,
+}
+
+pub(super) fn finding(severity: Severity, field: &str, message: String) -> Finding {
+    Finding { severity, rule: Rule::Render, field: field.to_owned(), message, related: None, offset: None }
+}
+
+impl<'a> Builder<'a> {
+    pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
+        let (built, problems, reported) = Default::default();
+        Builder { reader, tree, request, helm: LazyCell::new(helm::mode), built, problems, reported }
+    }
+
+    pub(super) fn build<'u>(&mut self, units: impl Iterator<Item = &'u Unit>) -> Result<(), InputError> {
+        let mut due = Vec::new();
+        for unit in units {
+            if self.built.contains_key(&unit.recipe()) {
+                continue;
+            }
+            let mut documents = Vec::new();
+            let missing = |program| format!("not rendered, because PATH has no {program}");
+            match &unit.method {
+                Method::Files(files) => {
+                    for file in files {
+                        documents.extend(
+                            self.tree
+                                .read(self.reader, file)?
+                                .documents
+                                .iter()
+                                .map(|document| (document.clone(), file.clone())),
+                        );
+                        self.report_refused(file)?;
+                    }
+                }
+                Method::Helm(_) if self.helm.is_none() => {
+                    self.report(&unit.file(), Severity::Unchecked, missing("helm"))
+                }
+                Method::Kustomize { .. } if kustomize::program().is_none() => {
+                    self.report(&unit.file(), Severity::Unchecked, missing("kustomize or kubectl"))
+                }
+                _ => due.push(unit),
+            }
+            self.built.insert(unit.recipe(), documents);
+        }
+        let request = self.request;
+        for batch in due.chunks(BATCH) {
+            for (unit, output) in batch.iter().zip(threads::map(batch.to_vec(), |unit| run(unit, request))) {
+                match output {
+                    Ok(output) => self.take(unit, output)?,
+                    Err(why) => self.report(&unit.file(), Severity::Error, format!("cannot be rendered: {why}")),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, unit: &Unit, Output { printed, base, omitted, scratch }: Output) -> Result<(), InputError> {
+        for (file, what) in &omitted {
+            self.report(file, Severity::Unchecked, format!("{what} was left out"));
+        }
+        let parts = parts(unit);
+        let input = match printed {
+            Ok(printed) => self.reader.read_rendered(&unit.directory, printed)?,
+            Err(said) => {
+                return self.report_failure(
+                    unit,
+                    &parts,
+                    &said.replace(&*scratch.path().to_string_lossy(), ""),
+                    !omitted.is_empty(),
+                );
+            }
+        };
+        let mut patches = Vec::new();
+        for (file, _) in parts.iter().filter(|(_, role)| **role == Role::Patch) {
+            patches.extend(self.tree.read(self.reader, file)?.documents.iter().cloned());
+        }
+        let template = |reader: &Reader, origin| {
+            Some(base.join(reader.template(origin)?.split_once('/')?.1)).filter(|file| file.is_file())
+        };
+        let mut documents = Vec::new();
+        for mut document in input.documents {
+            let manifest = take_origin(&mut document.value).and_then(|path| base.join(path).canonicalize().ok());
+            let source = match &manifest {
+                Some(file) => likeliest(&self.tree.read(self.reader, file)?.documents, &document.value)
+                    .first()
+                    .map(|source| source.origin),
+                None => None,
+            };
+            let file = manifest.or_else(|| template(self.reader, document.origin)).unwrap_or_else(|| unit.file());
+            let patches = likeliest(&patches, &document.value).iter().map(|patch| patch.origin).collect();
+            self.reader.set_provenance(document.origin, Provenance { file: file.clone(), source, patches });
+            documents.extend((!self.reader.is_ignored(&file)).then_some((document, file)));
+        }
+        for refused in input.refused {
+            let file = template(self.reader, refused.origin).unwrap_or_else(|| unit.file());
+            self.reader.set_provenance(refused.origin, Provenance { file, source: None, patches: Vec::new() });
+            self.problems.push(refused);
+        }
+        self.built.insert(unit.recipe(), documents);
+        Ok(())
+    }
+
+    fn report_failure(
+        &mut self,
+        unit: &Unit,
+        parts: &BTreeMap<PathBuf, Role>,
+        said: &str,
+        is_partial: bool,
+    ) -> Result<(), InputError> {
+        for (file, _) in parts.iter().filter(|(path, role)| **role == Role::Resource && path.is_file()) {
+            self.report_refused(file)?;
+        }
+        let has = |words: &[&str]| words.iter().any(|words| said.contains(words));
+        let (is_excused, start) = match &unit.method {
+            _ if is_partial && !has(&["no such file", "MalformedYAML", "parse error"]) => {
+                (true, "cannot be rendered without what was left out")
+            }
+            Method::Helm(release)
+                if release.files.is_empty()
+                    && unit.owner.is_null()
+                    && has(&["execution error", "specifications of the schema"]) =>
+            {
+                (true, "cannot be rendered without values")
+            }
+            _ => (false, "cannot be rendered"),
+        };
+        let severity = if is_excused { Severity::Unchecked } else { Severity::Error };
+        let cause = cause(said).replace(&format!("{}/", self.tree.root.display()), "");
+        self.report(&unit.file(), severity, format!("{start}: {cause}"));
+        Ok(())
+    }
+
+    /// Reports the syntax errors of a file, once.
+    fn report_refused(&mut self, file: &Path) -> Result<(), InputError> {
+        if self.reported.insert((file.to_owned(), String::new())) {
+            self.problems.extend(self.tree.read(self.reader, file)?.refused.iter().cloned());
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, file: &Path, severity: Severity, message: String) {
+        if self.reported.insert((file.to_owned(), message.clone())) {
+            self.problems.push(self.reader.about_file(file, finding(severity, "", message)));
+        }
+    }
+}
+
+fn run(unit: &Unit, request: &Request<'_>) -> Result<Output, String> {
+    let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let place = scratch.path().canonicalize().map_err(|error| error.to_string())?;
+    let namespace = unit.namespace.as_deref().unwrap_or(request.namespace);
+    let job = match &unit.method {
+        Method::Helm(release) => {
+            helm::job(unit, release, namespace, request.version, &place).map_err(|error| error.to_string())?
+        }
+        Method::Kustomize { resources, edits } => kustomize::job(&unit.directory, resources, edits, &place)?,
+        Method::Files(_) => return Err("plain files need no renderer".to_owned()),
+    };
+    Ok(Output { printed: program::output(job.command), base: job.base, omitted: job.omitted, scratch })
+}
+
+/// Returns a renderer's error without its warnings, the way to the failed file, and any Secret that it quotes.
+fn cause(said: &str) -> String {
+    let error = said.lines().skip_while(|line| !line.to_lowercase().starts_with("error"));
+    let error =
+        error.filter(|line| !line.is_empty() && !line.starts_with("Use --debug")).collect::<Vec<_>>().join("\n");
+    let error = error.split_once(": ").map_or(said, |(_, rest)| rest);
+    let error = error.rsplit_once("recursed accumulation of path ").map_or(error, |(_, last)| last);
+    let quoted = error.find(['{', '[', '\n']).filter(|_| error.to_lowercase().contains("secret"));
+    error[..quoted.unwrap_or(error.len())].to_owned()
+}
+
+/// Removes kustomize's annotation from an object, and returns the file that it names.
+fn take_origin(object: &mut Value) -> Option<String> {
+    let origin = object.remove_at(&["metadata", "annotations", "config.kubernetes.io/origin"])?;
+    if object.at(&["metadata", "annotations"]) == Some(&Value::object()) {
+        object.remove_at(&["metadata", "annotations"]);
+    }
+    yaml::decode_fully(origin.as_str()?.as_bytes()).ok()?.value.str_at(&["path"]).map(str::to_owned)
+}
+
+/// Returns the documents of an object's kind whose names are closest to its own, which may have gained a prefix.
+fn likeliest<'a>(documents: &'a [Document], object: &Value) -> Vec<&'a Document> {
+    let likeness = |document: &Document| {
+        let (written, built) = (Meta::of(&document.value), Meta::of(object));
+        (
+            built.name().contains(written.name()).then_some(written.name().len()),
+            written.namespace() == built.namespace(),
+        )
+    };
+    let of_kind = || documents.iter().filter(|document| text(&document.value, &["kind"]) == text(object, &["kind"]));
+    let best = of_kind().map(likeness).max();
+    of_kind().filter(|document| Some(likeness(document)) == best).collect()
+}

@@ -1,0 +1,94 @@
+//! A unit: a directory, and how it is turned into manifests.
+
+use std::{
+    path::{Component, Path, PathBuf},
+    process::Command,
+};
+
+use apimachinery::Value;
+
+use crate::{document::ApplyMode, kustomization};
+
+#[derive(Clone, Debug)]
+pub(super) struct Unit {
+    /// Canonical.
+    pub(super) directory: PathBuf,
+    pub(super) method: Method,
+    /// The namespace of the objects that name none.
+    pub(super) namespace: Option<String>,
+    pub(super) mode: Option<ApplyMode>,
+    /// The Flux Kustomization or Argo CD Application that names it, or null.
+    pub(super) owner: Value,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Method {
+    /// Manifests as they are.
+    Files(Vec<PathBuf>),
+    /// A build of these files and directories, with further fields of a kustomization.
+    Kustomize {
+        resources: Vec<PathBuf>,
+        edits: Value,
+    },
+    Helm(Release),
+}
+
+/// The arguments of `helm template`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Release {
+    pub(super) name: Option<String>,
+    pub(super) files: Vec<PathBuf>,
+    /// Values as YAML, which come after the files.
+    pub(super) inline: Option<String>,
+    pub(super) flags: Vec<String>,
+}
+
+/// A renderer's command.
+pub(super) struct Job {
+    pub(super) command: Command,
+    /// The directory that the origins in its output are relative to.
+    pub(super) base: PathBuf,
+    /// What it leaves out, each with the file that names it.
+    pub(super) omitted: Vec<(PathBuf, String)>,
+}
+
+impl Unit {
+    pub(super) fn new(directory: &Path, method: Method) -> Unit {
+        Unit { directory: directory.to_owned(), method, namespace: None, mode: None, owner: Value::Null }
+    }
+
+    pub(super) fn overlay(directory: &Path, edits: Value) -> Unit {
+        Unit::new(directory, Method::Kustomize { resources: vec![directory.to_owned()], edits })
+    }
+
+    /// Returns a text that is the same for units with the same output.
+    pub(super) fn recipe(&self) -> String {
+        format!("{:?}", (&self.directory, &self.method, &self.namespace))
+    }
+
+    /// Returns the file that a finding about all of it is reported at.
+    pub(super) fn file(&self) -> PathBuf {
+        match &self.method {
+            Method::Helm(release) => release.files.last().cloned().unwrap_or_else(|| self.directory.join("Chart.yaml")),
+            _ => kustomization::file_in(&self.directory).unwrap_or_else(|| self.directory.clone()),
+        }
+    }
+}
+
+/// Returns the way from a directory to a path. Both are absolute.
+pub(super) fn relative(from: &Path, to: &Path) -> String {
+    let shared = from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
+    let up = from.components().skip(shared).map(|_| Component::ParentDir);
+    up.chain(to.components().skip(shared)).collect::<PathBuf>().display().to_string()
+}
+
+pub(super) fn text<'a>(object: &'a Value, path: &[&str]) -> &'a str {
+    object.str_at(path).unwrap_or_default()
+}
+
+/// Returns an object with those fields of another that are set.
+pub(super) fn picked(from: &Value, fields: &[&str]) -> Value {
+    let mut to = from.clone();
+    to.make_object().retain(|field, value| fields.contains(&field) && !value.is_null());
+    to
+}

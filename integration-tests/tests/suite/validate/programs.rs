@@ -1,0 +1,153 @@
+//! Rendering, revisions and exports, with the real kubectl, helm and git.
+
+use std::{net::TcpListener, process::Command};
+
+use integration_tests::Server;
+
+use super::tree::{Tree, job, said, web};
+
+#[test]
+fn overlays_are_judged_apart() {
+    let remote = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let tree = Tree::new(&format!(
+        "
+== base/kustomization.yaml
+resources: [web.yaml, 'http://{}/more.yaml']
+== empty/kustomization.yaml
+kind: Kustomization
+== broken/kustomization.yaml
+resources: [gone.yaml]
+== test/kustomization.yaml
+resources: [../base]
+== live/kustomization.yaml
+{{resources: [../base], namePrefix: live-, patches: [{{path: more.yaml}}]}}
+== live/more.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: web}}
+spec: {{replicas: -1}}",
+        remote.local_addr().expect("an address")
+    ));
+    tree.write("base/web.yaml", &web("1", "typo: 1"));
+    let typo = "base/web.yaml:9 error: typo";
+    tree.finds(
+        "--render .",
+        &[
+            typo,
+            typo,
+            "live/more.yaml:4 error: greater than",
+            "base/kustomization.yaml:null unchecked: remote source",
+            "broken/kustomization.yaml:null error: gone.yaml",
+        ],
+    );
+    assert!(remote.set_nonblocking(true).is_ok() && remote.accept().is_err());
+}
+
+#[test]
+fn flux_kustomizations_form_a_cluster() {
+    let tree = Tree::new(
+        "
+== cluster/all.yaml
+apiVersion: kustomize.toolkit.fluxcd.io/v1
+kind: Kustomization
+metadata: {name: web}
+spec:
+  path: ./apps
+  sourceRef: {kind: GitRepository, name: flux-system}
+  targetNamespace: shop
+  postBuild: {substituteFrom: [{kind: ConfigMap, name: settings}]}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {ROOT: 'true'}}
+---
+{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {pod-security.kubernetes.io/enforce: baseline}}}",
+    );
+    tree.write("apps/web.yaml", &web("${N:=1}", "securityContext: {privileged: '${ROOT}'}"));
+    tree.finds("--render --skip=Kustomization", &["apps/web.yaml:7 error: privileged"]);
+    tree.finds("--render --skip=Kustomization --substitute=ROOT=false", &[]);
+}
+
+#[test]
+fn charts_get_their_values() {
+    let tree = Tree::new(
+        "
+== app.yaml
+apiVersion: argoproj.io/v1alpha1
+kind: Application
+metadata: {name: web}
+spec: {source: {path: chart, helm: {valuesObject: {size: -2}}}}
+== chart/Chart.yaml
+{apiVersion: v2, name: shop, version: 1.0.0, dependencies: [{name: db, version: 1.0.0, repository: '@stable'},
+  {name: lib, version: 1.0.0, repository: 'file://../lib'}]}
+== chart/ci/small-values.yaml
+size: -1
+== lib/Chart.yaml
+{apiVersion: v2, name: lib, version: 1.0.0, type: library}
+== lib/templates/_size.tpl
+{{ define `size` }}{{ .Values.size }}{{ end }}",
+    );
+    tree.write("chart/templates/web.yaml", &web("{{ include `size` . }}", ""));
+    tree.finds(
+        "--render --skip=Application",
+        &[
+            "chart/templates/web.yaml:5 error: -1",
+            "chart/templates/web.yaml:5 error: -2",
+            "chart/Chart.yaml:null unchecked: dependency db",
+        ],
+    );
+}
+
+#[test]
+fn revision_is_rendered_alike() {
+    let tree = Tree::new("\n== .gitignore\nout\n== out/a.yaml\n{apiVersion: v1, kind: Nothing}");
+    for name in ["a", "b"] {
+        tree.write(&format!("{name}/kustomization.yaml"), "resources: [job.yaml]");
+        tree.write(&format!("{name}/job.yaml"), &job(name, ""));
+    }
+    for line in ["init", "add .", "-c user.name=a -c user.email=a@example.com commit -m a"] {
+        assert_eq!(said(Command::new("git").args(line.split(' ')).current_dir(&tree.0)).0, 0);
+    }
+    tree.finds("--render . --against HEAD", &[]);
+    tree.finds("out", &["out/a.yaml:1 error: no such kind"]);
+    tree.write("b/job.yaml", &job("a", ""));
+    tree.finds("--render . --against HEAD", &["b/job.yaml:1 error: immutable"]);
+    tree.finds("b --against HEAD", &["b/job.yaml:1 error: immutable"]);
+    assert_eq!(tree.run("validate b --against nothing").0, 2);
+}
+
+#[test]
+fn export_has_parameters_but_no_secret() {
+    let server = Server::start();
+    for (kind, name, data) in [("ConfigMap", "open", "data: {most: '2'}"), ("Secret", "shut", "data: {most: OTk5}")] {
+        let objects = format!("
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{name: {name}}}
+spec:
+  paramKind: {{apiVersion: v1, kind: {kind}}}
+  matchConstraints: {{resourceRules: [{{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: ['*']}}]}}
+  validations: [{{expression: 'object.spec.replicas <= int(params.data.most)'}}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{name: {name}}}
+spec: {{policyName: {name}, validationActions: [Deny], paramRef: {{name: a, parameterNotFoundAction: Deny}}}}
+---
+{{apiVersion: v1, kind: {kind}, metadata: {{name: a}}, {data}}}");
+        server.kubectl_with(&["apply", "-f", "-"], &objects);
+    }
+    let tree = Tree::new(&format!(
+        "\n== web.yaml\n{}\n== config\n{}",
+        web("3", ""),
+        server.kubectl(&["config", "view", "--flatten"])
+    ));
+    let output = tree
+        .command("validate --export")
+        .env("KUBECONFIG", "config")
+        .env("HOME", tree.0.path())
+        .output()
+        .expect("it runs");
+    let exported = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && !exported.contains("OTk5"), "{output:?}");
+    tree.write("cluster.yaml", &exported);
+    tree.finds("web.yaml --with cluster.yaml", &["web.yaml:1 error: 'open'", "web.yaml:1 unchecked: 'shut'"]);
+}
