@@ -35,6 +35,8 @@ pub enum ApplyMode {
 /// How a document reaches its cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
+    /// Whether it was found by rendering a tree.
+    pub(crate) is_of_unit: bool,
     pub(crate) mode: Option<ApplyMode>,
     /// Whether the object is created again if it cannot be updated.
     pub(crate) is_forced: bool,

@@ -41,6 +41,12 @@ impl Reviser<'_> {
         if let Some(minor) = self.kubeconform {
             findings.iter_mut().for_each(|finding| as_kubeconform(finding, minor));
         }
+        let is_scaled_to_zero = |finding: &&mut Finding| {
+            finding.field == "spec.minReplicas" && finding.message.ends_with(" 0: must be greater than or equal to 1")
+        };
+        if let Some(finding) = findings.iter_mut().find(is_scaled_to_zero) {
+            finding.message.push_str("; 0 needs --feature-gates=HPAScaleToZero=true");
+        }
         let is_unused = self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_unused);
         // It may be a patch that is no longer used, or need one.
         if is_unused && findings.iter().any(|finding| finding.message.contains("Required value")) {

@@ -183,7 +183,8 @@ fn two_documents_for_one_object_are_an_error() {
 {apiVersion: autoscaling/v1, kind: HorizontalPodAutoscaler, metadata: {name: a},
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}}
 ---
-{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: a, namespace: shop}} # error: duplicate
+{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: a, namespace: shop}, # error: duplicate
+  spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment}}} # error: Required value
 ",
         &["-n", "shop"],
     );

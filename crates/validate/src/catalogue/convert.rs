@@ -29,6 +29,7 @@ const CHECKS: [&str; 13] = [
     "pattern",
     "required",
 ];
+const LOGIC: [&str; 4] = ["allOf", "anyOf", "oneOf", "not"];
 const EXTENSIONS: [&str; 7] = [
     "default",
     "nullable",
@@ -64,9 +65,12 @@ pub(crate) fn definition(
     let (mut lost, mut versions) = (BTreeSet::new(), Vec::new());
     for (name, root) in schemas {
         let schema = Converter { root, omitted, lost: &mut lost, references: Vec::new(), nodes: 0 }.root();
+        // The server allows no logic at the root beside the subresource.
+        let has_status =
+            schema.at(&["properties", "status"]).is_some() && LOGIC.iter().all(|key| schema.get(key).is_none());
         versions.push(object! {
             "name" => *name, "served" => true, "storage" => versions.is_empty(),
-            "subresources" => schema.at(&["properties", "status"]).filter(|_| ["allOf", "anyOf", "oneOf", "not"].iter().all(|key| schema.get(key).is_none())).map(|_| object! { "status" => Value::object() }),
+            "subresources" => has_status.then(|| object! { "status" => Value::object() }),
             "schema" => object! { "openAPIV3Schema" => schema },
         });
     }
@@ -226,7 +230,7 @@ impl<'a> Converter<'a> {
     /// Copies the logical keywords whose branches only restrict values. Returns whether that was all of them.
     fn logic(&mut self, from: &Value, to: &mut Value) -> bool {
         let mut is_whole = true;
-        for keyword in ["allOf", "anyOf", "oneOf", "not"] {
+        for keyword in LOGIC {
             let converted = match from.get(keyword) {
                 None => continue,
                 Some(_) if self.omitted.contains(keyword) => None,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use apimachinery::{
     Value,
+    config::nearest,
     meta::{GroupKind, GroupVersionKind, Meta, Status, kind_of},
 };
 use registry::fields::items;
@@ -18,7 +19,8 @@ use super::{
 };
 use crate::{
     catalogue::{self, OPTIONAL_KEYWORDS, Schemas},
-    outcome::{Finding, Rule},
+    document::Document,
+    outcome::{Finding, Rule, Severity},
 };
 
 /// Ends the message about a field that a JSON schema lacks.
@@ -69,7 +71,42 @@ pub(super) fn retain_needed(context: &mut Vec<Context>, documents: &[&Value]) {
     context.retain(|context| !is_definition(&context.value) || is_needed(defined_kind(&context.value)));
 }
 
+/// Returns whether an unknown field holds objects, and is neither a misspelled nor a misplaced one of the schema.
+fn is_new_section(object: &Value, field: &str, schema: &Value) -> bool {
+    let mut steps = field.split(['.', '[', ']']).filter(|step| !step.is_empty());
+    let value =
+        steps.try_fold(object, |at, step| at.get(step).or_else(|| at.as_array()?.get(step.parse::<usize>().ok()?)));
+    let section = value.and_then(|value| value.as_object().or_else(|| value.as_array()?.first()?.as_object()));
+    if section.is_none_or(|section| section.is_empty()) || !field.starts_with("spec.") {
+        return false;
+    }
+    let (mut due, mut known) = (vec![schema], HashSet::from(["annotations", "labels"]));
+    while let Some(node) = due.pop() {
+        known.extend(
+            node.get("properties").and_then(Value::as_object).into_iter().flatten().map(|(name, _)| name.as_str()),
+        );
+        due.extend(node.as_object().into_iter().flatten().map(|(_, inner)| inner));
+    }
+    nearest(field.rsplit('.').next().unwrap_or(field), known).is_none()
+}
+
 impl Session<'_> {
+    /// Marks the findings that rest on a JSON schema, which may be of another release or fork than the cluster's CRD.
+    pub(super) fn qualify_by_schema(&self, document: &Document, findings: &mut Vec<Finding>) {
+        let kind = kind_of(&document.value);
+        let Some(gap) = self.from_schemas.get(&kind.group_kind()) else { return };
+        let is_of_unit = self.delivery(Some(document.origin)).is_some_and(|delivery| delivery.is_of_unit);
+        let schema = self.surroundings.library.schemas.get(&kind).filter(|_| is_of_unit);
+        for finding in findings.iter_mut().filter(|finding| finding.rule == Rule::UnknownField) {
+            finding.message.push_str(BY_SCHEMA);
+            if schema.is_some_and(|schema| is_new_section(&document.value, &finding.field, schema)) {
+                finding.severity = Severity::Unchecked;
+                finding.message.push_str(", unless the cluster's CRD has it; give that with --with");
+            }
+        }
+        findings.extend(gap.clone());
+    }
+
     /// Serves the kinds of the documents for which neither they nor the context have a CRD.
     pub(super) async fn borrow_definitions(&mut self, context: &[Context], documents: &[&Value]) -> Result<(), Status> {
         let library = self.surroundings.library;

@@ -21,7 +21,7 @@ use super::{
     doubts::PartialExport,
     findings::{self, error, has_error},
     gaps::Gaps,
-    library::{self, BY_SCHEMA, Library},
+    library::{self, Library},
     order::{ADMISSION, Parameters, Stage, configures_admission},
     owners, printed,
     services::Services,
@@ -305,13 +305,7 @@ impl<'a> Session<'a> {
             });
         }
         self.export.doubt(&document.value, old.is_none(), &mut findings);
-        if let Some(gap) = self.from_schemas.get(&kind_of(&document.value).group_kind()) {
-            findings
-                .iter_mut()
-                .filter(|found| found.rule == Rule::UnknownField)
-                .for_each(|found| found.message.push_str(BY_SCHEMA));
-            findings.extend(gap.clone());
-        }
+        self.qualify_by_schema(&document, &mut findings);
         // A CRD with a conversion webhook was judged by a dry run, which has no response.
         let stored = stored
             .and_then(|stored| json::decode(&stored).ok().or(admitted))

@@ -61,7 +61,7 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
         let meant = nearest(&kind.kind, kinds.iter().map(Str::as_str));
         at("kind", &meant.map_or("there is no such kind".to_owned(), |meant| format!("did you mean {meant}?")))
     } else {
-        let why = "give its CustomResourceDefinition with --with or a schema with --schema-location, or use --ignore-missing-schemas";
+        let why = "give its CustomResourceDefinition with --with, or use --schema-location or --ignore-missing-schemas";
         return Ok(Unserved::WithoutDefinition(at("kind", why)));
     }))
 }

@@ -118,7 +118,7 @@ impl<'a> KubeconformReport<'a> {
         let is_generated = findings.iter().any(|located| located.field == "metadata.generateName");
         let is_unserved = findings.iter().any(|located| located.message.starts_with("no matches for kind"));
         findings.retain(|located| located.finding.severity == Severity::Error);
-        let (status, msg) = match (outcome.verdict, findings.iter().find_map(|located| failure(located, kind))) {
+        let (status, msg) = match (outcome.verdict, findings.iter().rev().find_map(|located| failure(located, kind))) {
             (Verdict::Invalid, Some(why)) => (Status::Error, why),
             (Verdict::Invalid, None) => {
                 (Status::Invalid, findings.iter().map(headline).collect::<Vec<_>>().join(" - "))

@@ -41,7 +41,8 @@ fn generated(tree: &Tree, name: &str, path: &str, file: &Path) -> Option<PathBuf
     copies.find_map(|copy| {
         let [from, to] = ["from", "to"].map(|end| text(copy, &[end]).split_once('/').map_or("", |(_, path)| path));
         let inside = Path::new(path.trim_start_matches("./")).strip_prefix(to).ok()?;
-        tree.locate(Path::new(from.trim_end_matches('*')).join(inside).to_str()?, file, false)
+        tree.locate(Path::new(from.trim_end_matches('*')).join(inside).to_str()?, file, true)
+            .filter(|found| *found != tree.root)
     })
 }
 
@@ -77,7 +78,7 @@ fn resources(tree: &Tree, directory: &Path) -> Vec<PathBuf> {
     files.chain(below(&tree.kustomizations, directory)).map(outermost).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Returns the variables of a Kustomization, if it substitutes. `applied` has the ConfigMaps and Secrets of its cluster.
+/// Returns the variables of a Kustomization, if it substitutes. `applied` has its cluster's ConfigMaps and Secrets.
 pub(super) fn variables(tree: &Tree, object: &Value, applied: &[Value]) -> Option<Variables> {
     let post_build = object.at(&["spec", "postBuild"]).filter(|value| !value.is_null())?;
     let mut variables = Variables::new();

@@ -5,6 +5,7 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
+    sync::LazyLock,
 };
 
 use apimachinery::{Value, json};
@@ -15,6 +16,22 @@ use crate::{document::ApplyMode, kustomization, program};
 
 /// How deeply local dependencies are followed.
 const MAX_DEPTH: usize = 8;
+
+/// The stable APIs, for a chart's `Capabilities`. Without a cluster, Helm knows no kinds, and not the aggregator.
+static API_VERSIONS: LazyLock<String> = LazyLock::new(|| {
+    let rows = kube_core::resources();
+    let stable = rows.iter().filter(|row| !row.version.contains("alpha") && !row.version.contains("beta"));
+    let others = [
+        "apiregistration.k8s.io/v1",
+        "apiregistration.k8s.io/v1/APIService",
+        "apiextensions.k8s.io/v1/CustomResourceDefinition",
+    ];
+    stable
+        .map(|row| format!("{}/{}", row.api_version(), row.kind))
+        .chain(others.map(str::to_owned))
+        .collect::<Vec<_>>()
+        .join(",")
+});
 
 /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
 pub(super) fn mode() -> Option<ApplyMode> {
@@ -53,6 +70,7 @@ pub(super) fn units(chart: &Path) -> Vec<Unit> {
 pub(super) fn job(unit: &Unit, release: &Release, namespace: &str, version: &str, scratch: &Path) -> io::Result<Job> {
     let mut job = Job { command: Command::new("helm"), base: unit.directory.clone(), omitted: Vec::new() };
     job.command.args(["template", "--include-crds", "--namespace", namespace, "--kube-version", version]);
+    job.command.args(["--api-versions", API_VERSIONS.as_str()]);
     let chart = scratch.join("chart");
     assemble(&unit.directory, &chart, &mut job, &mut Vec::new())?;
     let mut files = release.files.clone();
@@ -91,7 +109,10 @@ fn assemble(chart: &Path, to: &Path, job: &mut Job, parents: &mut Vec<PathBuf>) 
         let local = text(dependency, &["repository"])
             .strip_prefix("file://")
             .and_then(|path| chart.join(path).canonicalize().ok());
-        match local.filter(|local| parents.len() < MAX_DEPTH && !parents.contains(local)) {
+        match local
+            .or_else(|| sibling(chart, dependency))
+            .filter(|local| parents.len() < MAX_DEPTH && !parents.contains(local))
+        {
             Some(local) => {
                 assemble(&local, &to.join(format!("charts/local-{index}")), job, parents)?;
                 kept.push(dependency);
@@ -106,6 +127,14 @@ fn assemble(chart: &Path, to: &Path, job: &mut Job, parents: &mut Vec<PathBuf>) 
     let kept: Value = kept.into_iter().cloned().collect();
     about.set(&["dependencies"], kept);
     fs::write(to.join(file.file_name().unwrap_or_default()), json::encode_text(&about))
+}
+
+/// Returns the chart beside another that has the name and version of a dependency.
+fn sibling(chart: &Path, dependency: &Value) -> Option<PathBuf> {
+    let path = chart.with_file_name(text(dependency, &["name"]));
+    let about = kustomization::read(&path.join("Chart.yaml")).ok()?;
+    let mut numbers = text(dependency, &["version"]).split('.').zip(text(&about, &["version"]).split('.'));
+    numbers.all(|(wanted, own)| [own, "*", "x"].contains(&wanted)).then_some(path)
 }
 
 /// Returns whether an entry of `charts` is the chart with this name.

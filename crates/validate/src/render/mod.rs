@@ -320,7 +320,13 @@ impl Walk<'_> {
                 flux::add_common_metadata(&unit.owner, &mut document.value);
                 deliveries.insert(
                     document.origin,
-                    Delivery { mode, is_forced, is_unused: cluster.is_unused, unknown: unknown.unwrap_or_default() },
+                    Delivery {
+                        is_of_unit: true,
+                        mode,
+                        is_forced,
+                        is_unused: cluster.is_unused,
+                        unknown: unknown.unwrap_or_default(),
+                    },
                 );
                 bundle.documents.push(document);
             }

@@ -80,6 +80,8 @@ spec: {source: {path: chart, helm: {valuesObject: {size: -2}}}}
   {name: lib, version: 1.0.0, repository: 'file://../lib'}]}
 == chart/ci/small-values.yaml
 size: -1
+== chart/templates/old.yaml
+{{ if not (.Capabilities.APIVersions.Has `apiregistration.k8s.io/v1`) }}{{ fail `too old` }}{{ end }}
 == lib/Chart.yaml
 {apiVersion: v2, name: lib, version: 1.0.0, type: library}
 == lib/templates/_size.tpl

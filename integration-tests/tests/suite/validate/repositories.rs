@@ -200,3 +200,22 @@ fn link_behaves_as_kubeconform() {
         assert!(said.0 == status && said.1.contains(words), "{line}: {said:?}");
     }
 }
+
+#[test]
+fn generated_artifacts_are_followed() {
+    let tree = Tree::new(
+        "
+== k8s/cluster/all.yaml
+apiVersion: source.extensions.fluxcd.io/v1beta1
+kind: ArtifactGenerator
+metadata: {name: all}
+spec: {artifacts: [{name: apps, copy: [{from: '@repo/apps/**', to: '@artifact/'}]}]}
+---
+apiVersion: kustomize.toolkit.fluxcd.io/v1
+kind: Kustomization
+metadata: {name: web}
+spec: {path: ./web, sourceRef: {kind: ExternalArtifact, name: apps}, postBuild: {substitute: {SIZE: '-1'}}}",
+    );
+    tree.write("k8s/apps/web/a.yaml", &web("${SIZE}", ""));
+    tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:5 error: -1"]);
+}

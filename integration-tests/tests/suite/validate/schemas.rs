@@ -64,3 +64,12 @@ fn downloads_are_retried_and_cached() {
     drop(silent);
     cached();
 }
+
+#[test]
+fn new_section_may_be_of_another_release() {
+    let tree = widget("backup: {a: 1}, frea: {a: 1}, color: red");
+    tree.finds(
+        "--render --schema-location=s",
+        &["a.yaml:1 unchecked: spec.backup", "a.yaml:1 error: spec.frea", "a.yaml:1 error: spec.color"],
+    );
+}
