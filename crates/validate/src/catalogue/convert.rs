@@ -110,7 +110,9 @@ struct Converter<'a> {
 impl<'a> Converter<'a> {
     fn root(&mut self) -> Value {
         let mut schema = self.node(self.root);
-        schema.set(&["type"], "object");
+        if schema.get("type").is_none() {
+            schema.set(&["type"], "object");
+        }
         schema.make_object().retain(|key, _| !["additionalProperties", "nullable", "default", EMBEDDED].contains(&key));
         // Catalogues leave the root open, because a CRD need not list its metadata.
         let is_open =

@@ -80,10 +80,11 @@ impl Catalogue {
     }
 
     async fn find(&self, downloader: &Downloader<'_>, kind: &GroupVersionKind) -> Result<Option<Value>, CheckError> {
-        let templates = |location: &String| match location.ends_with("json") || location.contains(".ResourceKind") {
-            true => vec![location.clone()],
-            false => LAYOUTS.map(|layout| format!("{}/{layout}", location.trim_end_matches('/'))).to_vec(),
-        };
+        let templates =
+            |location: &String| match location.to_lowercase().ends_with("json") || location.contains(".ResourceKind") {
+                true => vec![location.clone()],
+                false => LAYOUTS.map(|layout| format!("{}/{layout}", location.trim_end_matches('/'))).to_vec(),
+            };
         for template in self.locations.iter().filter(|location| *location != "default").flat_map(templates) {
             let place = self.expand(&template, kind)?;
             let found = match is_url(&place) {

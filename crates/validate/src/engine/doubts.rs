@@ -36,14 +36,14 @@ pub(super) fn of_webhooks(findings: &mut Vec<Finding>) {
         return;
     }
     for finding in errors(findings) {
-        let has = |words| finding.message.contains(words);
+        let says = |words| finding.message.contains(words);
         let is_curable = match finding.rule {
-            Rule::Validation => has("Required value") || has("no such key"),
+            Rule::Validation => says("Required value") || says("no such key"),
             Rule::Admission => {
-                has("ValidatingAdmissionPolicy")
-                    || has("must specify")
-                    || has("is specified")
-                    || has("must set") && !has("must not")
+                says("ValidatingAdmissionPolicy")
+                    || says("must specify")
+                    || says("is specified")
+                    || says("must set") && !says("must not")
             }
             _ => false,
         };

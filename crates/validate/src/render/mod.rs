@@ -296,9 +296,9 @@ impl Walk<'_> {
     /// Returns the variables of a unit, if it is substituted.
     fn variables(&self, cluster: &Cluster, unit: &Unit) -> Option<Variables> {
         let may_have = unit.owner.is_null() && self.substitutes && !matches!(unit.method, Method::Helm(_));
-        let is_assumed = may_have
-            || cluster.is_unused && self.substitutes
-            || !self.request.variables.is_empty() && unit.owner.is_null();
+        // A webhook or an operator may give a Kustomization its `postBuild`.
+        let is_assumed =
+            may_have || is_kustomization(&unit.owner) || !self.request.variables.is_empty() && unit.owner.is_null();
         let mut variables =
             flux::variables(&self.builder.tree, &unit.owner, &cluster.settings).or(is_assumed.then(Variables::new))?;
         variables.extend(self.request.variables.clone());

@@ -218,4 +218,7 @@ spec: {path: ./web, sourceRef: {kind: ExternalArtifact, name: apps}, postBuild: 
     );
     tree.write("k8s/apps/web/a.yaml", &web("${SIZE}", ""));
     tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:5 error: -1"]);
+    let all = std::fs::read_to_string(tree.0.path().join("k8s/cluster/all.yaml")).expect("the file");
+    tree.write("k8s/cluster/all.yaml", &all.replace(", postBuild: {substitute: {SIZE: '-1'}}", ""));
+    tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:1 unchecked: ${SIZE}"]);
 }
