@@ -80,5 +80,5 @@ fn templates_alone_are_no_input() {
     assert_eq!(visit(root.path(), &["templates"], &[]), ["templates/a.yaml HelmTemplate"]);
     assert_eq!(visit(root.path(), &["templates/a.yaml"], &[]), ["templates/a.yaml Invalid"]);
     let error = Reader::default().read_some(&[root.path().into()]).unwrap_err().to_string();
-    assert!(error.contains("(files skipped: 2); for a chart, pipe"), "{error}");
+    assert!(error.contains("(files skipped: 2); for a chart, use --render, or pipe"), "{error}");
 }
