@@ -1,0 +1,170 @@
+//! The CRDs that are loaded only if a document needs them: those of `--with`, of other units, and made from schemas.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use apimachinery::{
+    Value,
+    config::nearest,
+    meta::{GroupKind, GroupVersionKind, Meta, Status, kind_of},
+};
+use registry::fields::items;
+
+use super::{
+    Session,
+    cluster::Sender,
+    context::{Context, Source},
+    findings::{self, unchecked},
+    order::{ADMISSION, Stage, defined_kind},
+    unserved,
+};
+use crate::{
+    catalogue::{self, OPTIONAL_KEYWORDS, Schemas},
+    document::Document,
+    outcome::{Finding, Rule, Severity},
+};
+
+/// Ends the message about a field that a JSON schema lacks.
+pub(crate) const BY_SCHEMA: &str = ", by its JSON schema";
+
+/// What defines the kinds for which a cluster has no CRD.
+#[derive(Default)]
+pub(crate) struct Library {
+    definitions: HashMap<GroupVersionKind, Value>,
+    pub(crate) schemas: Schemas,
+}
+
+impl Library {
+    /// Takes the CRDs among some objects.
+    pub(crate) fn add<'a>(&mut self, objects: impl Iterator<Item = &'a Value>) {
+        for value in objects.filter(|object| is_definition(object)) {
+            let GroupKind { group, kind } = defined_kind(value);
+            for version in items(value, &["spec", "versions"]).iter().filter_map(|version| version.str_at(&["name"])) {
+                let kind = GroupVersionKind::new(group.clone(), version, kind.clone());
+                self.definitions.entry(kind).or_insert_with(|| value.clone());
+            }
+        }
+    }
+
+    /// Returns whether only a schema can define a kind.
+    pub(crate) fn lacks(&self, kind: &GroupVersionKind) -> bool {
+        unserved::is_custom(&kind.group) && !self.definitions.contains_key(kind)
+    }
+}
+
+fn is_definition(object: &Value) -> bool {
+    object.str_at(&["kind"]) == Some("CustomResourceDefinition") && Stage::of(object) == Stage::Definitions
+}
+
+/// Removes the CRDs of the context that no document or policy needs.
+pub(super) fn retain_needed(context: &mut Vec<Context>, documents: &[&Value]) {
+    let all = context.iter().map(|context| &context.value).chain(documents.iter().copied());
+    let parameters =
+        all.filter_map(|object| object.at(&["spec", "paramKind"]).filter(|_| kind_of(object).group == ADMISSION));
+    let kinds: HashSet<_> =
+        parameters.chain(documents.iter().copied()).map(|object| kind_of(object).group_kind()).collect();
+    // A new CRD may replace another of its group, or clash with its names.
+    let groups: HashSet<_> =
+        documents.iter().filter(|object| is_definition(object)).map(|crd| defined_kind(crd).group).collect();
+    let is_needed = |kind: GroupKind| {
+        kinds.contains(&kind) || groups.contains(&kind.group) || kind.kind.is_empty() || kind.group.is_empty()
+    };
+    context.retain(|context| !is_definition(&context.value) || is_needed(defined_kind(&context.value)));
+}
+
+/// Returns whether an unknown field holds objects, and is neither a misspelled nor a misplaced one of the schema.
+fn is_new_section(object: &Value, field: &str, schema: &Value) -> bool {
+    let mut steps = field.split(['.', '[', ']']).filter(|step| !step.is_empty());
+    let value =
+        steps.try_fold(object, |at, step| at.get(step).or_else(|| at.as_array()?.get(step.parse::<usize>().ok()?)));
+    let section = value.and_then(|value| value.as_object().or_else(|| value.as_array()?.first()?.as_object()));
+    if section.is_none_or(|section| section.is_empty()) || !field.starts_with("spec.") {
+        return false;
+    }
+    let (mut due, mut known) = (vec![schema], HashSet::from(["annotations", "labels"]));
+    while let Some(node) = due.pop() {
+        known.extend(
+            node.get("properties").and_then(Value::as_object).into_iter().flatten().map(|(name, _)| name.as_str()),
+        );
+        due.extend(node.as_object().into_iter().flatten().map(|(_, inner)| inner));
+    }
+    nearest(field.rsplit('.').next().unwrap_or(field), known).is_none()
+}
+
+impl Session<'_> {
+    /// Marks the findings that rest on a JSON schema, which may be of another release or fork than the cluster's CRD.
+    pub(super) fn qualify_by_schema(&self, document: &Document, findings: &mut Vec<Finding>) {
+        let kind = kind_of(&document.value);
+        let Some(gap) = self.from_schemas.get(&kind.group_kind()) else { return };
+        let is_of_unit = self.delivery(Some(document.origin)).is_some_and(|delivery| delivery.is_of_unit);
+        let schema = self.surroundings.library.schemas.get(&kind).filter(|_| is_of_unit);
+        for finding in findings.iter_mut().filter(|finding| finding.rule == Rule::UnknownField) {
+            finding.message.push_str(BY_SCHEMA);
+            if schema.is_some_and(|schema| is_new_section(&document.value, &finding.field, schema)) {
+                finding.severity = Severity::Unchecked;
+                finding.message.push_str(", unless the cluster's CRD has it; give that with --with");
+            }
+        }
+        findings.extend(gap.clone());
+    }
+
+    /// Serves the kinds of the documents for which neither they nor the context have a CRD.
+    pub(super) async fn borrow_definitions(&mut self, context: &[Context], documents: &[&Value]) -> Result<(), Status> {
+        let library = self.surroundings.library;
+        let all = context.iter().map(|context| &context.value).chain(documents.iter().copied());
+        let defined: HashSet<_> = all.filter(|object| is_definition(object)).map(defined_kind).collect();
+        let mut wanted: BTreeMap<GroupKind, (BTreeSet<GroupVersionKind>, bool)> = BTreeMap::new();
+        for object in documents {
+            let kind = kind_of(object);
+            let (versions, is_namespaced) = wanted.entry(kind.group_kind()).or_default();
+            *is_namespaced |=
+                !Meta::of(object).namespace().is_empty() || !kind.kind.starts_with("Cluster") || kind.kind == "Cluster";
+            versions.insert(kind);
+        }
+        for (kind, (versions, is_namespaced)) in wanted.into_iter().filter(|(kind, _)| !defined.contains(kind)) {
+            let schemas = versions.iter().filter_map(|kind| Some((kind.version.as_str(), library.schemas.get(kind)?)));
+            let schemas: Vec<_> = schemas.collect();
+            if let Some(real) = versions.iter().find_map(|kind| library.definitions.get(kind)) {
+                // If it is invalid, its own unit says so.
+                self.load(Context { value: real.clone(), origin: None, source: Source::Against }).await?;
+            } else if !schemas.is_empty() {
+                let gap = self.serve_schemas(&kind, &schemas, is_namespaced).await?;
+                self.from_schemas.insert(kind, gap.map(|gap| unchecked(Rule::Kind, gap, None)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Serves as much of a kind's schemas as a CRD can have, and says what is left out.
+    async fn serve_schemas(
+        &mut self,
+        kind: &GroupKind,
+        schemas: &[(&str, &Value)],
+        is_namespaced: bool,
+    ) -> Result<Option<String>, Status> {
+        let mut omitted = BTreeSet::new();
+        loop {
+            let (definition, lost) = catalogue::definition(kind, schemas, is_namespaced, &omitted);
+            let Some(entry) = self.cluster.entry(&kind_of(&definition)) else { return Ok(None) };
+            let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run: false };
+            let errors = findings::of_result(&self.cluster.create(sender, &entry.row, &definition).await);
+            let Some(Finding { field, message, .. }) = errors.first() else {
+                self.define(&definition).await?;
+                let lost = Vec::from_iter(lost).join(", ");
+                return Ok((!lost.is_empty()).then(|| format!("the JSON schema of {kind} was used without its {lost}")));
+            };
+            let is_blamed = |keyword: &&str| {
+                errors.iter().any(|error| {
+                    error.field.contains(&format!(".{keyword}"))
+                        || error.message.contains(&format!(".{keyword}"))
+                        || keyword.starts_with("x-") && error.message.contains(keyword)
+                })
+            };
+            let left = || OPTIONAL_KEYWORDS.into_iter().filter(|keyword| !omitted.contains(keyword));
+            let next: Vec<_> = left().find(is_blamed).map_or_else(|| left().collect(), |blamed| vec![blamed]);
+            if next.is_empty() {
+                return Ok(Some(format!("the JSON schema of {kind} cannot be used: {field}: {message}")));
+            }
+            omitted.extend(next);
+        }
+    }
+}
