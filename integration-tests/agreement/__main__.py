@@ -8,7 +8,8 @@ import sys
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from chaos.seeds import ISOLATE, TESTS
+from testbed import TESTS
+from testbed.isolation import ISOLATE
 
 from . import cluster, corpus
 from .corpus import Document

@@ -1,22 +1,18 @@
 """Applies a bundle to a new stock control plane with kubectl, in the order that a careful user would choose."""
 
-import json
 import re
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
-from chaos.client import ADMIN_TOKEN
-from chaos.network import HOST
-from chaos.processes import Process, write_server_files
-from differential.servers import Server
+from testbed.client import HOST, Client
+from testbed.processes import ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
 
 from .corpus import CRD, GOVERNING, Document
 
-PORT = 20002
-ETCD_URL = f"http://{HOST}:20010"
-FLAGS = ["--service-cluster-ip-range=10.96.0.0/12", "--allow-privileged"]
+FLAGS = ["--service-cluster-ip-range=10.96.0.0/12", "--service-node-port-range=30000-32767", "--allow-privileged"]
+FLAGS += ["--enable-priority-and-fairness=false"]
 # Those on which admission depends. The others would create pods.
 CONTROLLERS = "serviceaccount-controller,resourcequota-controller,clusterrole-aggregation-controller"
 PHASES = (
@@ -34,20 +30,22 @@ def refusals(files: dict[Path, Document], peers: Path) -> dict[str, str]:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         write_server_files(directory)
-        kubeconfig = _write_kubeconfig(directory)
-        etcd, manager = Process("etcd", directory), Process("manager", directory)
-        etcd.arguments = ["etcd", "--unsafe-no-fsync", f"--listen-client-urls={ETCD_URL}"]
-        etcd.arguments += [f"--advertise-client-urls={ETCD_URL}"]
-        server = Server("Go", directory, PORT, [str(peers / "kube-apiserver"), f"--etcd-servers={ETCD_URL}", *FLAGS])
+        etcd, manager = EtcdMember("etcd", directory), Process("manager", directory)
+        etcd.configure({etcd.name: f"http://{HOST}:{etcd.peer_port}"}, "http")
+        etcd.arguments += ["--unsafe-no-fsync"]
+        flags = [f"--etcd-servers=http://{HOST}:{etcd.client_port}", *FLAGS]
+        server, client = ApiServer("Go", directory, peers / "kube-apiserver", flags, is_go=True), Client(timeout=60)
+        kubeconfig = f"--kubeconfig={write_kubeconfig(directory, 'go', server.endpoint.port)}"
         manager.arguments = [str(peers / "kube-controller-manager"), kubeconfig, f"--controllers={CONTROLLERS}"]
         manager.arguments += ["--leader-elect=false", "--secure-port=0", "--kube-api-qps=500"]
         try:
             etcd.start()
             server.start()
-            server.wait_until_ready()
+            if not server.wait_until(server.is_ready):
+                raise SystemExit(f"The Go server did not start:\n{server.log()}")
             manager.start()
             for namespace in _assumed_namespaces(list(files.values())):
-                server.call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+                client.request(server.endpoint, "POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
             return _apply_in_phases(files, [str(peers / "kubectl"), kubeconfig, f"--cache-dir={directory}/cache"])
         finally:
             for process in (manager, server, etcd):
@@ -95,16 +93,3 @@ def _assumed_namespaces(documents: list[Document]) -> set[str]:
     metadata = [document.value.get("metadata") for document in documents]
     used = {str(each["namespace"]) for each in metadata if isinstance(each, dict) and "namespace" in each}
     return used - {document.identity[1] for document in documents if document.type == ("", "Namespace")}
-
-
-def _write_kubeconfig(directory: Path) -> str:
-    """Returns the flag that names the file."""
-    cluster = {"server": f"https://{HOST}:{PORT}", "certificate-authority": "tls.crt"}
-    config = {
-        "clusters": [{"name": "go", "cluster": cluster}],
-        "users": [{"name": "go", "user": {"token": ADMIN_TOKEN}}],
-        "contexts": [{"name": "go", "context": {"cluster": "go", "user": "go"}}],
-        "current-context": "go",
-    }
-    (directory / "kubeconfig").write_text(json.dumps(config))
-    return f"--kubeconfig={directory}/kubeconfig"

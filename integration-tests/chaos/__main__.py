@@ -10,9 +10,11 @@ from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .client import Json
+from testbed import TESTS
+from testbed.client import Json
+from testbed.seeds import clean_up, run_isolated_seed, seed_list
+
 from .deployment import Topology
-from .seeds import TESTS, clean_up, run_isolated, seed_list
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -29,7 +31,7 @@ def parse_arguments() -> argparse.Namespace:
 def run_seed(seed: int, arguments: argparse.Namespace, peers: str) -> Json:
     """Runs a seed, and keeps its logs if it fails."""
     directory, start = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-")), time.monotonic()
-    result = run_isolated("chaos.run", seed, directory, [str(arguments.server.resolve()), peers, arguments.faults])
+    result = run_isolated_seed("chaos.run", seed, directory, [str(arguments.server.resolve()), peers, arguments.faults])
     violations = result["violations"]
     for how, seconds in result["recoveries"]:
         if arguments.max_recovery is not None and seconds > arguments.max_recovery:

@@ -3,10 +3,12 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from .client import Client, Endpoint, Json, until
+from testbed.client import Client, Endpoint, Json, until
+from testbed.report import Report
+
+from .checks import Check
 from .ledger import Ledger
 from .objects import DEFINITIONS, GADGETS, NAMESPACES, WIDGETS
-from .report import Check, Report
 from .watches import Informer
 
 # Controllers retry with a backoff, and kube-controller-manager learns of new resources every 30 seconds.

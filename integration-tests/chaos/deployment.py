@@ -7,11 +7,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from .client import Client, Endpoint
-from .network import HOST, Network
-from .processes import ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
+from testbed.client import HOST, SNAPSHOT_PATH, Client, Endpoint
+from testbed.processes import ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
 
-SNAPSHOT_PATH = "/debug/storage/snapshot"
+from .network import Network
 
 
 @dataclass(frozen=True)

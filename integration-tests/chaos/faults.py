@@ -9,14 +9,15 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from .client import Client, until
+from testbed.client import Client, until
+from testbed.processes import START_TIMEOUT, ApiServer, Process
+
+from .checks import Check
 from .deployment import Deployment
 from .lifecycles import Lifecycle
 from .linearizability import Action, Operation
 from .objects import CONFIG_MAPS
-from .processes import START_TIMEOUT, ApiServer, Process
 from .registers import Registers
-from .report import Check
 from .workload import Context
 
 # A server counts as recovered once its requests have succeeded for this many seconds in a row.

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import Enum
 
-from .client import Json
+from testbed.client import Json
 
 
 class Fate(Enum):

@@ -1,6 +1,7 @@
 """Workloads that make servers and controllers delete and release things: owners, services, CRDs and namespaces."""
 
-from .client import Json
+from testbed.client import Json
+
 from .ledger import Entry, Fate, Ledger
 from .objects import CONFIG_MAPS, DEFINITIONS, GADGETS, NAMESPACES, SERVICES, WIDGETS, Resource
 from .workload import Context, Worker

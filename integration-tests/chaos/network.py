@@ -9,7 +9,8 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 
-HOST = "127.0.0.1"
+from testbed.client import HOST
+
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 

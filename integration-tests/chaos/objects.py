@@ -3,7 +3,7 @@
 import time
 from dataclasses import dataclass
 
-from .client import Client, Endpoint, Json, until
+from testbed.client import Client, Endpoint, Json, until
 
 NAMESPACE = "chaos"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

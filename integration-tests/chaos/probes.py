@@ -1,7 +1,7 @@
 """Requests whose answer never changes during a run. A server may refuse them, but not answer them differently."""
 
+from .checks import Check
 from .objects import CONFIG_MAPS, FORBIDDEN_NAME, WIDGETS
-from .report import Check
 from .workload import Worker
 
 

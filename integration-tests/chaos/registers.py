@@ -3,10 +3,12 @@
 import math
 from collections import defaultdict
 
-from .client import Json, Response
+from testbed.client import Json, Response
+from testbed.report import Report
+
+from .checks import Check
 from .linearizability import Action, Operation, first_violation
 from .objects import Resource
-from .report import Check, Report
 from .watches import Write
 from .workload import Context, Worker
 

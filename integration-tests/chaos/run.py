@@ -7,15 +7,17 @@ import sys
 import time
 from pathlib import Path
 
+from testbed.client import Client, until
+from testbed.report import Report
+
 from . import objects
-from .client import Client, until
+from .checks import Check
 from .convergence import Convergence
 from .deployment import Deployment, Topology
 from .faults import Nemesis
 from .lifecycles import Churn, Lifecycle, Owners, Services
 from .probes import Prober
 from .registers import SELECTOR, RegisterClient, Registers
-from .report import Check, Report
 from .watches import Informer, stream_violations
 from .workload import Context, Worker
 
@@ -86,7 +88,7 @@ def _check_histories(registers: Registers, informers: list[Informer], deployment
 def main() -> None:
     """Writes the outcome to `result.json` in the directory."""
     seed, directory, server, peers, faults = sys.argv[1:]
-    report = Report(Path(directory))
+    report = Report(Path(directory), "chaos.log")
     deployment = Deployment(Topology.of_seed(int(seed)), Path(directory), Path(server), Path(peers))
     try:
         run(int(seed), deployment, report, faults)

@@ -4,8 +4,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from .client import Endpoint, Json
-from .report import Check
+from testbed.client import Endpoint, Json
+
+from .checks import Check
 from .workload import Context, Worker
 
 

@@ -8,8 +8,10 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from .client import Client, Endpoint, Json, Response
-from .report import Check, Report
+from testbed.client import Client, Endpoint, Json, Response
+from testbed.report import Report
+
+from .checks import Check
 
 
 @dataclass

@@ -8,9 +8,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from chaos.seeds import TESTS, seed_list
+from testbed import TESTS
+from testbed.isolation import interrupt, on_interruption, run_isolated
+from testbed.seeds import seed_list
 
-from .isolation import interrupt, on_interruption, run_isolated
 from .plan import FAMILIES
 from .reach import Reach
 from .run import Run

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from lifecycle import protobuf
+from testbed import protobuf
 
 from .steps import PROTOBUF, YAML
 from .wire import Reply

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
-from chaos.client import Json
+from testbed.client import Json
 
 from .answers import Answer
 from .edits import NOTHING, at, json_patch, put

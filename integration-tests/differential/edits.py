@@ -3,7 +3,7 @@
 import random
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 from .shapes import Path, Shape, element, fields
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import yaml
 
-from chaos.client import Json
-from lifecycle.protobuf import type_name
+from testbed.client import Json
+from testbed.protobuf import type_name
 
 from . import shapes
 from .edits import put

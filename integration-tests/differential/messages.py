@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from chaos.seeds import TESTS
+from testbed import TESTS
 
 # The code that validates objects and options. Other field errors are about configuration and webhooks' replies.
 SOURCES = [

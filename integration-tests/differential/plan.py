@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaos.seeds import TESTS
+from testbed import TESTS
 
 from . import scenarios, shapes
 from .case import Case

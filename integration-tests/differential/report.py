@@ -5,7 +5,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .accepted import Accepted
+from testbed.accepted import Accepted
+
 from .findings import Finding, Findings
 from .reach import Reach
 

@@ -9,8 +9,10 @@ import time
 import traceback
 from collections.abc import Iterable
 
+from testbed import TESTS
+from testbed.accepted import Accepted
+
 from . import plan, shapes
-from .accepted import Accepted
 from .case import Case, Ended, Stalled
 from .material import Material, Resource
 from .report import Report
@@ -28,7 +30,7 @@ class Run:
 
     def __init__(self, arguments: argparse.Namespace, servers: Servers, webhook: Webhook, setting: str) -> None:
         self._arguments, self._servers = arguments, servers
-        self._pair = Pair((servers.ours, servers.go), webhook, Accepted.load(), setting)
+        self._pair = Pair((servers.ours, servers.go), webhook, Accepted.load(TESTS / "differential/accepted"), setting)
         self._material, self._report = Material(), Report(self._pair.accepted, arguments.only)
         self._values = Values(self._material.values)
         self._findings, self._reach, self._counts = self._report.findings, self._report.reach, self._report.counts

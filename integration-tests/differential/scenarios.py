@@ -7,8 +7,9 @@ from dataclasses import replace
 from os.path import commonprefix
 from typing import Any
 
+from testbed.difference import ABSENT
+
 from .answers import Answer
-from .comparison import ABSENT
 from .session import Exchange
 from .steps import Step, Text
 

@@ -5,7 +5,7 @@ import random
 import re
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 NAMES = ["a", "b", "c", "name", "x-y", "if", "x.y"]
 FORMATS: dict[str, list[str]] = {

@@ -9,8 +9,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-from chaos.network import HOST
-from chaos.processes import Process, write_server_files
+from testbed.client import HOST
+from testbed.processes import Process, write_server_files
 
 from .steps import JSON, Step
 from .wire import Connection, Reply
@@ -80,10 +80,6 @@ class Server(Process):
 
         if not any(self.wait_until(is_ready, 0.5) for _ in range(ATTEMPTS)):
             raise SystemExit(f"{self.name} did not start:\n{self.log()}")
-
-    def log(self) -> str:
-        """Returns the end of the server's log."""
-        return (self.directory / f"{self.name}.log").read_text(errors="replace")[-3000:]
 
 
 class Servers:

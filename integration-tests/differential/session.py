@@ -8,10 +8,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
+from testbed.accepted import Accepted, applies_to
+from testbed.difference import Difference
+
 from . import comparison, schemas
-from .accepted import Accepted, applies_to
 from .answers import Answer, Variables
-from .comparison import Difference, differences
+from .comparison import differences
 from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
 from .steps import APPLY, JSON, MERGE, WEBHOOK_PATCH, Step

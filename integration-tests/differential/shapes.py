@@ -5,8 +5,8 @@ import json
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from chaos.client import Json
-from lifecycle.protobuf import SCHEMA, TYPES
+from testbed.client import Json
+from testbed.protobuf import SCHEMA, TYPES
 
 Shape = Json
 Path = tuple[str | int, ...]

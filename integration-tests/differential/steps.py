@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from chaos.client import ADMIN_TOKEN
-from lifecycle import protobuf
+from testbed import protobuf
+from testbed.client import ADMIN_TOKEN
 
 JSON = "application/json"
 YAML = "application/yaml"

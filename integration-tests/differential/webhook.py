@@ -9,8 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from chaos.client import Json
-from chaos.network import HOST
+from testbed.client import HOST, Json
 
 # The webhook is called for objects with this label.
 LABEL = "differential-webhook"

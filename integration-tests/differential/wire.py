@@ -6,8 +6,7 @@ import socket
 import time
 from dataclasses import dataclass, field
 
-from chaos.client import TLS
-from chaos.network import HOST
+from testbed.client import HOST, TLS
 
 TIMEOUT = 30
 

@@ -13,8 +13,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from chaos.client import Json
-from chaos.seeds import clean_up, run_isolated, seed_list
+from testbed.client import Json
+from testbed.seeds import clean_up, run_isolated_seed, seed_list
 
 from .limits import LIMITS
 from .run import LOG, OPTIONS
@@ -46,7 +46,7 @@ def run_seed(seed: int, arguments: argparse.Namespace) -> Json:
     directory, start = Path(tempfile.mkdtemp(prefix=f"lifecycle-{seed}-")).resolve(), time.monotonic()
     server = str(arguments.server.resolve())
     options = {name: str(getattr(arguments, name)) for name in ("steps", "shares", "without")}
-    result = run_isolated("lifecycle.run", seed, directory, [server, *options.values()])
+    result = run_isolated_seed("lifecycle.run", seed, directory, [server, *options.values()])
     outcome = f"FAILED, logs in {directory}" if result["violations"] else "ok"
     lines = [f"seed {seed}, {time.monotonic() - start:.0f} s: {outcome}"]
     if result["violations"]:

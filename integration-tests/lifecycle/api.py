@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from chaos.client import Client, Endpoint, Json, Response
+from testbed import nesting
+from testbed.client import Client, Endpoint, Json, Response
 
-from . import nesting
 from .violation import Check, Violation
 
 # The seconds that anything may take which should be immediate, in a debug build on a busy machine.

@@ -4,9 +4,10 @@ import re
 from collections import defaultdict
 from dataclasses import dataclass
 
-from chaos.client import Json, until
+from testbed import protobuf
+from testbed.client import Json, until
 
-from . import definitions, protobuf
+from . import definitions
 from .api import TIMEOUT, Key, Resource, Write
 from .installation import Installation
 from .model import LABEL, comparable

@@ -1,6 +1,6 @@
 """CustomResourceDefinitions."""
 
-from chaos.client import Json
+from testbed.client import Json
 
 from .api import DEFINITIONS, Key, Resource
 

@@ -7,8 +7,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from chaos.network import HOST
-from chaos.processes import ApiServer, EtcdMember, write_server_files
+from testbed.client import HOST
+from testbed.processes import ApiServer, EtcdMember, write_server_files
 
 from .api import TIMEOUT, Api
 from .definitions import GROUP

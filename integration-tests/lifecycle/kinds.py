@@ -9,8 +9,8 @@ from typing import Any
 
 import yaml
 
-from chaos.client import Json
-from chaos.seeds import TESTS
+from testbed import TESTS
+from testbed.client import Json
 
 from .api import Api, Resource
 from .model import merged

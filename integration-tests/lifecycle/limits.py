@@ -7,9 +7,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from chaos.client import Json
+from testbed import nesting
+from testbed.client import Json
 
-from . import definitions, nesting, schemas
+from . import definitions, schemas
 from .api import CONFIG_MAPS, DEFINITIONS, SECRETS, Write
 from .model import LABEL, merged
 from .violation import Check, require

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 from . import definitions
 from .api import DEFINITIONS, NAMESPACES, Key, Resource, Write

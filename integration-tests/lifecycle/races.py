@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from chaos.client import Json, Response, until
+from testbed.client import Json, Response, until
 
 from . import definitions, schemas
 from .api import CONFIG_MAPS, SECRETS, TIMEOUT, Api, Key, Resource, Write

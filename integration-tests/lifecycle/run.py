@@ -8,14 +8,14 @@ import sys
 from pathlib import Path
 from random import Random
 
-from chaos.report import Report
+from testbed.protobuf import MEDIA_TYPE
+from testbed.report import Report
 
 from . import limits, races, steps
 from .api import DEFINITIONS, NAMESPACES
 from .checks import Checker
 from .installation import Installation
 from .kinds import Kinds
-from .protobuf import MEDIA_TYPE
 from .violation import Violation
 from .workload import Workload
 

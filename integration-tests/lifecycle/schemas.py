@@ -7,7 +7,7 @@ import copy
 from random import Random
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 TEXTS = [
     "",

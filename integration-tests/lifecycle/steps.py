@@ -6,11 +6,10 @@ import shutil
 from collections.abc import Callable
 from random import Random
 
-from chaos.client import Response, until
-from chaos.deployment import SNAPSHOT_PATH
-from chaos.network import HOST
+from testbed import nesting
+from testbed.client import HOST, SNAPSHOT_PATH, Response, until
 
-from . import definitions, nesting, races
+from . import definitions, races
 from .api import CONFIG_MAPS, DEFINITIONS, SECRETS, TIMEOUT, Key, Resource, Write
 from .installation import Installation
 from .limits import MAX_STORED

@@ -3,8 +3,8 @@
 import itertools
 from random import Random
 
-from chaos.client import Json, Response, until
-from chaos.report import Report
+from testbed.client import Json, Response, until
+from testbed.report import Report
 
 from . import definitions, schemas
 from .api import DEFINITIONS, NAMESPACES, TIMEOUT, Api, Key, Resource, Write

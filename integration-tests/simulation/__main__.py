@@ -7,10 +7,10 @@ import sys
 from collections import defaultdict
 from pathlib import Path
 
-from chaos.seeds import TESTS, seed_list
-from differential import accepted
-from differential.comparison import Difference
-from differential.isolation import interrupt, on_interruption, run_isolated
+from testbed import TESTS, accepted
+from testbed.difference import Difference
+from testbed.isolation import interrupt, on_interruption, run_isolated
+from testbed.seeds import seed_list
 
 from .run import Run, Trial
 from .scenarios import KINDS

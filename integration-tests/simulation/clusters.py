@@ -6,8 +6,8 @@ import time
 from collections import defaultdict
 from pathlib import Path
 
-from chaos.client import Client, Json, Response, until
-from chaos.processes import START_TIMEOUT, ApiServer, Process, write_kubeconfig
+from testbed.client import Client, Json, Response, until
+from testbed.processes import START_TIMEOUT, ApiServer, Process, write_kubeconfig
 
 from .views import WAKE_UP, Contents, View
 

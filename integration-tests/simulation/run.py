@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from itertools import product
 from pathlib import Path
 
-from chaos.processes import write_server_files
-from differential.accepted import Accepted, applies_to
-from differential.comparison import Difference
+from testbed.accepted import Accepted, applies_to
+from testbed.difference import Difference
+from testbed.processes import write_server_files
 
 from .clusters import Cluster
 from .scenarios import node_steps

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 from . import steps
 from .clusters import NODES

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from chaos.client import Json, until
+from testbed.client import Json, until
 
 from .clusters import NODES, Cluster, path_of
 from .views import FREE_POOL, POOL

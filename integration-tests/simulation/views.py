@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import zip_longest
 
-from chaos.client import Json
-from differential.comparison import ABSENT, Difference, walk
+from testbed.client import Json
+from testbed.difference import ABSENT, Difference, walk
 
 # The stock programs drop an object's further events after this many.
 EVENT_BURST = 25

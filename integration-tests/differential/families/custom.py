@@ -3,8 +3,8 @@
 import contextlib
 import random
 
-from chaos.client import Json
-from lifecycle.protobuf import METADATA, SCHEMA
+from testbed.client import Json
+from testbed.protobuf import METADATA, SCHEMA
 
 from .. import schemas, shapes
 from ..answers import PAST

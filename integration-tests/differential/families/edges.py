@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from chaos.client import Json
+from testbed.client import Json
 
 from .. import shapes
 from ..case import DRY_RUN, TABLE, Case

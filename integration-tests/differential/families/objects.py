@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 from .. import shapes
 from ..case import DRY_RUN, Case, Ended, editable

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from chaos.client import Json
+from testbed.client import Json
 
 from .. import boundaries, edits, shapes
 from ..answers import Answer

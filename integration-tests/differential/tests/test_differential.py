@@ -4,14 +4,15 @@ import json
 import time
 import unittest
 
-from differential import accepted, edits, scenarios
+from differential import edits, scenarios
 from differential.answers import Answer, Variables
-from differential.comparison import ABSENT, Difference, differences
+from differential.comparison import differences
 from differential.session import Exchange, Pair, Session
 from differential.shrinking import shrink
 from differential.steps import AGAIN, MERGE, RAW, Step
 from differential.wire import Reply
-from lifecycle import protobuf
+from testbed import TESTS, accepted, protobuf
+from testbed.difference import ABSENT, Difference
 
 
 def invalid(*causes):
@@ -135,7 +136,7 @@ class Tables(unittest.TestCase):
 
     def test_reason_is_required(self):
         self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
-        self.assertTrue(accepted.Accepted.load().lines)
+        self.assertTrue(accepted.Accepted.load(TESTS / "differential/accepted").lines)
 
 
 class Shrinking(unittest.TestCase):

@@ -4,12 +4,12 @@ import re
 import unittest
 from random import Random
 
-from chaos.seeds import TESTS
-from lifecycle import definitions, nesting, schemas, steps
+from lifecycle import definitions, schemas, steps
 from lifecycle.api import CONFIG_MAPS, DEFINITIONS, Key, Write
 from lifecycle.limits import LIMITS
 from lifecycle.model import Model
 from lifecycle.violation import Violation
+from testbed import TESTS, nesting
 
 # The generators for the rows of the manual's tables of limits, by the start of the row. The other rows are about
 # outgoing calls, messages or the work of a request.

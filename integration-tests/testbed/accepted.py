@@ -1,4 +1,4 @@
-"""The tables of accepted differences, in `accepted/*.tsv`."""
+"""Tables of accepted differences."""
 
 import functools
 import re
@@ -7,15 +7,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from .comparison import ABSENT, Difference
+from .difference import ABSENT, Difference
 
-DIRECTORY = Path(__file__).parent / "accepted"
 GO = "Go: "
 
 
 @dataclass(frozen=True)
 class Line:
-    """One accepted difference. README.md describes the columns."""
+    """One accepted difference. differential/README.md describes the columns."""
 
     origin: str
     request: re.Pattern[str]
@@ -72,9 +71,9 @@ class Accepted:
         self.uses = Counter[str]()
 
     @classmethod
-    def load(cls) -> "Accepted":
-        """Reads every table."""
-        return cls([line for file in sorted(DIRECTORY.glob("*.tsv")) for line in parse(file.name, file.read_text())])
+    def load(cls, directory: Path) -> "Accepted":
+        """Reads every table in a directory."""
+        return cls([line for file in sorted(directory.glob("*.tsv")) for line in parse(file.name, file.read_text())])
 
     def find(self, difference: Difference, applies: Callable[[Line], bool]) -> Line | None:
         """Returns the first line that covers a difference, or the last of the masks that cover it together."""

@@ -8,22 +8,10 @@ from enum import Enum
 from pathlib import Path
 
 
-class Check(Enum):
-    """A guarantee that a run can violate."""
-
-    LINEARIZABLE = "linearizable"
-    WATCH = "watch"
-    DISAPPEARED = "disappeared"
-    DUPLICATE = "duplicate"
-    FALSE_ANSWER = "false answer"
-    CONVERGENCE = "convergence"
-    AVAILABILITY = "availability"
-
-
 class Report:
     """Collects what the threads of a run observe."""
 
-    def __init__(self, directory: Path, log_name: str = "chaos.log") -> None:
+    def __init__(self, directory: Path, log_name: str) -> None:
         self._directory = directory
         self._log = (directory / log_name).open("w", buffering=1)
         self._lock = threading.Lock()

@@ -1,4 +1,4 @@
-"""Runs a comparison in network and process namespaces of its own."""
+"""Runs a harness in network and process namespaces of its own."""
 
 import contextlib
 import os
@@ -9,7 +9,9 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from chaos.seeds import ISOLATE
+# Whatever a run starts ends with its process namespace, and can reach nothing but its own loopback interface.
+ISOLATE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
+ISOLATE += ["sh", "-c", 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"', "-"]
 
 
 def run_isolated(module: str, options: list[str]) -> int:

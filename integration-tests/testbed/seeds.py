@@ -6,13 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+from . import TESTS
 from .client import Json
+from .isolation import ISOLATE
 
-TESTS = Path(__file__).resolve().parent.parent
 SEED_TIMEOUT = 900
-# Whatever a seed starts ends with its process namespace, and can reach nothing but its own loopback interface.
-ISOLATE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
-ISOLATE += ["sh", "-c", 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"', "-"]
 
 
 def seed_list(text: str) -> list[int]:
@@ -21,7 +19,7 @@ def seed_list(text: str) -> list[int]:
     return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
 
 
-def run_isolated(module: str, seed: int, directory: Path, arguments: list[str]) -> Json:
+def run_isolated_seed(module: str, seed: int, directory: Path, arguments: list[str]) -> Json:
     """Runs `python3 -m MODULE SEED DIRECTORY ARGUMENTS`, and returns the `Report` that it saved, plus any crash."""
     command = [*ISOLATE, sys.executable, "-B", "-m", module, str(seed), str(directory), *arguments]
     try:

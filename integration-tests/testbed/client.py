@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from .network import HOST
-
 Json = dict[str, Any]
 
+HOST = "127.0.0.1"
+SNAPSHOT_PATH = "/debug/storage/snapshot"
 ADMIN_TOKEN = "admin-token"
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname = False

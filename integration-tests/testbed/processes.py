@@ -10,8 +10,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from .client import ADMIN_TOKEN, Client, Endpoint, Json, until
-from .network import HOST
+from .client import ADMIN_TOKEN, HOST, Client, Endpoint, Json, until
 
 # Each run has its own network namespace. These ports are below the range that the kernel assigns.
 _ports = itertools.count(20000)
@@ -62,6 +61,10 @@ class Process:
         child = self._child
         assert child is not None
         return until(lambda: child.poll() is not None or is_up(), START_TIMEOUT, interval) and child.poll() is None
+
+    def log(self) -> str:
+        """Returns the end of the program's log."""
+        return (self.directory / f"{self.name}.log").read_text(errors="replace")[-3000:]
 
     def crashed(self) -> bool:
         """Returns whether the program exited by itself. It can then be started again."""
@@ -168,7 +171,7 @@ class ApiServer(Process):
 def write_server_files(directory: Path) -> None:
     """Writes what an `ApiServer`'s flags name: one certificate and key for every purpose, a token and a policy."""
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt"
-    subject = f"-days 365 -subj /CN=chaos -addext subjectAltName=IP:{HOST}"
+    subject = f"-days 365 -subj /CN=testbed -addext subjectAltName=IP:{HOST}"
     subprocess.run(f"{command} {subject}".split(), cwd=directory, check=True, capture_output=True)
     (directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n")
     (directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))

@@ -8,10 +8,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from chaos.client import Json
-from chaos.seeds import TESTS
-
-from . import nesting
+from . import TESTS, nesting
+from .client import Json
 
 MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
 TABLE = TESTS.parent / "crates/apimachinery/src/schema/builtin/types.tsv"

@@ -1,0 +1,15 @@
+"""The guarantees that a run checks."""
+
+from enum import Enum
+
+
+class Check(Enum):
+    """A guarantee that a run can violate."""
+
+    LINEARIZABLE = "linearizable"
+    WATCH = "watch"
+    DISAPPEARED = "disappeared"
+    DUPLICATE = "duplicate"
+    FALSE_ANSWER = "false answer"
+    CONVERGENCE = "convergence"
+    AVAILABILITY = "availability"
