@@ -90,7 +90,7 @@ impl Backend {
 
     /// Returns a host and port at which to reach it, as in a URL.
     pub(crate) fn authority(&self) -> Result<String, String> {
-        let (host, port) = self.resolver.resolve(&self.service).map_err(|why| why.to_string())?;
+        let (host, port) = self.resolver.route(&self.service)?;
         Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
     }
 

@@ -28,7 +28,7 @@ impl Endpoint for Backend {
             Ok(client) => client,
             Err(why) => return Ok(terminated(StatusCode::INTERNAL_SERVER_ERROR, why)),
         };
-        let Ok((host, port)) = self.resolver.resolve(&self.service) else { return Ok(unavailable()) };
+        let Ok((host, port)) = self.resolver.route(&self.service) else { return Ok(unavailable()) };
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let uri: Uri = generic_server::proxy::target_of(&request, &format!("https://{host}:{port}{path}"))?;

@@ -5,5 +5,8 @@ pub use crate::{
         conditions::{get as condition, put as put_condition},
         resources::{amounts_in, pod_requests},
     },
-    subresources::connect::simulated::{NODE_PREFIX, is_simulated, node_number, provider_id},
+    subresources::connect::local_ports::{LOCAL_PORTS_ADVICE, allow_local_ports, local_port, parse_local_ports},
+    subresources::connect::simulated::{
+        NODE_LABEL, NODE_PREFIX, has_simulated_containers, is_numbered, is_simulated, node_number, provider_id,
+    },
 };

@@ -118,6 +118,24 @@ impl Resolver {
         }
     }
 
+    /// Like [`resolve`](Self::resolve), but in a simulated cluster, whose addresses are made up, its router decides.
+    ///
+    /// # Errors
+    /// There is no address to dial.
+    pub fn route(&self, service: &ServiceRef) -> Result<(String, u16), String> {
+        let resolved = self.resolve(service);
+        let (Some(router), Ok(_) | Err(ResolveError::NoEndpoints(_))) = (&self.egress.router, &resolved) else {
+            return resolved.map_err(|why| why.to_string());
+        };
+        let ServiceRef { name, port, .. } = service;
+        let found = self.find(service).ok_or_else(|| ResolveError::NotFound(name.clone()).to_string())?;
+        if found.str_at(&["spec", "type"]) == Some("ExternalName") {
+            return resolved.map_err(|why| why.to_string());
+        }
+        let no_port = || ResolveError::NoPort { name: name.clone(), port: *port }.to_string();
+        router(&found, service_port(&found, *port).ok_or_else(no_port)?, &self.slices_of(service))
+    }
+
     /// Checks that the service exists and, if it has a cluster IP, has endpoints.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ use std::{
     time::Instant,
 };
 
+use apimachinery::Value;
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper_util::rt::TokioIo;
@@ -113,6 +114,10 @@ pub enum EgressConfigError {
     NotConfigured(Network),
 }
 
+/// Finds the host and port to dial from a Service, one of its ports and its endpoint slices, or says why there is none.
+#[doc(hidden)]
+pub type ServiceRouter = Box<dyn Fn(&Value, &Value, &[Value]) -> Result<(String, u16), String> + Send + Sync>;
+
 /// The egress route for each network.
 #[derive(Clone, Default)]
 pub struct Egress {
@@ -121,6 +126,8 @@ pub struct Egress {
     selections: Option<Arc<[Selection]>>,
     /// The route to this server itself, which exists only once the server is built.
     loopback: Arc<OnceLock<Loopback>>,
+    /// What stands in for the service network of a simulated cluster.
+    pub(crate) router: Option<Arc<ServiceRouter>>,
 }
 
 impl Egress {
@@ -150,7 +157,14 @@ impl Egress {
             Ok((*network, dialer.map(Dialer::dial)))
         });
         let selections = Some(selections.collect::<Result<_, EgressConfigError>>()?);
-        Ok(Egress { selections, loopback: Arc::default() })
+        Ok(Egress { selections, ..Egress::default() })
+    }
+
+    /// Sends the calls to Services where `router` says, and never to a cluster IP.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_service_router(self, router: ServiceRouter) -> Self {
+        Egress { router: Some(Arc::new(router)), ..self }
     }
 
     /// Sets the handler for calls to webhooks at the service `default/kubernetes`, in all clones. It serves a request

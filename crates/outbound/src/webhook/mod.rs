@@ -291,7 +291,7 @@ impl Webhook {
         let host = request.uri().host().unwrap_or_default().to_owned();
         // As upstream, a forward proxy is chosen by the service's name, and resolves that name itself.
         if let (WebhookTarget::Service { service, .. }, Some(services)) = (&self.target, services)
-            && !client.is_proxied(request.uri())
+            && (services.egress.router.is_some() || !client.is_proxied(request.uri()))
         {
             services.ready().await.map_err(|error| hop.failed(format!("cannot read services: {error}")))?;
             resolve(services, service, &mut request).map_err(|why| hop.failed(why))?;
@@ -346,7 +346,7 @@ impl Webhook {
 
 /// Points a request at an address of the service that it names.
 fn resolve(services: &Resolver, service: &ServiceRef, request: &mut Request<Bytes>) -> Result<(), String> {
-    let (to, port) = services.resolve(service).map_err(|why| why.to_string())?;
+    let (to, port) = services.route(service)?;
     let to = if to.contains(':') { format!("[{to}]") } else { to };
     let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
     let uri = format!("https://{to}:{port}{path}").parse::<Uri>().map_err(|e| e.to_string())?;

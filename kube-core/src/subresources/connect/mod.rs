@@ -2,6 +2,7 @@
 
 mod container;
 mod kubelet;
+pub(crate) mod local_ports;
 mod log;
 mod metrics;
 mod options;

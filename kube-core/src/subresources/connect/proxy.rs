@@ -15,6 +15,7 @@ use outbound::HttpsClient;
 
 use super::{
     Outlets, admit,
+    local_ports::{self, LOCAL_PORTS_ADVICE, local_port},
     rewrite::{Place, cleaned, rewritten},
     simulated,
     target::{authority, is_proxyable, parse},
@@ -95,8 +96,10 @@ impl Proxy {
         let invalid = || Status::bad_request(format!("invalid pod request {}", quote(id)));
         let (scheme, name, port) = parse(id).ok_or_else(invalid)?;
         let pod = self.outlets.pods.get_value(namespace, name).await?;
-        simulated::refuse_pod(&self.outlets.kubelets.nodes, &pod).await?;
         let port = if port.is_empty() { first_port(&pod) } else { port.to_owned() };
+        if let Some(local) = self.local_pod(&pod, port.parse().unwrap_or(80)).await? {
+            return Ok(self.plain(scheme, local));
+        }
         let ip = pod_ips(&pod).next().unwrap_or_default();
         if !ip.parse().is_ok_and(is_proxyable) {
             return Err(Status::bad_request("address not allowed"));
@@ -117,6 +120,9 @@ impl Proxy {
                 })?;
             port = found.str_at(&["name"]).unwrap_or_default().to_owned();
         }
+        if let Some(local) = self.local_service(namespace, name, &port).await? {
+            return Ok(self.plain(scheme, local));
+        }
         let none = |of: &str| Status::service_unavailable(format!("no endpoints available for service {}", quote(of)));
         let endpoints = match self.outlets.endpoints.get_value(namespace, name).await {
             Ok(endpoints) => endpoints,
@@ -136,8 +142,8 @@ impl Proxy {
             let Some(number) = named.and_then(|p| p.get("port")).and_then(Value::as_i64) else { continue };
             for address in list("addresses") {
                 if let Some((ip, pod)) = self.checked_ip(namespace, address).await {
-                    match simulated::refuse_pod(&self.outlets.kubelets.nodes, &pod).await {
-                        Ok(()) => open.push(authority(ip, &number.to_string())),
+                    match self.local_pod(&pod, number).await {
+                        Ok(local) => open.push(local.unwrap_or_else(|| authority(ip, &number.to_string()))),
                         Err(status) => refusal = Some(status),
                     }
                 }
@@ -148,6 +154,29 @@ impl Proxy {
         }
         let any = uuid::Uuid::new_v4().as_u64_pair().0 as usize % open.len();
         Ok(self.plain(scheme, open.swap_remove(any)))
+    }
+
+    /// Returns the local address of a pod's port, or `None` for a real pod. Fails for a simulated one that has none.
+    async fn local_pod(&self, pod: &Value, port: i64) -> Result<Option<String>, Status> {
+        let local = local_authority(pod, port, None)?;
+        if local.is_none() {
+            simulated::refuse_pod(&self.outlets.kubelets.nodes, pod).await.map_err(|status| match status.code {
+                400 => Status::bad_request(format!("{}; {LOCAL_PORTS_ADVICE}", status.message)),
+                _ => status,
+            })?;
+        }
+        Ok(local)
+    }
+
+    /// Returns the local address that a Service gives its port of this name, if any.
+    async fn local_service(&self, namespace: &str, name: &str, port: &str) -> Result<Option<String>, Status> {
+        if !local_ports::are_allowed() {
+            return Ok(None);
+        }
+        let service = self.outlets.services.get_value(namespace, name).await?;
+        let ports = service.at(&["spec", "ports"]).and_then(Value::as_array).unwrap_or_default();
+        let named = ports.iter().find(|p| p.str_at(&["name"]).unwrap_or_default() == port);
+        named.and_then(|p| p.get("port")?.as_i64()).map_or(Ok(None), |n| local_authority(&service, n, Some(port)))
     }
 
     /// Returns an endpoint's IP and the referenced pod, if the IP is that pod's, since anyone may have written the endpoint.
@@ -187,6 +216,10 @@ impl Proxy {
         let scheme = if scheme == "https" { "https" } else { "http" };
         Location { scheme, authority, client: self.outlets.plain.clone() }
     }
+}
+
+fn local_authority(object: &Value, number: i64, name: Option<&str>) -> Result<Option<String>, Status> {
+    Ok(local_port(object, number, name).map_err(Status::bad_request)?.map(|port| format!("127.0.0.1:{port}")))
 }
 
 /// Returns the pod's first container port; empty if there is none.

@@ -21,7 +21,7 @@ use futures_util::future::try_join_all;
 pub(crate) use policy::RoleRef;
 use policy::{Policy, States};
 use registry::{Lister, Listers, read_error};
-pub(crate) use rule::Rule;
+pub use rule::Rule;
 use storage::cache::CacheError;
 
 /// The authorizer of `--authorization-mode=RBAC`.

@@ -9,17 +9,22 @@ pub(super) const ALL: &str = "*";
 
 /// A rule: verbs on resources, or verbs on paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Rule {
-    pub(crate) verbs: Vec<Str>,
-    pub(crate) groups: Vec<Str>,
-    pub(crate) resources: Vec<Str>,
-    pub(crate) names: Vec<Str>,
-    pub(crate) paths: Vec<Str>,
+pub struct Rule {
+    /// `verbs`.
+    pub verbs: Vec<Str>,
+    /// `apiGroups`.
+    pub groups: Vec<Str>,
+    /// `resources`.
+    pub resources: Vec<Str>,
+    /// `resourceNames`.
+    pub names: Vec<Str>,
+    /// `nonResourceURLs`.
+    pub paths: Vec<Str>,
 }
 
 impl Rule {
     /// Returns a role's rules.
-    pub(crate) fn all_of(role: &Value) -> Vec<Rule> {
+    pub fn all_of(role: &Value) -> Vec<Rule> {
         role.get("rules").and_then(Value::as_array).unwrap_or_default().iter().map(Rule::new).collect()
     }
 
@@ -38,7 +43,7 @@ impl Rule {
     }
 
     /// Returns whether the rule allows the request.
-    pub(crate) fn allows(&self, info: &RequestInfo) -> bool {
+    pub fn allows(&self, info: &RequestInfo) -> bool {
         if !info.is_resource {
             return has(&self.verbs, &info.method) && self.paths.iter().any(|p| path_matches(p, &info.path));
         }
@@ -62,13 +67,13 @@ impl Rule {
     }
 
     /// Returns the number of [`Rule::parts`].
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         let resources = self.groups.len().saturating_mul(self.resources.len()).saturating_mul(self.names.len().max(1));
         self.verbs.len().saturating_mul(resources.saturating_add(self.paths.len()))
     }
 
     /// Splits the rule into parts, each with one verb, group, resource and name, or one verb and path.
-    pub(crate) fn parts(&self) -> Vec<Rule> {
+    pub fn parts(&self) -> Vec<Rule> {
         let one = |text: &Str| vec![text.clone()];
         let mut parts = Vec::new();
         for verb in &self.verbs {
