@@ -2,7 +2,7 @@
 
 use configuration::flags::{self, width, wrap};
 
-use super::{COMMANDS, Command, is_validate};
+use super::{COMMANDS, Command, has_data_dir};
 
 /// One line about the program.
 pub(super) const SUMMARY: &str = "Kubernetes API server";
@@ -39,6 +39,9 @@ pub(super) fn blocks(description: &'static str) -> Vec<Block> {
 impl Command {
     /// Returns the command line with its operands, such as `kube-apiserver restore FILE [flags]`.
     pub(super) fn usage(&self) -> String {
+        if let [workload, program @ "PROGRAM..."] = self.operands {
+            return format!("kube-apiserver {} {workload} [flags] -- {program}", self.name);
+        }
         let flags = self.uses_server_flags().then_some("[flags]");
         let words = ["kube-apiserver", self.name].into_iter().chain(self.operands.iter().copied()).chain(flags);
         words.collect::<Vec<_>>().join(" ")
@@ -75,7 +78,7 @@ pub(super) fn of_command(command: &Command) -> String {
     if !command.flags.is_empty() {
         parts.push(format!("Flags:\n\n{}", command.flags.iter().map(flags::entry).collect::<String>()));
     }
-    if command.uses_server_flags() && !is_validate(command) {
+    if command.uses_server_flags() && has_data_dir(command) {
         parts.push(wrap("", "The command also takes the server's flags; see \"kube-apiserver --help\".", width));
     }
     parts.join("\n")

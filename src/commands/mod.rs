@@ -11,6 +11,7 @@ mod progress;
 mod reference;
 mod repair;
 mod restore;
+mod run_as;
 mod validate;
 
 use std::{
@@ -44,6 +45,7 @@ pub(crate) struct Command {
 /// All subcommands, in help order.
 pub(crate) static COMMANDS: &[Command] = &[
     validate::COMMAND,
+    run_as::COMMAND,
     check::COMMAND,
     kubeconfig::COMMAND,
     backup::COMMAND,
@@ -66,6 +68,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<validate::Invalid>() => ExitCode::FAILURE,
+        Err(ref error) if let Some(run_as::Exited(code)) = error.downcast_ref() => ExitCode::from(*code),
         Err(error) => {
             // One line: what was attempted, then why it failed.
             let _ = writeln!(io::stderr(), "Error: {}", generic_server::logging::escaped(&format!("{error:#}")));
@@ -88,9 +91,14 @@ fn is_validate(command: &Command) -> bool {
     command.name == validate::COMMAND.name
 }
 
+fn has_data_dir(command: &Command) -> bool {
+    !is_validate(command) && command.name != run_as::COMMAND.name
+}
+
 fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {
     let flags = match is_validate(command) {
         true => validate::parse(arguments),
+        false if command.name == run_as::COMMAND.name => run_as::parse(arguments),
         false => flags::parse_all(arguments, command.flags, command.operands.len()),
     };
     if flags.bool("help") {
@@ -104,7 +112,7 @@ fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> R
     })?;
     let missing = command.operands.get(flags.operands.len()..).unwrap_or_default();
     ensure!(missing.is_empty(), "missing {}; see kube-apiserver {} --help", missing.join(" "), command.name);
-    let _handover = (!is_validate(command)).then(|| Handover::begin(&config::data_dir(&flags), None));
+    let _handover = has_data_dir(command).then(|| Handover::begin(&config::data_dir(&flags), None));
     (command.run)(&flags)
 }
 

@@ -47,6 +47,9 @@ pub enum ControlPlaneError {
         /// What is wrong.
         reason: String,
     },
+    /// A program cannot run in a workload's place, or has ended.
+    #[error("run-as: {0}")]
+    Program(String),
 }
 
 impl ControlPlaneError {

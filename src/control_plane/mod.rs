@@ -17,6 +17,7 @@
 mod client;
 mod error;
 mod manifests;
+mod operator;
 mod report;
 mod settings;
 mod thread;
@@ -30,9 +31,14 @@ use std::{
 };
 
 #[doc(inline)]
+pub use activity::{ActivityReport, ClientActivity, Count, RewrittenObject, UnusedGrant};
+#[doc(inline)]
 pub use assembly::chain::Refusal;
 pub use error::ControlPlaneError;
 use manifests::{Source, Wanted};
+pub use operator::LocalProgram;
+#[doc(inline)]
+pub use run_as::RunAs;
 use serde::Serialize;
 use thread::{Endpoint, ServerThread};
 use webhooks::WebhookOptions;

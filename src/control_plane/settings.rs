@@ -29,7 +29,9 @@ impl Settings {
         }
         // A later value replaces an earlier one, except in a list.
         let mut arguments: Vec<OsString> =
-            ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals"].map(Into::into).into();
+            ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals", "--record-activity"]
+                .map(Into::into)
+                .into();
         if !flags.is_given("authorization-mode") && !flags.is_given("authorization-config") {
             arguments.push("--authorization-mode=Node,RBAC".into());
         }

@@ -41,6 +41,7 @@ pub(super) struct Endpoint {
     pub(super) runtime: Handle,
     pub(super) webhooks: Option<WebhookServing>,
     pub(super) refusals: Report,
+    pub(super) activity: Arc<activity::ActivityLog>,
 }
 
 /// What is installed once the server is ready.
@@ -179,6 +180,7 @@ async fn prepare(
         client,
         runtime: Handle::current(),
         webhooks: serving,
+        activity: environment.activity.clone(),
         refusals: Report::new(environment.refusals.clone()),
     })
 }

@@ -1,5 +1,6 @@
 //! The server chain: aggregator → kube-core → apiextensions → 404, built in reverse order.
 
+pub(crate) mod activity;
 mod admission_chain;
 mod assembly;
 mod auditing;

@@ -23,6 +23,7 @@ use storage::encrypt::Encryption;
 use crate::{
     chain::{
         self, Environment,
+        activity::ReportFile,
         environment::{writable, writable_with_space},
     },
     idle::IdleExit,
@@ -73,6 +74,7 @@ struct Files {
     pki: Pki,
     tls: Option<Arc<Tls>>,
     socket: Option<DebugSocket>,
+    report: Option<ReportFile>,
 }
 
 impl Files {
@@ -90,7 +92,8 @@ impl Files {
         if let Some(dir) = config.flags.get("backup-dir").filter(|dir| !dir.is_empty()) {
             environment.probe(|| writable_with_space(Path::new(dir), true).context("--backup-dir"))?;
         }
-        Ok(Files { lock, pki, tls, socket })
+        let report = environment.step(ReportFile::new(config, environment))?.flatten();
+        Ok(Files { lock, pki, tls, socket, report })
     }
 }
 
@@ -136,12 +139,13 @@ pub struct Instance {
     /// The administrator's kubeconfig, unless another CA issues client certificates.
     pub kubeconfig: Option<PathBuf>,
     lock: Option<DataDirLock>,
+    report: Option<ReportFile>,
 }
 
 impl Instance {
     /// Starts a server, and returns once it accepts connections.
     pub async fn start(config: &Config, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
-        let Files { lock, pki, tls, socket } = Files::open(config, environment)?;
+        let Files { lock, pki, tls, socket, report } = Files::open(config, environment)?;
         let tls = tls.expect("only a dry run goes without it");
         let prepared = chain::assemble(config, &pki, lifecycle, environment).await?.prepare().await?;
         let expiry = Box::new(Expiry::new(config, &pki));
@@ -163,13 +167,15 @@ impl Instance {
             tokio::spawn(socket.serve(lifecycle.stopped_listening().clone()));
         }
         tokio::spawn(renewal.run(lifecycle.requested().clone()));
-        Ok(Instance { server, kubeconfig, lock })
+        Ok(Instance { server, kubeconfig, lock, report })
     }
 
     /// Waits until the server has stopped, and then unlocks its data directory.
     pub async fn wait(self) -> Result<()> {
         let stopped = self.server.wait().await;
         drop(self.lock);
-        Ok(stopped?)
+        let reported = self.report.as_ref().map_or(Ok(()), ReportFile::write);
+        stopped?;
+        reported
     }
 }

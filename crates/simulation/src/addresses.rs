@@ -15,6 +15,15 @@ pub(crate) const OF_PODS: RangeInclusive<Ipv4Addr> = Ipv4Addr::new(10, 244, 0, 2
 pub(crate) const OF_BALANCERS: RangeInclusive<Ipv4Addr> =
     Ipv4Addr::new(198, 18, 0, 1)..=Ipv4Addr::new(198, 18, 255, 254);
 
+/// For the nodes that others have made, above those of the numbered ones.
+pub(crate) const OF_OTHER_NODES: RangeInclusive<Ipv4Addr> =
+    Ipv4Addr::new(198, 19, 128, 1)..=Ipv4Addr::new(198, 19, 255, 254);
+
+/// Returns whether the simulation may have given out an address.
+pub(crate) fn is_made_up(address: Ipv4Addr) -> bool {
+    OF_PODS.contains(&address) || (*OF_BALANCERS.start()..=*OF_OTHER_NODES.end()).contains(&address)
+}
+
 /// Returns the address of the node with this number.
 pub(crate) fn of_node(number: u32) -> Ipv4Addr {
     Ipv4Addr::from_bits(Ipv4Addr::new(198, 19, 0, 0).to_bits().wrapping_add(number))

@@ -112,6 +112,18 @@ pub(crate) async fn cached(lister: &Lister, key: &Key) -> Result<Option<Value>, 
     lister.find(&key.namespace, &key.name).await?.map(|object| lister.decode(&object.json())).transpose()
 }
 
+/// Returns an object as the cache has it now. The caller follows the cache, and so learns of what it lacks.
+pub(crate) fn peek(lister: &Lister, namespace: &str, name: &str) -> Option<Value> {
+    let snapshot = lister.cache().synced().ok()?;
+    Some(part(snapshot.get(&lister.key(namespace, name))?.object()?, &[]))
+}
+
+/// Like [`peek`], for the chosen objects of all namespaces.
+pub(crate) fn peek_all(lister: &Lister, is_chosen: impl Fn(&Object) -> bool) -> Vec<Value> {
+    let Ok(snapshot) = lister.cache().synced() else { return Vec::new() };
+    lister.objects(&snapshot, "").flatten().filter(|object| is_chosen(object)).map(|object| part(object, &[])).collect()
+}
+
 /// Decodes one part of a cached object, which is null if it is absent.
 pub(crate) fn part(object: &Object, path: &[&str]) -> Value {
     scan::field(&object.json(), path).and_then(|text| json::decode(text).ok()).unwrap_or(Value::Null)

@@ -11,13 +11,19 @@ mod lifecycle;
 mod load_balancers;
 mod nodes;
 mod placement;
+mod routes;
+mod rules;
 mod scheduler;
 mod volumes;
 mod workloads;
 
+use std::sync::Arc;
+
 use controller::Controller;
 use controllers::framework::{Framework, Leadership, Office};
 use generic_server::tasks::Task;
+pub use routes::Routes;
+pub use rules::{Rules, RulesError};
 
 /// The most nodes that can be simulated, which is the most that Kubernetes supports.
 pub const MAX_NODES: u32 = 5000;
@@ -57,6 +63,11 @@ const MANAGED: &[Controller] = &[
         work: |shared, ready| Box::pin(volumes::bind(shared, ready)),
     },
     Controller {
+        name: "simulated-ephemeral-volumes",
+        account: "ephemeral-volume-controller",
+        work: |shared, ready| Box::pin(volumes::make_ephemeral_claims(shared, ready)),
+    },
+    Controller {
         name: "simulated-load-balancers",
         account: "service-controller",
         work: |shared, ready| Box::pin(load_balancers::run(shared, ready)),
@@ -65,7 +76,12 @@ const MANAGED: &[Controller] = &[
 
 /// Builds the tasks that simulate a cluster with this many nodes.
 pub fn tasks(framework: &Framework, count: u32) -> Vec<Task> {
-    let mut tasks = Vec::new();
+    tasks_with_rules(framework, count, Rules::default())
+}
+
+/// Like [`tasks`], with rules for how pods behave.
+pub fn tasks_with_rules(framework: &Framework, count: u32, rules: Rules) -> Vec<Task> {
+    let (mut tasks, rules) = (Vec::new(), Arc::new(rules));
     let [manager, scheduling, kubelets] = [MANAGER, SCHEDULER, KUBELETS].map(|office| {
         let (election, leadership) = framework.election(office);
         tasks.push(election);
@@ -76,7 +92,9 @@ pub fn tasks(framework: &Framework, count: u32) -> Vec<Task> {
     tasks.extend([
         framework.controller("simulated-scheduler", "", &scheduling, |c, ready| Box::pin(scheduler::run(c, ready))),
         framework.controller("simulated-nodes", "", &kubelets, move |c, ready| Box::pin(nodes::run(c, ready, count))),
-        framework.controller("simulated-kubelets", "", &kubelets, |c, ready| Box::pin(kubelet::run(c, ready))),
+        framework.controller("simulated-kubelets", "", &kubelets, move |c, ready| {
+            Box::pin(kubelet::run(c, ready, rules.clone()))
+        }),
         framework.controller("simulated-storage", "", &kubelets, |c, ready| Box::pin(volumes::provision(c, ready))),
     ]);
     tasks

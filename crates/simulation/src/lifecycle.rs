@@ -1,8 +1,8 @@
-//! What kube-controller-manager does about the state of nodes, for the simulated ones: it taints those that are not
-//! ready or are cordoned, evicts pods that do not tolerate a NoExecute taint, and removes the pods of deleted nodes.
+//! What kube-controller-manager does about the state of nodes, for the simulated ones: it taints them by their
+//! conditions and cordons, evicts pods that do not tolerate a NoExecute taint, and removes the pods of deleted nodes.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -17,7 +17,7 @@ use controllers::framework::{
     Backoff, Client, ControllerContext, Deletion, Events, Outcome, Queue, Ready,
     objects::{self, Key, written},
 };
-use kube_core::simulated::{condition, is_simulated, node_number, put_condition};
+use kube_core::simulated::{condition, has_simulated_containers, is_simulated, node_number, put_condition};
 use registry::{
     Lister,
     printer::{flag, items},
@@ -27,11 +27,14 @@ use storage::cache::Object;
 use crate::{
     controller::{NODES, PODS, Sources, cached, is_final, lock, new_condition, part, patch_of, pods_on, time_at, work},
     events::about,
-    nodes::{NOT_READY, is_ready},
+    nodes::{condition_taints, is_ready},
     placement::toleration_of,
 };
 
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The number of deleted nodes that are remembered, for their pods that never started.
+const REMEMBERED: usize = 5000;
 /// How long a pod that was created with a node's name waits for that node to appear.
 const QUARANTINE_SECONDS: i64 = 40;
 
@@ -50,7 +53,9 @@ struct Lifecycle {
     client: Client,
     events: Events,
     queue: Queue<Subject>,
-    /// The nodes that have a simulated node's name. One that is not simulated evicts nothing.
+    /// The simulated nodes that were deleted last.
+    departed: Mutex<VecDeque<Str>>,
+    /// All nodes. One that is not simulated evicts nothing.
     evicting: Mutex<HashMap<Str, Evicting>>,
 }
 
@@ -61,13 +66,13 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         client: shared.client(),
         events: shared.events("taint-eviction-controller"),
         queue: Queue::new("simulated_node_lifecycle", Backoff::default(), &shared.metrics),
+        departed: Mutex::default(),
         evicting: Mutex::default(),
     });
-    let sources = Sources::new().follow(&this.nodes, |key, _, new| this.node_changed(key, new));
+    let sources = Sources::new().follow(&this.nodes, |key, old, new| this.node_changed(key, old, new));
     let sources = sources.follow(&this.pods, |key, _, new| {
         let json = new.map(|pod| pod.json());
         let node = json.as_ref().and_then(|json| scan::text(json, &["spec", "nodeName"]));
-        let node = node.filter(|node| node_number(node).is_some());
         if node.is_some_and(|node| lock(&this.evicting).get(&*node).is_none_or(|taints| !taints.is_empty())) {
             this.queue.add(Subject::Pod(key));
         }
@@ -76,9 +81,11 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 impl Lifecycle {
-    fn node_changed(&self, key: Key, new: Option<&Arc<Object>>) {
-        if node_number(&key.name).is_none() {
-            return;
+    fn node_changed(&self, key: Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
+        if new.is_none() && old.is_some_and(|node| is_simulated(&part(node, &[]))) {
+            let mut departed = lock(&self.departed);
+            departed.push_front(key.name.clone());
+            departed.truncate(REMEMBERED);
         }
         let mut evicting = lock(&self.evicting);
         let before = evicting.remove(&key.name).unwrap_or_default();
@@ -87,7 +94,7 @@ impl Lifecycle {
             let taints = if is_simulated(&node) { items(&node, &["spec", "taints"]) } else { &[] };
             let taints = taints.iter().filter(|taint| taint.str_at(&["effect"]) == Some("NoExecute"));
             let taints: Evicting = taints.map(|t| (t.clone(), since(t).unwrap_or_else(Timestamp::now))).collect();
-            let is_same = taints == before;
+            let is_same = taints == before && !is_out_of_service(&node);
             evicting.insert(key.name.clone(), taints);
             self.queue.add(Subject::Node(key.clone()));
             if is_same {
@@ -106,15 +113,10 @@ impl Lifecycle {
 
     async fn taint(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(node) = cached(&self.nodes, key).await?.filter(is_simulated) else { return Ok(Outcome::Done) };
-        let (is_down, is_cordoned) = (!is_ready(&node), flag(&node, &["spec", "unschedulable"]));
+        let cordon = (UNSCHEDULABLE, "NoSchedule", flag(&node, &["spec", "unschedulable"]));
         let old = items(&node, &["spec", "taints"]);
         let mut taints = old.to_vec();
-        let rules = [
-            (NOT_READY, "NoSchedule", is_down),
-            (NOT_READY, "NoExecute", is_down),
-            (UNSCHEDULABLE, "NoSchedule", is_cordoned),
-        ];
-        for (name, effect, is_wanted) in rules {
+        for (name, effect, is_wanted) in condition_taints(&node).chain([cordon]) {
             let is_it = |t: &Value| t.str_at(&["key"]) == Some(name) && t.str_at(&["effect"]) == Some(effect);
             if !is_wanted {
                 taints.retain(|taint| !is_it(taint));
@@ -129,12 +131,24 @@ impl Lifecycle {
         written(self.client.merge(&key.path(NODES), &patch_of(&node, "spec", object! { "taints" => taints })).await)
     }
 
+    /// Returns whether a pod's missing node was a simulated one.
+    fn was_simulated(&self, node: &str, pod: &Value) -> bool {
+        node_number(node).is_some() || has_simulated_containers(pod) || lock(&self.departed).contains(&node.into())
+    }
+
     /// Removes a pod if its node is gone or evicts it.
     async fn check(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(pod) = cached(&self.pods, key).await? else { return Ok(Outcome::Done) };
-        let node = pod.str_at(&["spec", "nodeName"]).filter(|node| node_number(node).is_some());
-        let Some(node) = node else { return Ok(Outcome::Done) };
+        let Some(node) = pod.str_at(&["spec", "nodeName"]) else { return Ok(Outcome::Done) };
         let taints = lock(&self.evicting).get(node).cloned();
+        if taints.is_none() && !self.was_simulated(node, &pod) {
+            return Ok(Outcome::Done);
+        }
+        if Meta::of(&pod).is_terminating()
+            && self.nodes.value_in_store("", node).await?.is_some_and(|node| is_out_of_service(&node))
+        {
+            return self.remove(key, pod, "DeletionByPodGC", "PodGC: node is out of service").await;
+        }
         let Some(due) = removal_time(&pod, taints.as_ref()) else { return Ok(Outcome::Done) };
         let left = due.saturating_sub(Timestamp::now().seconds());
         if left > 0 {
@@ -168,6 +182,13 @@ impl Lifecycle {
         let deletion = Deletion::unchanged(&pod).in_any_version();
         objects::delete(&self.client, &path, if is_orphan { deletion.immediately() } else { deletion }).await
     }
+}
+
+/// Returns whether an administrator has declared that a node's kubelet will not end its pods.
+fn is_out_of_service(node: &Value) -> bool {
+    let is_declared =
+        items(node, &["spec", "taints"]).iter().any(|taint| taint.str_at(&["key"]) == Some(OUT_OF_SERVICE));
+    is_declared && is_simulated(node) && !is_ready(node)
 }
 
 /// Returns the second at which a pod must go from a node with these taints, or from one that is missing.

@@ -27,8 +27,20 @@ impl NodeSelector {
         let required = pod_spec.at(&["affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution"]);
         NodeSelector {
             labels: labels.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().into())).collect(),
-            terms: required.map(|required| items(required, &["nodeSelectorTerms"]).iter().filter_map(term).collect()),
+            ..NodeSelector::required(required)
         }
+    }
+
+    /// Parses the API's `NodeSelector`. Without one, every node matches.
+    pub(crate) fn required(selector: Option<&Value>) -> Self {
+        let terms = selector.map(|selector| items(selector, &["nodeSelectorTerms"]).iter().filter_map(term).collect());
+        NodeSelector { labels: Vec::new(), terms }
+    }
+
+    /// Returns false if each term names another node.
+    pub(crate) fn may_name(&self, node_name: &str) -> bool {
+        let allows = |term: &Term| term.names.iter().all(|(is, name)| !is || name == node_name);
+        self.terms.as_ref().is_none_or(|terms| terms.is_empty() || terms.iter().any(allows))
     }
 
     pub(crate) fn matches(&self, node_name: &str, node_labels: &Labels) -> bool {

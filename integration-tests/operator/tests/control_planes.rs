@@ -13,7 +13,10 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
     runtime::wait::{await_condition, conditions::is_deployment_completed},
 };
-use kube_apiserver::{ControlPlane, control_plane::ControlPlaneError};
+use kube_apiserver::{
+    ControlPlane,
+    control_plane::{ControlPlaneError, RunAs},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::RwLock;
@@ -191,6 +194,18 @@ async fn simulated_nodes_run_a_deployment() {
         tokio::time::timeout(Duration::from_secs(120), completed).await.expect("in time").expect("watched");
     assert_eq!(deployment.and_then(|deployment| deployment.status?.ready_replicas), Some(2));
     assert_eq!(control_plane.refusals(), []);
+
+    let timeout = Duration::from_secs(120);
+    let run = |program| control_plane.run_as(RunAs::new("deployment/web", "demo", [program, "600"]), timeout);
+    assert!(run("no-such-program").await.expect_err("missing").to_string().contains("cannot run no-such-program"));
+    let program = run("sleep").await.expect("ready");
+    let namespace = program.root().join("var/run/secrets/kubernetes.io/serviceaccount/namespace");
+    assert_eq!(fs::read_to_string(&namespace).expect("a file"), "demo");
+    program.stop().await.expect("it was running");
+    assert!(!namespace.exists());
+    let [client] = &control_plane.activity().clients[..] else { panic!("{}", control_plane.activity()) };
+    assert!(client.writes == 0 && client.sufficient_roles.contains("deployments"), "{client}");
+    control_plane.assert_at_rest(&client.user, Duration::from_millis(50), timeout).await;
 }
 
 #[tokio::test]

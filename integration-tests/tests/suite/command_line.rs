@@ -7,8 +7,8 @@ use std::{
 
 use integration_tests::binary;
 
-const COMMANDS: [&str; 9] =
-    ["validate", "check", "kubeconfig", "backup", "restore", "repair", "migrate", "completion", "reference"];
+const COMMANDS: [&str; 10] =
+    ["validate", "run-as", "check", "kubeconfig", "backup", "restore", "repair", "migrate", "completion", "reference"];
 
 fn run(arguments: &[&str]) -> Output {
     Command::new(binary()).args(arguments).env_remove("COLUMNS").output().expect("it runs")

@@ -1,5 +1,6 @@
 //! One test binary: real processes, real HTTPS, real clients.
 
+mod activity;
 mod admission_manifests;
 mod aggregation;
 mod audit;

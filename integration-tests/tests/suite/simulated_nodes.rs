@@ -1,5 +1,9 @@
 //! `--simulate-nodes`: nodes, scheduling, kubelets, volumes and load balancers. The messages are upstream's.
 
+mod local_programs;
+mod rules;
+mod scheduling;
+
 use std::collections::BTreeSet;
 
 use integration_tests::{Server, send};

@@ -23,7 +23,7 @@ const LAYERS: [&[&str]; 19] = [
     &["admission"],
     &["kube-core", "apiextensions", "aggregator", "samples"],
     &["controllers", "validate"],
-    &["simulation"],
+    &["simulation", "activity", "run-as"],
     &["configuration"],
     &["pki"],
     &["backup"],

@@ -56,6 +56,7 @@ pub(super) fn chain(
         }
         let no_escalation = no_escalation(rbac, authorizer.clone());
         plugins.push(("NoEscalation", refusals::escalation(no_escalation, assembly.refusals())));
+        plugins.extend(assembly.activity().map(|log| ("RecordActivity", log.clone() as _)));
         match &environment.collector {
             Some(collector) => admission::Chain::new(collector.wrap(plugins), None),
             None => admission::Chain::new(plugins, Some(&AdmissionMetrics::new(metrics.registry()))),

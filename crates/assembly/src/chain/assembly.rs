@@ -153,7 +153,8 @@ impl<'a> Assembly<'a> {
         let family =
             config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));
         let listers = Listers::start(&kube_core::resources_for(&backing.settings, family), &backing);
-        let resolver = listers.services(config.proxying.route_to_endpoints, egress.clone());
+        let resolver =
+            listers.services(config.proxying.route_to_endpoints, remotes::to_services(config, egress, &listers));
         Ok(Storage { stores, backing, listers, resolver })
     }
 
@@ -164,6 +165,7 @@ impl<'a> Assembly<'a> {
         let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
         let authorizer = authorization::authorizer(self, &rbac, &nodes);
         let authorizer = environment.step(authorizer)?.unwrap_or_else(|| rbac.clone());
+        let authorizer = self.activity().map_or(authorizer.clone(), |log| log.authorizer(authorizer));
         let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
         let policies = if environment.collector.is_some() { policies.offline() } else { policies };
         policies.register(registry);

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 use configuration::config::Config;
@@ -14,6 +14,7 @@ use generic_server::{table::ResourceTable, tasks::Task};
 use kube_core::service_accounts::KeySource;
 use pki::Pki;
 use registry::{Lister, Listers};
+use simulation::Rules;
 
 /// Builds the controller tasks and the slot they send requests through, which is filled once the pipeline is built.
 pub(super) fn controllers(
@@ -25,7 +26,7 @@ pub(super) fn controllers(
 ) -> Result<(Vec<Task>, PipelineSlot)> {
     let pipeline_slot = PipelineSlot::default();
     let settings = &config.controllers;
-    let simulated_nodes = config.flags.get("simulate-nodes").and_then(|count| count.parse().ok()).unwrap_or(0);
+    let simulated_nodes = simulated_nodes(config);
     if settings.selection.is_empty() && simulated_nodes == 0 {
         return Ok((Vec::new(), pipeline_slot));
     }
@@ -49,9 +50,22 @@ pub(super) fn controllers(
     let mut tasks = tasks.unwrap_or_default();
     match simulated_nodes {
         0 => tasks.extend(leadership.map(|leadership| simulation::hint(&framework, &leadership))),
-        count => tasks.extend(simulation::tasks(&framework, count)),
+        count => tasks.extend(simulation::tasks_with_rules(&framework, count, rules(config)?)),
     }
     Ok((tasks, pipeline_slot))
+}
+
+pub(super) fn simulated_nodes(config: &Config) -> u32 {
+    config.flags.get("simulate-nodes").and_then(|count| count.parse().ok()).unwrap_or(0)
+}
+
+fn rules(config: &Config) -> Result<Rules> {
+    let Some(path) = config.flags.get("simulation-rules-file").filter(|path| !path.is_empty()) else {
+        return Ok(Rules::default());
+    };
+    let content =
+        configuration::files::read(path.as_ref()).map_err(anyhow::Error::msg).context("--simulation-rules-file")?;
+    Rules::parse(&content).with_context(|| format!("--simulation-rules-file: {path}"))
 }
 
 /// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client

@@ -33,6 +33,8 @@ pub struct Environment {
     pub backlog: OnceLock<Backlog>,
     /// The requests that it refuses, with `--record-refusals`.
     pub refusals: Arc<RefusalLog>,
+    /// What its clients do, with `--record-activity`.
+    pub activity: Arc<activity::ActivityLog>,
     /// What takes the answers of admission, in a control plane that checks manifests.
     pub collector: Option<validate::engine::Collector>,
     /// The command line, unless a program has built the configuration.

@@ -33,7 +33,10 @@ impl Assembly<'_> {
         access: Access,
     ) -> Result<Builder> {
         let Assembly { config, egress, server, metrics, lifecycle, tables, environment, .. } = self;
-        let front = self.with_storage_versions(aggregator, core);
+        let mut front = self.with_storage_versions(aggregator, core);
+        if let Some(log) = self.activity() {
+            front = log.in_front_of(front.build(), &storage.listers, RestMapper(tables.all()));
+        }
         let mut front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all());
         if let Some(log) = self.refusals() {
             front = front.unlisted("/debug/refusals", log.clone());

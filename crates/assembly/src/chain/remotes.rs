@@ -12,7 +12,7 @@ use pki::Pki;
 use registry::Listers;
 use x509::pem::{Bundle, Pem};
 
-use super::identity::read;
+use super::{controllers::simulated_nodes, identity::read};
 
 /// Builds the proxy selection for outbound connections, from the environment and the configuration. It must precede
 /// every client.
@@ -23,6 +23,15 @@ pub fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress>
     let ca_files = configuration.and_then(egress_ca_files).unwrap_or_default();
     Egress::with_ca_files(selections, &ca_files, &EgressMetrics::registered(metrics))
         .context("--egress-selector-config-file")
+}
+
+/// Returns the way to Services, which on simulated nodes does not lead through their cluster IPs.
+pub(super) fn to_services(config: &Config, egress: &Egress, listers: &Listers) -> Egress {
+    if simulated_nodes(config) == 0 {
+        return egress.clone();
+    }
+    let routes = simulation::Routes::new(listers);
+    egress.clone().with_service_router(Box::new(move |service, port, slices| routes.find(service, port, slices)))
 }
 
 /// Serves the calls to webhooks at the service `default/kubernetes` in this process, as the server's own user.

@@ -35,6 +35,9 @@ impl Controllers {
         if simulated_nodes > u64::from(simulation::MAX_NODES) {
             findings.error(format!("--simulate-nodes can be at most {}", simulation::MAX_NODES));
         }
+        if findings.file(flags, "simulation-rules-file").is_some() && simulated_nodes == 0 {
+            findings.error("--simulation-rules-file needs --simulate-nodes");
+        }
         let selection = match flags.is_given("controllers") || is_standalone(flags) || simulated_nodes > 0 {
             true => Selection::parse(&flags.list("controllers")),
             false => Ok(Selection::default()),

@@ -17,8 +17,14 @@ const OTHER_INPUTS: [&str; 7] = [
     "kubelet-client-key",
 ];
 /// The flags that name a directory, a socket or a file to write.
-const PLACES: [&str; 5] =
-    ["audit-log-path", "backup-dir", "cert-dir", "debug-socket-path", "service-account-signing-endpoint"];
+const PLACES: [&str; 6] = [
+    "activity-report",
+    "audit-log-path",
+    "backup-dir",
+    "cert-dir",
+    "debug-socket-path",
+    "service-account-signing-endpoint",
+];
 /// The files in `--cert-dir`.
 pub const CERTIFICATE_FILES: [&str; 2] = ["apiserver.crt", "apiserver.key"];
 

@@ -8,10 +8,10 @@ use apimachinery::{
     meta::{GoDuration, Meta, TimeForm, Timestamp},
     object,
 };
-use registry::printer::int;
+use registry::printer::{flag, int};
 
 use super::dependencies::Missing;
-use crate::{annotations::Behavior, controller::time_at};
+use crate::{annotations::Behavior, controller::time_at, rules::Rules};
 
 const CRASH_LOOP: &str = "CrashLoopBackOff";
 /// The longest wait before a restart, as a kubelet's. The first is a second and not ten, for the sake of tests.
@@ -66,7 +66,7 @@ impl Report {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It completes as soon as it starts.
+    /// It ends as soon as it starts.
     Init,
     /// It runs as long as the pod does: a sidecar or an ephemeral container.
     Companion,
@@ -74,7 +74,7 @@ pub(super) enum Role {
     Main,
 }
 
-/// How the main containers end by themselves.
+/// How a container ends by itself.
 #[derive(Clone, Copy)]
 struct Exit {
     code: u8,
@@ -85,7 +85,11 @@ struct Exit {
 /// One step in the life of a pod.
 pub(super) struct Step<'a> {
     pub(super) pod: &'a Value,
+    pub(super) rules: &'a Rules,
+    /// That of the pod as a whole.
     pub(super) behavior: Behavior,
+    /// The number of attempts that other pods have made at the same work.
+    pub(super) earlier_attempts: i64,
     pub(super) missing: &'a Missing,
     pub(super) clock: Clock,
     pub(super) report: Report,
@@ -103,6 +107,11 @@ pub(super) fn untouched(container: &Value, reason: &str) -> Value {
 /// Returns whether a container is `waiting`, `running` or `terminated`.
 pub(super) fn is(status: &Value, state: &str) -> bool {
     status.at(&["state", state]).is_some()
+}
+
+/// Returns whether a container has exited with 0.
+pub(super) fn has_completed(status: &Value) -> bool {
+    status.at(&["state", "terminated", "exitCode"]).and_then(Value::as_i64) == Some(0)
 }
 
 fn name(status: &Value) -> &str {
@@ -132,10 +141,26 @@ impl Step<'_> {
         self.pod.str_at(&["spec", "restartPolicy"]) != Some("Always")
     }
 
-    fn exit(&self) -> Option<Exit> {
-        let Behavior { crashes, exit_code, run_for, .. } = self.behavior;
-        let exits = crashes || exit_code.is_some() || run_for.is_some() || self.runs_to_completion();
-        let code = exit_code.unwrap_or(u8::from(crashes));
+    /// Returns how a container's run after so many restarts ends, if it does.
+    fn exit(&self, behavior: &Behavior, role: Role, restarts: i64) -> Option<Exit> {
+        let Behavior { crashes, exit_code, init_exit_code, mut run_for, failing_attempts, .. } = *behavior;
+        let fails = failing_attempts.map(|count| self.earlier_attempts + restarts < count.into());
+        let asked = exit_code.or(crashes.then_some(1));
+        let code = match (role, fails) {
+            (Role::Companion, _) => return None,
+            (Role::Init, _) => {
+                let code = if fails == Some(false) { 0 } else { init_exit_code };
+                let restarts = code != 0 && self.pod.str_at(&["spec", "restartPolicy"]) != Some("Never");
+                return Some(Exit { code, after: Duration::ZERO, restarts });
+            }
+            (Role::Main, Some(false)) => None,
+            (Role::Main, Some(true)) if self.behavior.init_exit_code == 0 => {
+                run_for.take_if(|time| *time == Duration::MAX);
+                asked.filter(|code| *code != 0).or(Some(1))
+            }
+            (Role::Main, _) => asked,
+        };
+        let (exits, code) = (code.is_some() || run_for.is_some() || self.runs_to_completion(), code.unwrap_or(0));
         let restarts = match self.pod.str_at(&["spec", "restartPolicy"]) {
             Some("Never") => false,
             Some("OnFailure") => code != 0,
@@ -152,9 +177,11 @@ impl Step<'_> {
 
     /// Takes a container as far as it gets now.
     pub(super) fn advance(&mut self, container: &Value, status: &mut Value, role: Role) {
-        let exit = self.exit().filter(|_| role == Role::Main);
+        let behavior = self.rules.behavior(self.pod, &[container]);
+        let lacks_image = role == Role::Main && behavior.lacks_image;
+        let mut exit = self.exit(&behavior, role, int(status, &["restartCount"]));
         if is(status, "running") {
-            if status.get("image") != container.get("image") || role == Role::Main && self.behavior.lacks_image {
+            if status.get("image") != container.get("image") || lacks_image {
                 let message = format!("Container {} definition changed, will be restarted", name(status));
                 self.report.routine.push(("Killing", message));
                 self.terminate(status, 0);
@@ -166,19 +193,30 @@ impl Step<'_> {
             }
         }
         // The first restart does not wait, so this repeats at most once.
-        while is(status, "waiting") && !self.backs_off(status, exit) && !self.is_blocked(container, status, role) {
+        while is(status, "waiting") && !self.backs_off(status, exit) && !self.is_blocked(container, status, lacks_image)
+        {
             self.start(container, status);
+            exit = self.exit(&behavior, role, int(status, &["restartCount"]));
             match exit {
+                Some(exit) if role == Role::Init => self.end(status, exit),
                 // A container that fails at once is never seen running, so its pod is never ready.
                 Some(exit) if exit.after.is_zero() && (exit.code != 0 || exit.restarts) => self.end(status, exit),
                 Some(exit) => self.report.wake(exit.after),
-                None if role == Role::Init => self.terminate(status, 0),
                 None => {}
             }
         }
         if is(status, "running") {
-            let is_unready = role == Role::Main && self.behavior.is_unready;
-            status.set(&["ready"], !is_unready);
+            let is_unready = role == Role::Main && behavior.is_unready;
+            let [has_started, is_probed] = ["startupProbe", "readinessProbe"].map(|probe| {
+                let delay = Duration::from_secs(int(container, &[probe, "initialDelaySeconds"]).unsigned_abs());
+                // The start's fraction of a second is forgotten at the next write, which must undo nothing.
+                let has_passed = flag(status, &[if probe == "startupProbe" { "started" } else { "ready" }]);
+                !behavior.honors_initial_delay
+                    || has_passed
+                    || self.is_over(delay, status, &["state", "running", "startedAt"])
+            });
+            status.set(&["started"], has_started);
+            status.set(&["ready"], has_started && is_probed && !is_unready);
             if is_unready {
                 let message = "Readiness probe failed: the annotation simulation.test/ready is false";
                 self.report.warnings.push(("Unhealthy", message.to_owned()));
@@ -189,7 +227,7 @@ impl Step<'_> {
                 status.set(&["allocatedResources"], requests.clone());
             }
         } else if role == Role::Init {
-            status.set(&["ready"], is(status, "terminated"));
+            status.set(&["ready"], has_completed(status));
         }
     }
 
@@ -207,8 +245,8 @@ impl Step<'_> {
     }
 
     /// Returns whether a container lacks its image or its environment, and says so in its status.
-    fn is_blocked(&mut self, container: &Value, status: &mut Value, role: Role) -> bool {
-        if role == Role::Main && self.behavior.lacks_image {
+    fn is_blocked(&mut self, container: &Value, status: &mut Value, lacks_image: bool) -> bool {
+        if lacks_image {
             let image = container.str_at(&["image"]).unwrap_or_default();
             let why = format!(
                 "Failed to pull image {}: the annotation simulation.test/image-pull-error is true",
@@ -242,7 +280,6 @@ impl Step<'_> {
         status.set(&["image"], image);
         status.set(&["imageID"], format!("simulated://{image}"));
         status.set(&["restartCount"], restarts);
-        status.set(&["started"], true);
         status.set(&["state"], object! { "running" => object! { "startedAt" => self.clock.text() } });
         self.report.routine.extend([
             ("Pulled", format!("Container image {} already present on machine", quote(image))),

@@ -11,7 +11,10 @@ use apimachinery::{
 use controllers::framework::{ControllerContext, objects::Key};
 use registry::printer::{flag, items};
 
-use crate::volumes::{CLAIMS, claims_of};
+use crate::{
+    annotations::Behavior,
+    volumes::{CLAIMS, claims_of},
+};
 
 const MAPS: &str = "configmaps";
 const SECRETS: &str = "secrets";
@@ -29,6 +32,9 @@ pub(super) struct Missing {
     pub(super) mounts: Vec<String>,
     /// Why the environment of a container cannot be made, by its name.
     pub(super) environments: HashMap<Str, String>,
+    /// The warnings about Secrets that it starts without.
+    pub(super) ignored: Vec<String>,
+    ignores_secrets: bool,
     /// The objects to wait for.
     pub(super) dependencies: Vec<Dependency>,
 }
@@ -84,8 +90,9 @@ impl<'a> Reference<'a> {
 }
 
 /// Returns what keeps a pod's waiting containers from starting.
-pub(super) async fn missing(shared: &ControllerContext, pod: &Value) -> Result<Missing, Status> {
-    let (mut missing, namespace) = (Missing::default(), Meta::of(pod).namespace());
+pub(super) async fn missing(shared: &ControllerContext, pod: &Value, behavior: &Behavior) -> Result<Missing, Status> {
+    let mut missing = Missing { ignores_secrets: behavior.ignores_missing_secrets, ..Missing::default() };
+    let namespace = Meta::of(pod).namespace();
     if pod.at(&["status", "podIP"]).is_none() {
         missing.check_volumes(shared, pod).await?;
     }
@@ -97,6 +104,9 @@ pub(super) async fn missing(shared: &ControllerContext, pod: &Value) -> Result<M
                 Some(key) => format!("couldn't find key {key} in {kind} {namespace}/{}", reference.name),
                 None => reference.not_found(),
             };
+            if missing.ignores(&reference, &why) {
+                continue;
+            }
             missing.environments.insert(container.str_at(&["name"]).unwrap_or_default().into(), why);
             missing.wait_for(reference.resource, namespace, reference.name);
             break;
@@ -106,6 +116,13 @@ pub(super) async fn missing(shared: &ControllerContext, pod: &Value) -> Result<M
 }
 
 impl Missing {
+    /// Returns whether the pod starts in spite of an unmet reference, and then notes a warning.
+    fn ignores(&mut self, reference: &Reference<'_>, why: &str) -> bool {
+        let ignores = self.ignores_secrets && reference.resource == SECRETS;
+        self.ignored.extend(ignores.then(|| format!("A real kubelet would not start this pod: {why}")));
+        ignores
+    }
+
     fn wait_for(&mut self, resource: &'static str, namespace: &str, name: &str) {
         self.dependencies.push((resource, Key { namespace: namespace.into(), name: name.into() }));
     }
@@ -122,13 +139,16 @@ impl Missing {
                     }
                     Some(Some(key)) => format!("references non-existent secret key: {key}"),
                 };
+                if self.ignores(&reference, &why) {
+                    continue;
+                }
                 let name = volume.str_at(&["name"]).unwrap_or_default();
                 self.mounts.push(format!("MountVolume.SetUp failed for volume {name:?} : {why}"));
                 self.wait_for(reference.resource, namespace, reference.name);
             }
         }
-        let claims: Vec<(&str, &str)> = claims_of(pod.get("spec").unwrap_or(&Value::Null)).collect();
-        for (volume, name) in claims {
+        for (volume, name) in &claims_of(pod) {
+            let volume = volume.str_at(&["name"]).unwrap_or_default();
             let why = match shared.lister("", CLAIMS.resource).find(namespace, name).await? {
                 Some(claim) if scan::text(&claim.json(), &["status", "phase"]).as_deref() == Some("Bound") => continue,
                 Some(_) => "PVC is not bound".to_owned(),

@@ -7,7 +7,7 @@ mod status;
 
 use std::{
     collections::{BTreeSet, HashMap},
-    net::Ipv4Addr,
+    net::IpAddr,
     sync::{Arc, Mutex},
 };
 
@@ -17,23 +17,25 @@ use apimachinery::{
     json::scan,
     meta::{Meta, Timestamp, status::Status},
 };
-use containers::{Clock, Report};
+use containers::{Clock, Report, Step};
 use controllers::framework::{
     Backoff, Client, ControllerContext, Deletion, Events, Outcome, Queue, Ready,
     objects::{self, Key, written},
 };
 use dependencies::{Dependency, Missing};
 use http::Method;
-use kube_core::simulated::{is_simulated, node_number};
-use registry::Lister;
+use kube_core::simulated::is_simulated;
+use registry::{Lister, printer::items};
 use status::Host;
 use storage::cache::Object;
 
 use crate::{
     addresses::{self, Pool},
+    annotations::Behavior,
     controller::{PODS, Sources, is_final, kubelet_client, lock, part, patch_of, pods_on, work},
     events::{Allowance, about},
-    nodes::is_ready,
+    nodes::{address_of, is_ready},
+    rules::Rules,
 };
 
 struct Kubelets {
@@ -43,8 +45,8 @@ struct Kubelets {
     events: Events,
     allowance: Allowance,
     queue: Queue<Key>,
-    /// Whether each simulated node is ready.
-    nodes: Mutex<HashMap<Str, bool>>,
+    rules: Arc<Rules>,
+    nodes: Mutex<HashMap<Str, Node>>,
     addresses: Mutex<Pool>,
     /// What is remembered of each pod. Only the pod's worker changes its entry.
     notes: Mutex<HashMap<Key, Notes>>,
@@ -52,12 +54,20 @@ struct Kubelets {
     waiting: Mutex<BTreeSet<(Dependency, Key)>>,
 }
 
+/// What a simulated node's pods depend on.
+#[derive(Clone, Copy, PartialEq)]
+struct Node {
+    address: IpAddr,
+    is_ready: bool,
+    is_reachable: bool,
+}
+
 #[derive(Clone, Default)]
 struct Notes {
     /// The revision that created the pod, which tells it from another of the same name.
     created: u64,
-    /// A revision of the pod that needs no further write, and whether its node was ready then.
-    settled: Option<(u64, bool)>,
+    /// A revision of the pod that needs no further write, and its node at that time.
+    up_to_date: Option<(u64, Node)>,
     /// When its status was last written.
     written: Option<Timestamp>,
     /// The warnings that have been recorded, and still apply.
@@ -65,7 +75,7 @@ struct Notes {
     waits_for: Vec<Dependency>,
 }
 
-pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, rules: Arc<Rules>) {
     let client = kubelet_client(&shared);
     let this = Arc::new(Kubelets {
         pods: shared.lister("", "pods").clone(),
@@ -77,6 +87,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         addresses: Mutex::new(Pool::new(addresses::OF_PODS)),
         notes: Mutex::default(),
         waiting: Mutex::default(),
+        rules,
         shared,
     });
     let this = &this;
@@ -89,21 +100,21 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     sources.run(work(this, &this.queue, ready, Kubelets::sync)).await;
 }
 
-/// Returns the name and number of a pod's node, if that is a simulated node's name.
-fn node_of(pod: &Object) -> Option<(Str, u32)> {
-    let json = pod.json();
-    let name = scan::text(&json, &["spec", "nodeName"])?;
-    Some((Str::from(&*name), node_number(&name)?))
+fn node_of(pod: &Object) -> Option<Str> {
+    scan::text(&pod.json(), &["spec", "nodeName"]).as_deref().map(Str::from)
 }
 
 impl Kubelets {
     fn node_changed(&self, key: &Key, new: Option<&Arc<Object>>) {
-        let node = new.filter(|_| node_number(&key.name).is_some()).map(|node| part(node, &[])).filter(is_simulated);
-        let Some(ready) = node.as_ref().map(is_ready) else {
+        let node = new.map(|node| part(node, &[])).filter(is_simulated).and_then(|node| {
+            let is_reachable = !Behavior::of_node(&node).is_unreachable;
+            Some(Node { address: address_of(&node)?, is_ready: is_ready(&node), is_reachable })
+        });
+        let Some(node) = node else {
             lock(&self.nodes).remove(&key.name);
             return;
         };
-        if lock(&self.nodes).insert(key.name.clone(), ready) != Some(ready) {
+        if lock(&self.nodes).insert(key.name.clone(), node) != Some(node) {
             pods_on(&self.pods, &key.name).into_iter().for_each(|pod| self.queue.add(pod));
         }
     }
@@ -149,36 +160,45 @@ impl Kubelets {
             lock(&self.notes).remove(&key);
             notes = Notes::default();
         }
-        let Some((pod, (node, number))) = pod.as_ref().and_then(|pod| Some((pod, node_of(pod)?))) else {
+        let Some((pod, node)) = pod.as_ref().and_then(|pod| Some((pod, node_of(pod)?))) else {
             return Ok(Outcome::Done);
         };
-        let is_ready = lock(&self.nodes).get(&node).copied();
-        let Some(is_ready) = is_ready.filter(|is_ready| notes.settled != Some((pod.revision(), *is_ready))) else {
+        let node = lock(&self.nodes).get(&node).copied();
+        let Some(node) = node.filter(|node| notes.up_to_date != Some((pod.revision(), *node))) else {
             return Ok(Outcome::Done);
         };
         notes.created = created;
-        let result = self.advance(&key, pod, (addresses::of_node(number), is_ready), &mut notes).await;
+        let result = self.advance(&key, pod, node, &mut notes).await;
         lock(&self.notes).insert(key, notes);
         result.or_else(|status| written::<()>(Err(status)))
     }
 
     /// Takes a pod one step further.
-    async fn advance(
-        &self,
-        key: &Key,
-        object: &Object,
-        (address, is_ready): (Ipv4Addr, bool),
-        notes: &mut Notes,
-    ) -> Result<Outcome, Status> {
+    async fn advance(&self, key: &Key, object: &Object, node: Node, notes: &mut Notes) -> Result<Outcome, Status> {
         let pod = self.pods.decode(&object.json())?;
+        let Node { address, is_ready, is_reachable } = node;
+        if !is_reachable {
+            let status = status::unreachable(&pod);
+            if pod.get("status") != Some(&status) {
+                self.write(key, &pod, status).await?;
+                self.events.make(&about("Pod", &pod), "Warning", "NodeNotReady", "Node is not ready").await;
+            }
+            return Ok(Outcome::Done);
+        }
         let (mut due, mut revision, mut has_ended) = (None, Some(object.revision()), true);
         let mut missing = Missing::default();
         if !is_final(pod.str_at(&["status", "phase"])) {
-            missing = dependencies::missing(&self.shared, &pod).await?;
+            let containers = ["containers", "initContainers"].map(|list| items(&pod, &["spec", list]));
+            let behavior = self.rules.behavior(&pod, &containers.into_iter().flatten().collect::<Vec<_>>());
+            let earlier_attempts =
+                behavior.failing_attempts.map_or(0, |most| self.earlier_attempts(object, &pod, most));
+            missing = dependencies::missing(&self.shared, &pod, &behavior).await?;
             let is_on_host = pod.at(&["spec", "hostNetwork"]) == Some(&Value::from(true));
-            let pod_address = if is_on_host { address } else { lock(&self.addresses).take(key)? };
+            let pod_address = if is_on_host { address } else { lock(&self.addresses).take(key)?.into() };
             let clock = Clock { now: Timestamp::now(), written: notes.written };
-            let (status, report) = status::next(&pod, &Host { address, is_ready, pod_address }, &missing, clock);
+            let (rules, report) = (&*self.rules, Report::default());
+            let step = Step { pod: &pod, rules, behavior, earlier_attempts, missing: &missing, clock, report };
+            let (status, report) = status::next(step, &Host { address, is_ready, pod_address });
             has_ended = is_final(status.str_at(&["phase"]));
             if pod.get("status") != Some(&status) {
                 revision = self.write(key, &pod, status).await?;
@@ -192,8 +212,23 @@ impl Kubelets {
             let deletion = Deletion::unchanged(&pod).in_any_version().immediately();
             return objects::delete(&self.client, &key.path(PODS), deletion).await;
         }
-        notes.settled = revision.filter(|_| due.is_none() && notes.waits_for.is_empty()).map(|at| (at, is_ready));
+        notes.up_to_date = revision.filter(|_| due.is_none() && notes.waits_for.is_empty()).map(|at| (at, node));
         Ok(due.map_or(Outcome::Done, Outcome::After))
+    }
+
+    /// Counts the older pods of the same controller and index, up to `most`, for a pod that is replaced when it fails.
+    fn earlier_attempts(&self, object: &Object, pod: &Value, most: u32) -> i64 {
+        const INDEX: &str = "batch.kubernetes.io/job-completion-index";
+        let meta = Meta::of(pod);
+        let is_replaced = pod.str_at(&["spec", "restartPolicy"]) == Some("Never") && meta.controller().is_some();
+        let Some(snapshot) = self.pods.cache().synced().ok().filter(|_| is_replaced) else { return 0 };
+        let owners = ["metadata", "ownerReferences"];
+        let earlier = self.pods.objects(&snapshot, meta.namespace()).flatten().filter(|other| {
+            other.create_revision() < object.create_revision()
+                && other.labels().get(INDEX) == object.labels().get(INDEX)
+                && pod.at(&owners) == Some(&part(other, &owners))
+        });
+        earlier.take(most as usize).map(|_| 1).sum()
     }
 
     /// Writes a pod's status, and returns its new revision. The answer is not decoded, as this is the busiest write.

@@ -1,17 +1,14 @@
 //! A pod's next status, as a pure function of the pod, its node and the time.
 
-use std::{collections::HashMap, net::Ipv4Addr, time::Duration};
+use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 use apimachinery::{Value, array, meta::Meta, object};
-use kube_core::simulated::condition;
-use registry::printer::{flag, items};
+use kube_core::simulated::{condition, put_condition};
+use registry::printer::{flag, int, items};
 
-use super::{
-    containers::{Clock, Report, Role, Step, is, untouched},
-    dependencies::Missing,
-};
+use super::containers::{Clock, Report, Role, Step, has_completed, is, untouched};
 use crate::{
-    annotations::{self, Behavior},
+    annotations,
     controller::{is_final, new_condition, time_at},
 };
 
@@ -27,10 +24,10 @@ const LISTS: [(&str, &str); 3] = [
 
 /// A pod's node.
 pub(super) struct Host {
-    pub(super) address: Ipv4Addr,
+    pub(super) address: IpAddr,
     pub(super) is_ready: bool,
     /// The address that it has for the pod.
-    pub(super) pod_address: Ipv4Addr,
+    pub(super) pod_address: IpAddr,
 }
 
 struct Container<'a> {
@@ -43,8 +40,9 @@ struct Container<'a> {
 type Containers<'a> = [Vec<Container<'a>>; 3];
 
 /// Returns the status that a pod which has not ended has now.
-pub(super) fn next(pod: &Value, host: &Host, missing: &Missing, clock: Clock) -> (Value, Report) {
-    let mut step = Step { pod, behavior: Behavior::of_pod(pod), missing, clock, report: Report::default() };
+pub(super) fn next(mut step: Step<'_>, host: &Host) -> (Value, Report) {
+    let Step { pod, clock, missing, .. } = step;
+    step.report.warnings.extend(missing.ignored.iter().map(|why| ("MissingSecretIgnored", why.clone())));
     step.report.warnings.extend(step.behavior.complaints.iter().map(|why| (annotations::INVALID, why.clone())));
     let mut status = pod.get("status").cloned().unwrap_or_else(Value::object);
     let mut containers = containers(pod);
@@ -98,7 +96,10 @@ impl Step<'_> {
         if let Some(deadline) = time_at(self.pod, &["metadata", "deletionTimestamp"]) {
             let grace = Meta::of(self.pod).deletion_grace_period_seconds().unwrap_or(0);
             let elapsed = Clock { written: None, ..self.clock }.since(deadline.plus_seconds(-grace));
-            let (delay, grace) = (self.behavior.stop_delay, Duration::from_secs(grace.unsigned_abs()));
+            let (delay, grace) = (
+                self.behavior.stop_delay.saturating_add(self.pre_stop(containers)),
+                Duration::from_secs(grace.unsigned_abs()),
+            );
             let runs = containers.iter().flatten().any(|container| is(&container.status, "running"));
             // A server exits cleanly when it is asked to, but a job that is cut short has not done its work.
             let code = if self.runs_to_completion() { TERMINATED } else { 0 };
@@ -116,6 +117,16 @@ impl Step<'_> {
         Some(TERMINATED)
     }
 
+    /// Returns the longest sleep among the `preStop` hooks that are honored.
+    fn pre_stop(&self, containers: &Containers<'_>) -> Duration {
+        let running = containers.iter().flatten().filter(|container| is(&container.status, "running"));
+        let sleeps = running.filter_map(|Container { spec, .. }| {
+            let hook = spec.at(&["lifecycle", "preStop"])?;
+            self.rules.behavior(self.pod, &[spec]).honors_pre_stop.then(|| sleep_of(hook))
+        });
+        sleeps.max().unwrap_or_default()
+    }
+
     /// Runs the pod's containers in their order, and returns its phase.
     fn run(&mut self, status: &mut Value, containers: &mut Containers<'_>, host: &Host) -> &'static str {
         if status.get("podIP").is_none() {
@@ -127,16 +138,17 @@ impl Step<'_> {
             set_address(status, "podIP", host.pod_address);
         }
         let [init, main, ephemeral] = containers;
-        for Container { spec, status, role } in init.iter_mut() {
-            self.advance(spec, status, *role);
-            if is(status, "waiting") {
-                return phase(main);
+        let is_initialized = init.iter_mut().all(|container| {
+            self.advance(container.spec, &mut container.status, container.role);
+            lets_next_start(container)
+        });
+        if is_initialized {
+            for Container { spec, status, role } in main.iter_mut().chain(ephemeral.iter_mut()) {
+                self.advance(spec, status, *role);
             }
         }
-        for Container { spec, status, role } in main.iter_mut().chain(ephemeral.iter_mut()) {
-            self.advance(spec, status, *role);
-        }
-        let phase = phase(main);
+        let has_failed = init.iter().any(|c| is(&c.status, "terminated") && !has_completed(&c.status));
+        let phase = if has_failed { "Failed" } else { phase(main) };
         if is_final(Some(phase)) {
             init.iter_mut().chain(ephemeral).for_each(|companion| self.stop(&mut companion.status, 0));
         }
@@ -144,13 +156,28 @@ impl Step<'_> {
     }
 }
 
-fn set_address(status: &mut Value, member: &str, address: Ipv4Addr) {
+/// Returns how long a hook sleeps, by its `sleep` action or by a `sleep N` in its command.
+fn sleep_of(hook: &Value) -> Duration {
+    let command = items(hook, &["exec", "command"]).iter().filter_map(Value::as_str);
+    let words = command.flat_map(|word| word.split([' ', '\n', ';', '&'])).filter(|word| !word.is_empty());
+    let argument = words.skip_while(|word| word.rsplit('/').next() != Some("sleep")).nth(1);
+    let slept =
+        argument.and_then(|seconds| Duration::try_from_secs_f64(seconds.trim_end_matches('s').parse().ok()?).ok());
+    slept.unwrap_or(Duration::from_secs(int(hook, &["sleep", "seconds"]).unsigned_abs()))
+}
+
+/// Returns whether an init container has completed, or a sidecar has started.
+fn lets_next_start(Container { status, role, .. }: &Container<'_>) -> bool {
+    if *role == Role::Init { has_completed(status) } else { flag(status, &["started"]) || is(status, "terminated") }
+}
+
+fn set_address(status: &mut Value, member: &str, address: IpAddr) {
     status.set(&[member], address.to_string());
     status.set(&[&format!("{member}s")], array![object! { "ip" => address.to_string() }]);
 }
 
 fn has_succeeded(main: &[Container<'_>]) -> bool {
-    main.iter().all(|c| c.status.at(&["state", "terminated", "exitCode"]).and_then(Value::as_i64) == Some(0))
+    main.iter().all(|c| has_completed(&c.status))
 }
 
 fn has_run(container: &Container<'_>) -> bool {
@@ -172,7 +199,7 @@ fn phase(main: &[Container<'_>]) -> &'static str {
 /// Why a condition is false: its reason and message.
 type Obstacle = Option<(&'static str, String)>;
 
-/// Returns other controllers' conditions, and then the kubelet's.
+/// Returns all conditions. Their order alone is no reason for a write, which would make an eviction's deletion conflict.
 fn conditions(pod: &Value, status: &Value, [init, main, _]: &Containers<'_>, host: &Host) -> Vec<Value> {
     let phase = status.str_at(&["phase"]);
     let unready = init.iter().filter(|c| c.role != Role::Init).chain(main).filter(|c| !flag(&c.status, &["ready"]));
@@ -183,15 +210,17 @@ fn conditions(pod: &Value, status: &Value, [init, main, _]: &Containers<'_>, hos
     };
     let node_ready = (!host.is_ready).then(|| ("NodeNotReady", "the node is not ready".to_owned()));
     let has_sandbox = status.get("podIP").is_some() && !is_final(phase);
+    let incomplete = init.iter().filter(|c| !lets_next_start(c) && !main.iter().any(has_run));
     let own: [(&str, Obstacle); 5] = [
         ("PodReadyToStartContainers", (!has_sandbox).then(|| ("", String::new()))),
-        ("Initialized", listing("ContainersNotInitialized", "incomplete", init.iter().filter(|c| !has_run(c)))),
+        ("Initialized", listing("ContainersNotInitialized", "incomplete", incomplete)),
         ("Ready", containers_ready.clone().or_else(|| closed_gates(pod)).or(node_ready)),
         ("ContainersReady", containers_ready),
         ("PodScheduled", None),
     ];
     let is_foreign = |found: &&Value| own.iter().all(|(kind, _)| found.str_at(&["type"]) != Some(kind));
     let mut conditions: Vec<Value> = items(status, &["conditions"]).iter().filter(is_foreign).cloned().collect();
+    let foreign = conditions.len();
     for (kind, obstacle) in own {
         let holds = obstacle.is_none();
         let completed = if kind == "Initialized" && phase == Some("Succeeded") { "PodCompleted" } else { "" };
@@ -204,7 +233,19 @@ fn conditions(pod: &Value, status: &Value, [init, main, _]: &Containers<'_>, hos
         }
         conditions.push(new);
     }
-    conditions
+    let old = items(status, &["conditions"]);
+    let is_same =
+        old.len() == conditions.len() && conditions[foreign..].iter().all(|condition| old.contains(condition));
+    if is_same { old.to_vec() } else { conditions }
+}
+
+/// Returns the status of a pod whose kubelet is out of reach. The node controller only takes its readiness away.
+pub(super) fn unreachable(pod: &Value) -> Value {
+    let mut pod = pod.clone();
+    if condition(&pod, "Ready").is_some_and(|ready| ready.str_at(&["status"]) == Some("True")) {
+        put_condition(&mut pod, new_condition("Ready", false, "", ""));
+    }
+    pod.remove_at(&["status"]).unwrap_or_default()
 }
 
 /// Returns the obstacle that these containers are, if there are any.

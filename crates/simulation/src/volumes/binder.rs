@@ -7,31 +7,35 @@ use std::{
 
 use apimachinery::{
     Str, Value,
-    meta::{LabelSelector, Meta, MetaMut, Quantity, status::Status},
+    json::scan,
+    meta::{Meta, MetaMut, status::Status},
 };
 use controllers::framework::{
     Backoff, Client, ControllerContext, Events, Outcome, Queue, Ready,
     objects::{Key, written},
 };
-use registry::{Lister, printer::items};
+use registry::Lister;
 use storage::cache::Object;
 
 use super::{
-    ASKED_PROVISIONER, CLAIMS, Claims, PROVISIONED_BY, PROVISIONER, SELECTED_NODE, VOLUMES, class_name, peek,
-    reference, waits_for_consumer,
+    ASKED_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CAPACITY, CLAIMS, Claims, PROVISIONED_BY, PROVISIONER,
+    REQUEST, SELECTED_NODE, VOLUMES, claims_of, class_name, is_open_to, reference, satisfies, selects, size,
+    waits_for_consumer,
 };
 use crate::{
-    controller::{Sources, cached, lock, named, part, work},
+    controller::{Sources, cached, lock, named, part, peek, work},
     events::about,
 };
 
-const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
-const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+/// The number of pods that an event names.
+const NAMED_CONSUMERS: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
     Claim(Key),
     Volume(Key),
+    /// A claim has asked for more.
+    Growth(Key),
 }
 
 struct Binder {
@@ -39,11 +43,14 @@ struct Binder {
     volumes: Arc<Lister>,
     client: Client,
     events: Events,
+    expansion_events: Events,
     queue: Queue<Subject>,
     /// The volumes' names, by the claim that each refers to.
     by_claim: Mutex<BTreeSet<(Option<Key>, Str)>>,
     /// The claims that a new volume or class may help.
     pending: Mutex<BTreeSet<Key>>,
+    /// The names of the pods that no node has taken, by their claims.
+    consumers: Mutex<BTreeSet<(Key, Str)>>,
 }
 
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
@@ -55,11 +62,21 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         queue: Queue::new("simulated_volume_binder", Backoff::default(), &shared.metrics),
         by_claim: Mutex::default(),
         pending: Mutex::default(),
+        consumers: Mutex::default(),
+        expansion_events: shared.events("volume_expand"),
     });
     let sources = Sources::new()
         .follow(&this.claims.classes, |_, _, _| this.retry_pending())
         .follow(&this.volumes, |key, old, new| this.volume_changed(key, old, new))
-        .follow(&this.claims.claims, |key, _, new| {
+        .follow(shared.lister("", "pods"), |key, old, new| this.pod_changed(&key, old, new))
+        .follow(&this.claims.claims, |key, old, new| {
+            let request = |claim: &Arc<Object>| size(&part(claim, REQUEST), &[]);
+            if old
+                .zip(new)
+                .is_some_and(|(old, new)| old.create_revision() == new.create_revision() && request(new) > request(old))
+            {
+                this.queue.add(Subject::Growth(key.clone()));
+            }
             match new.is_some_and(|claim| part(claim, &["status", "phase"]).as_str() != Some("Bound")) {
                 true => lock(&this.pending).insert(key.clone()),
                 false => lock(&this.pending).remove(&key),
@@ -92,6 +109,45 @@ impl Binder {
         self.queue.add(Subject::Volume(key));
     }
 
+    fn pod_changed(&self, key: &Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
+        let is_refused = |pod: &&Arc<Object>| {
+            let json = pod.json();
+            scan::field(&json, &["spec", "nodeName"]).is_none()
+                && scan::field(&json, &["status", "conditions"]).is_some()
+        };
+        for (pod, waits) in [(old, false), (new, true)] {
+            for (_, name) in claims_of(&pod.filter(is_refused).map(|pod| part(pod, &[])).unwrap_or_default()) {
+                let entry = (Key { namespace: key.namespace.clone(), name }, key.name.clone());
+                if waits {
+                    lock(&self.consumers).insert(entry.clone());
+                    self.queue.add(Subject::Claim(entry.0));
+                } else {
+                    lock(&self.consumers).remove(&entry);
+                }
+            }
+        }
+    }
+
+    /// Returns the reason and message for a claim that waits for a pod to get a node.
+    fn delay_of(&self, claim: &Key) -> (&'static str, String) {
+        let consumers = lock(&self.consumers);
+        let own = consumers.range((claim.clone(), Str::default())..).take_while(|(of, _)| of == claim);
+        match &own.map(|(_, pod)| pod.as_str()).take(NAMED_CONSUMERS).collect::<Vec<_>>()[..] {
+            [] => ("WaitForFirstConsumer", "waiting for first consumer to be created before binding".to_owned()),
+            [pod] => ("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),
+            pods => ("WaitForPodScheduled", format!("waiting for pods {} to be scheduled", pods.join(","))),
+        }
+    }
+
+    async fn announce_growth(&self, key: &Key) -> Result<(), Status> {
+        let claim = self.claims.claims.get_value(&key.namespace, &key.name).await?;
+        let message = "waiting for an external controller to expand this PVC";
+        self.expansion_events
+            .make(&about("PersistentVolumeClaim", &claim), "Normal", "ExternalExpanding", message)
+            .await;
+        Ok(())
+    }
+
     fn retry_pending(&self) {
         lock(&self.pending).iter().for_each(|claim| self.queue.add(Subject::Claim(claim.clone())));
     }
@@ -106,6 +162,7 @@ impl Binder {
     async fn sync(self: Arc<Self>, subject: Subject) -> Result<Outcome, Status> {
         written(match subject {
             Subject::Claim(key) => self.sync_claim(&key).await,
+            Subject::Growth(key) => self.announce_growth(&key).await,
             Subject::Volume(key) => self.sync_volume(&key).await,
         })
     }
@@ -133,23 +190,24 @@ impl Binder {
             return Ok(());
         }
         let class = self.claims.class_of(&claim);
-        let waits =
-            class.as_ref().is_some_and(waits_for_consumer) && Meta::of(&claim).annotation(SELECTED_NODE).is_none();
+        // The scheduler chooses among the free volumes of such a class.
+        let is_delayed = class.as_ref().is_some_and(waits_for_consumer);
         let best = |names: Vec<Str>, is_wanted: &dyn Fn(&Value) -> bool| {
             let volumes = names.iter().filter_map(|name| peek(&self.volumes, "", name));
             let volumes = volumes.filter(|volume| is_open_to(volume, &claim) && !Meta::of(volume).is_terminating());
-            volumes.filter(is_wanted).min_by_key(|volume| size(volume, &["spec", "capacity", "storage"]))
+            volumes.filter(is_wanted).min_by_key(|volume| size(volume, CAPACITY))
         };
         let reserved = best(self.volumes_of(Some(key)), &|_| true);
-        let free =
-            || best(self.volumes_of(None), &|volume| !waits && satisfies(volume, &claim) && selects(&claim, volume));
+        let free = || {
+            best(self.volumes_of(None), &|volume| !is_delayed && satisfies(volume, &claim) && selects(&claim, volume))
+        };
         if let Some(volume) = reserved.or_else(free) {
             return self.bind(key, claim, volume).await;
         }
         let Some(class) = class else { return self.without_class(key, claim).await };
-        if waits {
-            let message = "waiting for first consumer to be created before binding";
-            return self.tell(&claim, "Normal", "WaitForFirstConsumer", message).await;
+        if is_delayed && Meta::of(&claim).annotation(SELECTED_NODE).is_none() {
+            let (reason, message) = self.delay_of(key);
+            return self.tell(&claim, "Normal", reason, &message).await;
         }
         let provisioner = class.str_at(&["provisioner"]).unwrap_or_default();
         if Meta::of(&claim).annotation(ASKED_PROVISIONER) != Some(provisioner) {
@@ -247,31 +305,4 @@ impl Binder {
         }
         Ok(())
     }
-}
-
-/// Returns whether a volume is free, or is reserved for or bound to this claim.
-fn is_open_to(volume: &Value, claim: &Value) -> bool {
-    let meta = Meta::of(claim);
-    volume.at(&["spec", "claimRef"]).is_none_or(|to| {
-        (to.str_at(&["namespace"]), to.str_at(&["name"])) == (Some(meta.namespace()), Some(meta.name()))
-            && to.str_at(&["uid"]).is_none_or(|uid| uid == meta.uid())
-    })
-}
-
-/// Returns whether a volume has the class, mode, access and size that a claim asks for.
-fn satisfies(volume: &Value, claim: &Value) -> bool {
-    let (modes, volume_mode) = (["spec", "accessModes"], ["spec", "volumeMode"]);
-    class_name(volume) == class_name(claim)
-        && volume.at(&volume_mode) == claim.at(&volume_mode)
-        && items(claim, &modes).iter().all(|mode| items(volume, &modes).contains(mode))
-        && size(volume, &["spec", "capacity", "storage"]) >= size(claim, &["spec", "resources", "requests", "storage"])
-}
-
-fn selects(claim: &Value, volume: &Value) -> bool {
-    let selector = claim.at(&["spec", "selector"]).map(LabelSelector::from_value);
-    selector.is_none_or(|selector| selector.is_ok_and(|selector| selector.matches_object(volume)))
-}
-
-fn size(object: &Value, path: &[&str]) -> Option<Quantity> {
-    Quantity::from_value(object.at(path)?).ok()
 }

@@ -2,73 +2,71 @@
 //! both.
 
 mod binder;
+mod ephemeral;
 mod provisioner;
 
 use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    go_text::quote,
-    meta::{GvrRef, Meta},
+    meta::{GvrRef, LabelSelector, Meta, Quantity},
     object,
 };
 pub(crate) use binder::run as bind;
 use controllers::framework::ControllerContext;
+pub(crate) use ephemeral::run as make_ephemeral_claims;
 pub(crate) use provisioner::run as provision;
 use registry::{Lister, printer::items};
 
-use crate::controller::part;
+use crate::controller::{part, peek};
 
 pub(crate) const CLAIMS: GvrRef<'static> = GvrRef::new("", "v1", "persistentvolumeclaims");
-const VOLUMES: GvrRef<'static> = GvrRef::new("", "v1", "persistentvolumes");
-const CLASSES: GvrRef<'static> = GvrRef::new("storage.k8s.io", "v1", "storageclasses");
+pub(crate) const VOLUMES: GvrRef<'static> = GvrRef::new("", "v1", "persistentvolumes");
+pub(crate) const CLASSES: GvrRef<'static> = GvrRef::new("storage.k8s.io", "v1", "storageclasses");
 
 /// The annotation with which a scheduler tells a claim its first consumer's node.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The annotation with which a binder asks a provisioner for a claim's volume.
 const ASKED_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+pub(crate) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+pub(crate) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 /// The provisioner of the classes whose volumes are simulated.
 const PROVISIONER: &str = "simulation.test/volumes";
 
-/// Returns the name of each volume of a pod that is a claim, and the claim's.
-pub(crate) fn claims_of(pod_spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    let volumes = items(pod_spec, &["volumes"]).iter();
-    volumes.filter_map(|volume| volume.str_at(&["name"]).zip(volume.str_at(&["persistentVolumeClaim", "claimName"])))
+/// Where a volume has its size.
+pub(crate) const CAPACITY: &[&str] = &["spec", "capacity", "storage"];
+/// Where a claim asks for one.
+pub(crate) const REQUEST: &[&str] = &["spec", "resources", "requests", "storage"];
+
+/// Returns each volume of a pod that has a claim, with the claim's name.
+pub(crate) fn claims_of(pod: &Value) -> Vec<(&Value, Str)> {
+    let claim = |volume: &Value| match volume.get("ephemeral") {
+        Some(_) => Some(format!("{}-{}", Meta::of(pod).name(), volume.str_at(&["name"])?).into()),
+        None => volume.str_at(&["persistentVolumeClaim", "claimName"]).map(Str::from),
+    };
+    items(pod, &["spec", "volumes"]).iter().filter_map(|volume| Some((volume, claim(volume)?))).collect()
+}
+
+/// Returns upstream's message if a claim only happens to have the name of a pod's ephemeral volume.
+pub(crate) fn not_owner(claim: &Value, pod: &str, uid: &str) -> Option<String> {
+    let meta = Meta::of(claim);
+    let (namespace, name) = (meta.namespace(), meta.name());
+    let is_foreign = meta.controller().is_none_or(|owner| owner.uid() != uid);
+    is_foreign.then(|| format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)"))
 }
 
 /// The cached claims and their classes.
-pub(crate) struct Claims {
-    pub(crate) claims: Arc<Lister>,
-    pub(crate) classes: Arc<Lister>,
+struct Claims {
+    claims: Arc<Lister>,
+    classes: Arc<Lister>,
 }
 
 impl Claims {
-    pub(crate) fn new(shared: &ControllerContext) -> Self {
+    fn new(shared: &ControllerContext) -> Self {
         let lister = |of: GvrRef<'static>| shared.lister(of.group, of.resource).clone();
         Claims { claims: lister(CLAIMS), classes: lister(CLASSES) }
-    }
-
-    /// Returns those of a pod's claims that wait for it to get a node. Fails with kube-scheduler's reason if the pod
-    /// must wait for one instead.
-    pub(crate) fn delayed(&self, namespace: &str, names: &[Str]) -> Result<Vec<Str>, String> {
-        let mut delayed = Vec::new();
-        for name in names {
-            let claim = peek(&self.claims, namespace, name);
-            let claim = claim.ok_or_else(|| format!("persistentvolumeclaim {} not found", quote(name)))?;
-            if Meta::of(&claim).is_terminating() {
-                return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
-            }
-            if claim.str_at(&["status", "phase"]) == Some("Bound") {
-                continue;
-            }
-            if !self.class_of(&claim).is_some_and(|class| waits_for_consumer(&class)) {
-                return Err("pod has unbound immediate PersistentVolumeClaims".to_owned());
-            }
-            delayed.push(name.clone());
-        }
-        Ok(delayed)
     }
 
     fn class_of(&self, claim: &Value) -> Option<Value> {
@@ -84,27 +82,60 @@ impl Claims {
     }
 }
 
-/// Returns an object as the cache has it now. The caller follows the cache, and so learns of what it lacks.
-fn peek(lister: &Lister, namespace: &str, name: &str) -> Option<Value> {
-    let snapshot = lister.cache().synced().ok()?;
-    Some(part(snapshot.get(&lister.key(namespace, name))?.object()?, &[]))
+/// Returns a class's `allowedTopologies` as a node selector.
+pub(crate) fn allowed_nodes(class: &Value) -> Option<Value> {
+    let term = |topology: &Value| {
+        let mut expressions = items(topology, &["matchLabelExpressions"]).to_vec();
+        expressions.iter_mut().for_each(|expression| expression.set(&["operator"], "In"));
+        object! { "matchExpressions" => expressions }
+    };
+    Some(
+        object! { "nodeSelectorTerms" => class.get("allowedTopologies")?.as_array()?.iter().map(term).collect::<Value>() },
+    )
 }
 
 /// Returns the class of a claim or a volume, or empty.
-fn class_name(object: &Value) -> &str {
+pub(crate) fn class_name(object: &Value) -> &str {
     let legacy = Meta::of(object).annotation("volume.beta.kubernetes.io/storage-class");
     legacy.or(object.str_at(&["spec", "storageClassName"])).unwrap_or_default()
 }
 
-fn waits_for_consumer(class: &Value) -> bool {
+pub(crate) fn waits_for_consumer(class: &Value) -> bool {
     class.str_at(&["volumeBindingMode"]) == Some("WaitForFirstConsumer")
 }
 
 /// Returns the `claimRef` of a volume that is bound to a claim.
-fn reference(claim: &Value) -> Value {
+pub(crate) fn reference(claim: &Value) -> Value {
     let meta = Meta::of(claim);
     object! {
         "apiVersion" => "v1", "kind" => "PersistentVolumeClaim", "namespace" => meta.namespace(), "name" => meta.name(),
         "uid" => meta.uid(), "resourceVersion" => meta.resource_version(),
     }
+}
+
+/// Returns whether a volume is free, or is reserved for or bound to this claim.
+pub(crate) fn is_open_to(volume: &Value, claim: &Value) -> bool {
+    let meta = Meta::of(claim);
+    volume.at(&["spec", "claimRef"]).is_none_or(|to| {
+        (to.str_at(&["namespace"]), to.str_at(&["name"])) == (Some(meta.namespace()), Some(meta.name()))
+            && to.str_at(&["uid"]).is_none_or(|uid| uid == meta.uid())
+    })
+}
+
+/// Returns whether a volume has the class, mode, access and size that a claim asks for.
+pub(crate) fn satisfies(volume: &Value, claim: &Value) -> bool {
+    let (modes, volume_mode) = (["spec", "accessModes"], ["spec", "volumeMode"]);
+    class_name(volume) == class_name(claim)
+        && volume.at(&volume_mode) == claim.at(&volume_mode)
+        && items(claim, &modes).iter().all(|mode| items(volume, &modes).contains(mode))
+        && size(volume, CAPACITY) >= size(claim, REQUEST)
+}
+
+pub(crate) fn selects(claim: &Value, volume: &Value) -> bool {
+    let selector = claim.at(&["spec", "selector"]).map(LabelSelector::from_value);
+    selector.is_none_or(|selector| selector.is_ok_and(|selector| selector.matches_object(volume)))
+}
+
+pub(crate) fn size(object: &Value, path: &[&str]) -> Option<Quantity> {
+    Quantity::from_value(object.at(path)?).ok()
 }

@@ -1,4 +1,4 @@
-//! The default storage class, and the creation and deletion of its volumes.
+//! The default storage class, and the creation, expansion and deletion of its volumes.
 
 use std::sync::Arc;
 
@@ -10,23 +10,27 @@ use apimachinery::{
 };
 use controllers::framework::{
     Backoff, Client, ControllerContext, Deletion, Events, Outcome, Queue, Ready, collection,
-    objects::{self, Key},
+    objects::{self, Key, written},
 };
 use registry::Lister;
 use storage::cache::Object;
 
 use super::{
-    ASKED_PROVISIONER, CLASSES, Claims, IS_DEFAULT, PROVISIONED_BY, PROVISIONER, VOLUMES, class_name, reference,
+    ASKED_PROVISIONER, CAPACITY, CLAIMS, CLASSES, Claims, IS_DEFAULT, PROVISIONED_BY, PROVISIONER, REQUEST, VOLUMES,
+    allowed_nodes, class_name, reference, size,
 };
 use crate::{
-    controller::{Sources, cached, kubelet_client, work},
+    controller::{Sources, cached, kubelet_client, named, part, work},
     events::about,
 };
+
+const GRANTED: &[&str] = &["status", "capacity", "storage"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
     MakeClass,
     Provision(Key),
+    Expand(Key),
     Reclaim(Key),
 }
 
@@ -45,7 +49,9 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let sources = Sources::new()
         .follow(&this.claims.classes, |_, _, _| {})
         .follow(&this.claims.claims, |key, _, new| {
-            if new.is_some_and(|claim| is_ours(claim, ASKED_PROVISIONER)) {
+            if new.is_some_and(|claim| wants_more(&part(claim, &[]))) {
+                queue.add(Step::Expand(key));
+            } else if new.is_some_and(|claim| is_ours(claim, ASKED_PROVISIONER)) {
                 queue.add(Step::Provision(key));
             }
         })
@@ -67,11 +73,16 @@ fn is_ours(object: &Object, annotation: &str) -> bool {
     scan::text(&object.json(), &["metadata", "annotations", annotation]).as_deref() == Some(PROVISIONER)
 }
 
+fn wants_more(claim: &Value) -> bool {
+    claim.str_at(&["status", "phase"]) == Some("Bound") && size(claim, REQUEST) > size(claim, GRANTED)
+}
+
 impl Provisioner {
     async fn sync(self: Arc<Self>, step: Step) -> Result<Outcome, Status> {
         match step {
             Step::MakeClass => self.make_class().await,
             Step::Provision(key) => self.provision(&key).await,
+            Step::Expand(key) => written(self.expand(&key).await),
             Step::Reclaim(key) => self.reclaim(&key).await,
         }
     }
@@ -80,7 +91,7 @@ impl Provisioner {
         if self.claims.default_class().is_none() {
             let class = object! {
                 "metadata" => object! { "name" => "standard", "annotations" => object! { IS_DEFAULT => "true" } },
-                "provisioner" => PROVISIONER,
+                "provisioner" => PROVISIONER, "allowVolumeExpansion" => true,
             };
             self.create(&collection(CLASSES, ""), &class).await?;
         }
@@ -106,10 +117,11 @@ impl Provisioner {
         let volume = object! {
             "metadata" => object! { "name" => name.as_str(), "annotations" => annotations },
             "spec" => object! {
-                "capacity" => object! { "storage" => asked(&["spec", "resources", "requests", "storage"]) },
+                "capacity" => object! { "storage" => asked(REQUEST) },
                 "accessModes" => asked(&["spec", "accessModes"]), "volumeMode" => asked(&["spec", "volumeMode"]),
                 "storageClassName" => class_name(&claim), "claimRef" => reference(&claim),
                 "persistentVolumeReclaimPolicy" => class.get("reclaimPolicy").cloned(),
+                "nodeAffinity" => allowed_nodes(&class).map(|nodes| object! { "required" => nodes }),
                 "hostPath" => object! { "path" => format!("/simulated/{name}") },
             },
         };
@@ -124,6 +136,26 @@ impl Provisioner {
             Err(status) => self.events.make(&claim, "Warning", "ProvisioningFailed", &status.message).await,
         }
         created.map(|_| Outcome::Done)
+    }
+
+    /// Grows a volume and then its claim, as a driver does that needs no step on the node.
+    async fn expand(&self, key: &Key) -> Result<(), Status> {
+        let Some(mut claim) = cached(&self.claims.claims, key).await?.filter(wants_more) else { return Ok(()) };
+        let name = named(claim.str_at(&["spec", "volumeName"]).unwrap_or_default());
+        let mut volume = self.volumes.get_value("", &name.name).await?;
+        let class = self.claims.class_of(&claim).unwrap_or_default();
+        if Meta::of(&volume).annotation(PROVISIONED_BY).or(class.str_at(&["provisioner"])) != Some(PROVISIONER) {
+            return Ok(());
+        }
+        if size(&volume, CAPACITY) < size(&claim, REQUEST) {
+            volume.set(CAPACITY, claim.at(REQUEST).cloned());
+            self.client.update(&name.path(VOLUMES), &volume).await?;
+        }
+        claim.set(GRANTED, volume.at(CAPACITY).cloned());
+        self.client.update(&format!("{}/status", key.path(CLAIMS)), &claim).await?;
+        let claim = about("PersistentVolumeClaim", &claim);
+        self.events.make(&claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded").await;
+        Ok(())
     }
 
     async fn reclaim(&self, key: &Key) -> Result<Outcome, Status> {

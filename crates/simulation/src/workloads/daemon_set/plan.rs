@@ -43,7 +43,7 @@ impl Update<'_> {
     /// Returns the next step. Finished pods are left to the caller.
     pub(super) fn step<'a>(&self, nodes: &'a [Node<'a>]) -> Step<'a> {
         let mut step = Step::default();
-        let kept: Vec<Kept<'a>> = nodes.iter().map(|node| self.settle(node, &mut step)).collect();
+        let kept: Vec<Kept<'a>> = nodes.iter().map(|node| self.plan_node(node, &mut step)).collect();
         match self.unavailable {
             Some(_) if self.surge > 0 => self.add_beside(&kept, &mut step),
             Some(unavailable) => self.replace(&kept, unavailable, &mut step),
@@ -53,7 +53,7 @@ impl Update<'_> {
     }
 
     /// Gives a node its pod, and takes those that it should not have.
-    fn settle<'a>(&self, node: &'a Node<'a>, step: &mut Step<'a>) -> Kept<'a> {
+    fn plan_node<'a>(&self, node: &'a Node<'a>, step: &mut Step<'a>) -> Kept<'a> {
         let mut kept = Kept { node, old: None, new: None };
         for &pod in node.pods.iter().filter(|pod| pod.is_active()) {
             let is_full = self.surge == 0 && kept.old.or(kept.new).is_some();

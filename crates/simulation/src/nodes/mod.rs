@@ -1,9 +1,14 @@
 //! Registers the simulated nodes, and reports their conditions and heartbeats as kubelets do.
 
-use std::{sync::Arc, time::Duration};
+mod status;
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use apimachinery::{
-    Value, array,
+    Str, Value, array,
     meta::{GvrRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
@@ -14,39 +19,35 @@ use controllers::framework::{
 use futures_util::{StreamExt, stream};
 use kube_core::{
     leader_election::NAMESPACE,
-    simulated::{NODE_PREFIX, condition, is_simulated, node_number, provider_id, put_condition},
+    simulated::{NODE_PREFIX, is_numbered, is_simulated, node_number},
 };
 use registry::{Lister, printer::items};
+use status::{NOT_READY, new_node, reported};
+pub(crate) use status::{address_of, condition_taints, is_ready};
+use storage::cache::Object;
 use tokio::time::Instant;
 
 use crate::{
-    addresses,
+    addresses::{self, Pool},
     annotations::{self, Behavior},
-    controller::{NODES, Sources, WORKERS, cached, kubelet_client, named, new_condition, patch_of, work},
+    controller::{NODES, Sources, WORKERS, cached, kubelet_client, lock, named, part, patch_of, work},
     events::about,
 };
 
 /// The lease of a real kube-controller-manager.
 pub(crate) const MANAGER_LEASE: &str = "kube-controller-manager";
-/// The taint of a node that is not ready. Admission puts it on every new node.
-pub(crate) const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
 const LEASES: GvrRef<'static> = GvrRef::new("coordination.k8s.io", "v1", "leases");
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
-/// The type, reason and message of the conditions that are false on a healthy node.
-const PRESSURES: [(&str, &str, &str); 3] = [
-    ("MemoryPressure", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
-    ("DiskPressure", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
-    ("PIDPressure", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
-];
 
-/// Work for the node with this number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
+    /// Makes the node with this number.
     Register(u32),
-    Report(u32),
-    Heartbeat(u32),
+    Report(Key),
+    /// Makes all of a resource allocatable again, whose capacity has changed.
+    Allocate(Key, Str),
+    Heartbeat(Key),
 }
 
 struct Nodes {
@@ -54,29 +55,31 @@ struct Nodes {
     nodes: Arc<Lister>,
     client: Client,
     events: Events,
+    addresses: Mutex<Pool>,
 }
 
 /// Makes the nodes 1 to `count`, and deletes those that an earlier start made beyond them. A node that is deleted
 /// later stays away for this term, as a kubelet registers only when it starts.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, count: u32) {
     let (client, nodes) = (kubelet_client(&shared), shared.lister("", "nodes").clone());
-    let this = Arc::new(Nodes { count, nodes, events: Events::new(client.clone(), "kubelet"), client });
+    let addresses = Mutex::new(Pool::new(addresses::OF_OTHER_NODES));
+    let this = Arc::new(Nodes { count, addresses, nodes, events: Events::new(client.clone(), "kubelet"), client });
     let queue = Queue::new("simulated_nodes", Backoff::default(), &shared.metrics);
     let mut beaten: Option<Instant> = None;
     let sources = Sources::new()
-        .follow(&this.nodes, |key, _, _| node_number(&key.name).into_iter().for_each(|n| queue.add(Step::Report(n))))
+        .follow(&this.nodes, |key, old, new| this.changed(&queue, key, old, new))
         // Only a real node lifecycle controller reads heartbeats, so they follow its own, and an idle server has none.
         .follow(shared.lister(LEASES.group, LEASES.resource), |key, _, _| {
             let is_due = beaten.is_none_or(|beaten| beaten.elapsed() >= HEARTBEAT_INTERVAL);
             if key.name == MANAGER_LEASE && key.namespace == NAMESPACE && is_due {
                 beaten = Some(Instant::now());
-                (1..=count).for_each(|number| queue.add(Step::Heartbeat(number)));
+                this.keys().into_iter().for_each(|node| queue.add(Step::Heartbeat(node)));
             }
         });
     let (this, queue) = (&this, &queue);
-    let attempt = move |step| async move {
+    let attempt = move |step: Step| async move {
         // A refusal, by a webhook for instance, must not keep the server from becoming ready.
-        if this.clone().sync(step).await.is_err() {
+        if this.clone().sync(step.clone()).await.is_err() {
             queue.add(step);
         }
     };
@@ -87,39 +90,58 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, count: u32
     sources.run(registered).await;
 }
 
-/// Returns whether a node's Ready condition is true.
-pub(crate) fn is_ready(node: &Value) -> bool {
-    condition(node, "Ready").and_then(|ready| ready.str_at(&["status"])) == Some("True")
-}
-
 fn key_of(number: u32) -> Key {
     named(&format!("{NODE_PREFIX}{number}"))
 }
 
 impl Nodes {
+    fn changed(&self, queue: &Queue<Step>, key: Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
+        let Some(node) = new.map(|node| part(node, &[])) else { return lock(&self.addresses).release(&key) };
+        if let Some(address) = address_of(&node) {
+            lock(&self.addresses).hold(&key, &address.to_string());
+        }
+        let before = old.map(|old| part(old, &["status"])).unwrap_or_default();
+        for (name, amount) in before.get("capacity").and_then(Value::as_object).into_iter().flatten() {
+            let [capacity, allocatable] = ["capacity", "allocatable"].map(|list| node.at(&["status", list, name]));
+            if capacity != Some(amount) && allocatable == Some(amount) {
+                queue.add(Step::Allocate(key.clone(), name.clone()));
+            }
+        }
+        queue.add(Step::Report(key));
+    }
+
+    fn keys(&self) -> Vec<Key> {
+        let Ok(snapshot) = self.nodes.cache().synced() else { return Vec::new() };
+        self.nodes.objects(&snapshot, "").flatten().map(|node| Key::of(node)).collect()
+    }
+
+    fn is_beyond_count(&self, key: &Key) -> bool {
+        node_number(&key.name).is_some_and(|number| number > self.count)
+    }
+
     /// Returns the steps after which exactly the wanted nodes exist.
     fn first_steps(&self) -> Vec<Step> {
-        let mut steps: Vec<Step> = (1..=self.count).map(Step::Register).collect();
-        if let Ok(snapshot) = self.nodes.cache().synced() {
-            let numbers = self.nodes.objects(&snapshot, "").flatten().filter_map(|node| node_number(node.name()));
-            steps.extend(numbers.filter(|number| *number > self.count).map(Step::Report));
-        }
-        steps
+        let beyond = self.keys().into_iter().filter(|key| self.is_beyond_count(key));
+        (1..=self.count).map(Step::Register).chain(beyond.map(Step::Report)).collect()
     }
 
     async fn sync(self: Arc<Self>, step: Step) -> Result<Outcome, Status> {
-        let number = match step {
-            Step::Register(number) => return self.register(number).await,
-            Step::Report(number) | Step::Heartbeat(number) => number,
+        let key = match &step {
+            Step::Register(number) => return self.register(*number).await,
+            Step::Report(key) | Step::Allocate(key, _) | Step::Heartbeat(key) => key,
         };
-        let key = key_of(number);
-        let Some(node) = cached(&self.nodes, &key).await?.filter(is_simulated) else { return Ok(Outcome::Done) };
-        match step {
-            _ if number > self.count => {
+        let Some(mut node) = cached(&self.nodes, key).await?.filter(is_simulated) else { return Ok(Outcome::Done) };
+        match &step {
+            _ if is_numbered(&node) && self.is_beyond_count(key) => {
                 objects::delete(&self.client, &key.path(NODES), Deletion::unchanged(&node).in_any_version()).await
             }
+            Step::Heartbeat(_) if Behavior::of_node(&node).is_unreachable => Ok(Outcome::Done),
             Step::Heartbeat(_) => self.heartbeat(&node).await,
-            _ => self.report(&key, &node).await,
+            Step::Allocate(_, resource) => {
+                node.remove_at(&["status", "allocatable", resource]);
+                self.report(key, &node).await
+            }
+            _ => self.report(key, &node).await,
         }
     }
 
@@ -138,26 +160,22 @@ impl Nodes {
         written(self.client.merge(&key.path(NODES), &untainted).await).map(|_| Outcome::Done)
     }
 
-    /// Makes the Ready condition follow the annotation. The rest of the status is the test's to change.
     async fn report(&self, key: &Key, node: &Value) -> Result<Outcome, Status> {
         let behavior = Behavior::of_node(node);
         for complaint in &behavior.complaints {
             self.events.make(&about("Node", node), "Warning", annotations::INVALID, complaint).await;
         }
-        let mut changed = node.clone();
-        for wanted in conditions(!behavior.is_unready) {
-            let kind = wanted.str_at(&["type"]).unwrap_or_default();
-            let status = condition(node, kind).and_then(|found| found.str_at(&["status"])).unwrap_or("Unknown");
-            if status == "Unknown" || kind == "Ready" && Some(status) != wanted.str_at(&["status"]) {
-                put_condition(&mut changed, wanted);
-            }
-        }
+        let address = match address_of(node) {
+            Some(address) => address,
+            None => lock(&self.addresses).take(key)?.into(),
+        };
+        let changed = reported(node.clone(), &behavior, address);
         if changed == *node {
             return Ok(Outcome::Done);
         }
         let outcome = written(self.client.update(&format!("{}/status", key.path(NODES)), &changed).await)?;
         if outcome == Outcome::Done && is_ready(node) != is_ready(&changed) {
-            let reason = if behavior.is_unready { "NodeNotReady" } else { "NodeReady" };
+            let reason = if is_ready(&changed) { "NodeReady" } else { "NodeNotReady" };
             let message = format!("Node {} status is now: {reason}", key.name);
             self.events.make(&about("Node", node), "Normal", reason, &message).await;
         }
@@ -178,47 +196,5 @@ impl Nodes {
             Err(status) if status.is_not_found() => written(self.client.create(&leases, &lease).await),
             renewed => written(renewed),
         }
-    }
-}
-
-fn conditions(is_ready: bool) -> Vec<Value> {
-    let ready = match is_ready {
-        true => new_condition("Ready", true, "KubeletReady", "kubelet is posting ready status"),
-        false => new_condition("Ready", false, "KubeletNotReady", "the annotation simulation.test/ready is false"),
-    };
-    let pressures = PRESSURES.map(|(kind, reason, message)| new_condition(kind, false, reason, message));
-    let mut conditions: Vec<Value> = pressures.into_iter().chain([ready]).collect();
-    for condition in &mut conditions {
-        condition.set(&["lastHeartbeatTime"], Timestamp::now().text(TimeForm::Seconds));
-    }
-    conditions
-}
-
-fn new_node(number: u32, name: &str) -> Value {
-    let zone = ["simulated-c", "simulated-a", "simulated-b"][number as usize % 3];
-    let labels = object! {
-        "kubernetes.io/hostname" => name, "kubernetes.io/os" => "linux", "kubernetes.io/arch" => "amd64",
-        "beta.kubernetes.io/os" => "linux", "beta.kubernetes.io/arch" => "amd64",
-        "topology.kubernetes.io/region" => "simulated", "topology.kubernetes.io/zone" => zone,
-        "simulation.test/node" => "true",
-    };
-    let capacity = object! { "cpu" => "64", "memory" => "256Gi", "ephemeral-storage" => "1Ti", "pods" => "1024" };
-    object! {
-        "apiVersion" => "v1", "kind" => "Node",
-        "metadata" => object! { "name" => name, "labels" => labels },
-        "spec" => object! { "providerID" => provider_id(name) },
-        "status" => object! {
-            "capacity" => capacity.clone(), "allocatable" => capacity, "conditions" => conditions(true),
-            "addresses" => array![
-                object! { "type" => "InternalIP", "address" => addresses::of_node(number).to_string() },
-                object! { "type" => "Hostname", "address" => name },
-            ],
-            "daemonEndpoints" => object! { "kubeletEndpoint" => object! { "Port" => 10250 } },
-            "nodeInfo" => object! {
-                "architecture" => "amd64", "operatingSystem" => "linux", "osImage" => "Simulated",
-                "kernelVersion" => "simulated", "kubeletVersion" => VERSION,
-                "containerRuntimeVersion" => concat!("simulated://", env!("CARGO_PKG_VERSION")),
-            },
-        },
     }
 }

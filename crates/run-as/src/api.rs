@@ -1,0 +1,126 @@
+//! Requests for the objects of one namespace.
+
+use std::{fs, path::Path, time::Duration};
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use apimachinery::{Value, array, codec::json, object};
+use http::{Method, Request, StatusCode, Uri, header};
+use http_body_util::BodyExt as _;
+use outbound::{ContentSource, Credentials, HttpsClient, Identity, Kubeconfig, Trust};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Api {
+    client: HttpsClient,
+    config: Kubeconfig,
+    token: Option<String>,
+    namespace: String,
+    pub(crate) server: Uri,
+    /// The CAs of the server's certificate, as PEM.
+    pub(crate) authorities: Vec<u8>,
+}
+
+pub(crate) fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// Returns a list, or an empty one.
+pub(crate) fn items<'a>(object: &'a Value, path: &[&str]) -> &'a [Value] {
+    object.at(path).and_then(Value::as_array).unwrap_or_default()
+}
+
+/// Returns a string, or an empty one.
+pub(crate) fn text<'a>(object: &'a Value, path: &[&str]) -> &'a str {
+    object.str_at(path).unwrap_or_default()
+}
+
+fn read(source: &ContentSource) -> Result<Vec<u8>> {
+    match source {
+        ContentSource::File(path) => fs::read(path).with_context(|| path.display().to_string()),
+        ContentSource::Inline(content) => Ok(content.clone()),
+    }
+}
+
+impl Api {
+    pub(crate) fn new(kubeconfig: &Path, namespace: &str) -> Result<Self> {
+        let config = Kubeconfig::load(kubeconfig)?;
+        let authorities = config.authorities.as_ref().map(read).transpose()?.unwrap_or_default();
+        let trust = match &authorities[..] {
+            _ if config.insecure => Trust::Anybody,
+            [] => Trust::System,
+            bundle => Trust::Bundle(bundle),
+        };
+        let identity = match &config.identity {
+            Some((certificate, key)) => {
+                Some(Identity { certificate: read(certificate)?, key: read(key)?, files: None })
+            }
+            None => None,
+        };
+        let token = match &config.credentials {
+            Credentials::Token(token) => Some(token.clone()),
+            Credentials::TokenFile(path) => Some(fs::read_to_string(path).context("tokenFile")?.trim().to_owned()),
+            _ if identity.is_some() => None,
+            _ => bail!("{} has neither a client certificate nor a token", kubeconfig.display()),
+        };
+        let client = outbound::client(trust, config.server_name.clone(), identity.as_ref())?;
+        Ok(Api { client, server: config.server.parse()?, config, token, namespace: namespace.to_owned(), authorities })
+    }
+
+    /// Returns the path of a collection, in a group version such as `apis/apps/v1`.
+    pub(crate) fn collection(&self, version: &str, resource: &str) -> String {
+        format!("/{version}/namespaces/{}/{resource}", escaped(&self.namespace))
+    }
+
+    /// Returns the path of an object of the core group.
+    pub(crate) fn path(&self, resource: &str, name: &str) -> String {
+        format!("{}/{}", self.collection("api/v1", resource), escaped(name))
+    }
+
+    /// Returns null if there is no such object.
+    pub(crate) async fn get(&self, path: &str) -> Result<Value> {
+        self.send(Method::GET, path, None).await
+    }
+
+    /// Returns null for a 404. A PATCH is a merge patch.
+    pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+        let server = self.config.server.trim_end_matches('/');
+        let media = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let mut request = Request::builder().method(method).uri(format!("{server}{path}"));
+        request = request.header(header::CONTENT_TYPE, media).header(header::USER_AGENT, "kube-apiserver-run-as");
+        if let Some(token) = &self.token {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let request = request.body(outbound::full(body.map(json::encode).unwrap_or_default()))?;
+        let exchange = async {
+            let response = self.client.request(request).await.map_err(|error| anyhow!(outbound::root_cause(&error)))?;
+            anyhow::Ok((response.status(), response.into_body().collect().await?.to_bytes()))
+        };
+        let answer = tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+        match answer.with_context(|| format!("cannot reach {server}"))? {
+            (StatusCode::NOT_FOUND, _) => Ok(Value::Null),
+            (status, body) if status.is_success() => Ok(json::decode(&body)?),
+            (status, body) => bail!("{status}: {}", text(&json::decode(&body).unwrap_or_default(), &["message"])),
+        }
+    }
+
+    /// Writes a kubeconfig for this server and namespace with another token, and the server's CAs beside it.
+    pub(crate) fn write_kubeconfig(&self, path: &Path, token: &str) -> Result<()> {
+        let Kubeconfig { server, server_name, insecure, .. } = &self.config;
+        let mut cluster = object! { "server" => server.as_str(), "insecure-skip-tls-verify" => *insecure };
+        server_name.iter().for_each(|name| cluster.set(&["tls-server-name"], name.as_str()));
+        if !self.authorities.is_empty() {
+            let file = path.with_file_name("ca.crt");
+            fs::write(&file, &self.authorities)?;
+            cluster.set(&["certificate-authority"], file.display().to_string());
+        }
+        let context = object! { "cluster" => "pod", "user" => "pod", "namespace" => self.namespace.as_str() };
+        let config = object! {
+            "apiVersion" => "v1", "kind" => "Config", "current-context" => "pod",
+            "clusters" => array![object! { "name" => "pod", "cluster" => cluster }],
+            "users" => array![object! { "name" => "pod", "user" => object! { "token" => token } }],
+            "contexts" => array![object! { "name" => "pod", "context" => context }],
+        };
+        Ok(fs::write(path, json::encode(&config))?)
+    }
+}

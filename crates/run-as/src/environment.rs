@@ -1,0 +1,65 @@
+//! A container's environment variables.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use apimachinery::Value;
+
+use crate::{
+    api::{Api, items, text},
+    workload::{Container, data},
+};
+
+pub(crate) type Variables = BTreeMap<String, String>;
+
+pub(crate) async fn variables(api: &Api, container: &Container) -> Result<Variables> {
+    let mut all = Variables::new();
+    for source in items(&container.spec, &["envFrom"]) {
+        for (member, resource) in [("configMapRef", "configmaps"), ("secretRef", "secrets")] {
+            let Some(reference) = source.get(member) else { continue };
+            for (key, value) in data(api, resource, reference).await? {
+                all.insert(format!("{}{key}", text(source, &["prefix"])), String::from_utf8_lossy(&value).into_owned());
+            }
+        }
+    }
+    for variable in items(&container.spec, &["env"]) {
+        let name = text(variable, &["name"]);
+        let value = match variable.get("valueFrom") {
+            Some(source) => value_from(api, container, source).await.with_context(|| format!("the variable {name}"))?,
+            None => Some(expand(text(variable, &["value"]), &all)),
+        };
+        all.extend(value.map(|value| (name.to_owned(), value)));
+    }
+    let pod = &container.pod;
+    let host = pod.str_at(&["spec", "hostname"]).unwrap_or(text(pod, &["metadata", "name"]));
+    all.entry("HOSTNAME".to_owned()).or_insert_with(|| host.to_owned());
+    // These describe the image's files, and the program needs the developer's.
+    all.retain(|name, _| name != "PATH" && name != "HOME");
+    Ok(all)
+}
+
+async fn value_from(api: &Api, container: &Container, source: &Value) -> Result<Option<String>> {
+    for (member, resource) in [("configMapKeyRef", "configmaps"), ("secretKeyRef", "secrets")] {
+        if let Some(reference) = source.get(member) {
+            let value = data(api, resource, reference).await?.remove(text(reference, &["key"]));
+            return Ok(value.map(|value| String::from_utf8_lossy(&value).into_owned()));
+        }
+    }
+    container.downward(api, source).await.map(Some)
+}
+
+/// Replaces `$(NAME)` as a kubelet does: `$$` is a dollar sign, and an unknown name stays as it is.
+pub(crate) fn expand(mut rest: &str, variables: &Variables) -> String {
+    let mut expanded = String::new();
+    while let Some((before, after)) = rest.split_once('$') {
+        expanded.push_str(before);
+        if let Some((name, later)) = after.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
+            expanded.push_str(&variables.get(name).cloned().unwrap_or_else(|| format!("$({name})")));
+            rest = later;
+        } else {
+            expanded.push('$');
+            rest = after.strip_prefix('$').unwrap_or(after);
+        }
+    }
+    expanded + rest
+}

@@ -1,0 +1,99 @@
+//! The program while it stands in for one pod, and its files.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Stdio, time::Duration};
+
+use anyhow::{Context as _, Result};
+use apimachinery::Value;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::{api::Api, environment, mounts, options::RunAs, probe::Prober, volumes::Mount, workload::Container};
+
+/// With these, a client looks for its token at the real path.
+const IN_CLUSTER: [&str; 2] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"];
+
+/// Dropping it kills the program, and removes the files.
+pub(crate) struct Process {
+    pub(crate) container: Container,
+    pub(crate) prober: Prober,
+    pub(crate) child: Child,
+    /// Its own process group, which takes in what `go run` or a shell starts.
+    group: Option<Pid>,
+    mounts: Vec<Mount>,
+    pub(crate) root: PathBuf,
+    _directory: TempDir,
+}
+
+impl Process {
+    pub(crate) async fn start(api: &Api, container: Container, options: &RunAs) -> Result<Self> {
+        let directory =
+            tempfile::Builder::new().prefix("run-as-").permissions(fs::Permissions::from_mode(0o700)).tempdir()?;
+        let [root, kubeconfig, skeleton] = ["root", "kubeconfig", "skeleton"].map(|name| directory.path().join(name));
+        fs::create_dir_all(root.join("tmp"))?;
+        api.write_kubeconfig(&kubeconfig, &container.token(api, None).await?)?;
+        let variables = environment::variables(api, &container).await?;
+        let mut mounts = Mount::all_of(&container, &variables);
+        for mount in &mut mounts {
+            mount.sync(api, &container, &root).await?;
+        }
+        let mut words =
+            if options.mount { mounts::wrapper(&mounts, &root, &skeleton).context("--mount")? } else { Vec::new() };
+        for word in &options.command {
+            words.push(
+                word.to_str().map_or(word.clone(), |word| word.replace("$(POD_ROOT)", &root.to_string_lossy()).into()),
+            );
+        }
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).envs(variables).env("KUBECONFIG", kubeconfig).env("POD_ROOT", &root);
+        // controller-runtime looks for its webhooks' certificate below the temporary directory.
+        command.env("TMPDIR", root.join("tmp")).env_remove(IN_CLUSTER[0]).env_remove(IN_CLUSTER[1]);
+        if options.mount {
+            command.env(IN_CLUSTER[0], api.server.host().unwrap_or_default().trim_matches(['[', ']']));
+            command.env(IN_CLUSTER[1], api.server.port_u16().unwrap_or(443).to_string());
+        }
+        if !options.interactive {
+            command.stdin(Stdio::null()).process_group(0);
+        }
+        let prober = Prober::new()?;
+        let child = command.spawn().with_context(|| format!("cannot run {}", words[0].display()))?;
+        let group = pid(&child).filter(|_| !options.interactive);
+        Ok(Process { container, prober, child, group, mounts, root, _directory: directory })
+    }
+
+    pub(crate) async fn sync_volumes(&mut self, api: &Api) -> Result<()> {
+        for mount in &mut self.mounts {
+            mount.sync(api, &self.container, &self.root).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks the program to end, and kills it after the pod's grace period.
+    pub(crate) async fn stop(mut self) {
+        let grace = self.container.pod.at(&["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64);
+        for signal in [Signal::TERM, Signal::KILL] {
+            self.signal(signal);
+            let _ =
+                tokio::time::timeout(Duration::from_secs(grace.unwrap_or(0).max(1).unsigned_abs()), self.child.wait())
+                    .await;
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        // It may have ended already.
+        let _ = match self.group {
+            Some(group) => kill_process_group(group, signal),
+            None => pid(&self.child).map_or(Ok(()), |pid| kill_process(pid, signal)),
+        };
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+    }
+}
+
+fn pid(child: &Child) -> Option<Pid> {
+    Pid::from_raw(child.id()?.try_into().ok()?)
+}

@@ -1,0 +1,111 @@
+//! Local ports, and `run-as`. The Services' addresses are on the loopback interface, so that no mistake leaves it.
+
+use std::{
+    fs,
+    process::{Command, Stdio},
+};
+
+use integration_tests::{Webhook, binary};
+
+use super::*;
+use crate::kube_rs;
+
+const FLAGS: [&str; 2] = ["--simulate-nodes=1", "--service-cluster-ip-range=127.77.0.0/24"];
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+
+/// Installs a Deployment, and a Service of it that admits the ConfigMaps of [`admission`].
+fn install(server: &Server, mut spec: Value) -> Webhook {
+    let (webhook, labels) = (kube_rs::allowing(&["op.default.svc"]), json!({"app": "op"}));
+    spec["containers"][0]["ports"] = json!([{"name": "hook", "containerPort": 9443}]);
+    let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}});
+    server.made("/apis/apps/v1/namespaces/default/deployments", json!({"metadata": {"name": "op"}, "spec": spec}));
+    let spec = json!({"selector": labels, "ports": [{"port": 443, "targetPort": "hook"}]});
+    server.made(&format!("{CORE}/services"), json!({"metadata": {"name": "op"}, "spec": spec}));
+    let hook = json!({
+        "name": "op.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "objectSelector": {"matchLabels": labels},
+        "clientConfig": {"service": {"namespace": "default", "name": "op"}, "caBundle": webhook.bundle()},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE"]}],
+    });
+    let configurations = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    server.made(configurations, json!({"metadata": {"name": "op"}, "webhooks": [hook]}));
+    webhook
+}
+
+/// Waits until the answer to a request that needs the webhook has a text.
+fn admission(server: &Server, expected: &str) {
+    let map = json!({"metadata": {"generateName": "admitted", "labels": {"app": "op"}}});
+    server.in_the_end(expected, || server.request("POST", MAPS, Some(&map)).text().contains(expected));
+}
+
+#[test]
+fn services_lead_only_to_local_ports() {
+    let mut server = server(&FLAGS);
+    let (webhook, service) = (install(&server, asking("1")), format!("{CORE}/services/op"));
+    admission(
+        &server,
+        "port 443 of service default/op is simulated (--simulate-nodes) and leads to no process; run the",
+    );
+    annotate(&server, &service, "local-ports", Some("443=127.0.0.2:1"));
+    admission(&server, "and not a list such as");
+    let impostor = Webhook::start(&["127.0.0.1"], |_| unreachable!("its certificate is refused"));
+    annotate(&server, &service, "local-ports", Some(&format!("443={}", impostor.port())));
+    admission(&server, "x509");
+    annotate(&server, &service, "local-ports", Some(&format!("443={}", webhook.port())));
+    admission(&server, "admitted");
+    assert_eq!(webhook.calls(), 1);
+
+    let proxy = format!("{CORE}/services/https:op:443/proxy/livez");
+    let lead_to_itself =
+        |server: &Server| annotate(server, &service, "local-ports", Some(&format!("443={}", server.port())));
+    lead_to_itself(&server);
+    assert_eq!(server.request("GET", &proxy, None).text(), "ok");
+    server.kill();
+    server.set_arguments(&FLAGS[1..]);
+    server.run();
+    lead_to_itself(&server);
+    server.in_the_end("it is refused", || server.request("GET", &proxy, None).text().contains("is simulated"));
+}
+
+#[test]
+fn program_takes_the_place_of_a_pod() {
+    let server = &server(&FLAGS);
+    server.made(&format!("{CORE}/secrets"), json!({"metadata": {"name": "tls"}, "stringData": {"key": "old"}}));
+    let env = json!([{"name": "NS", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}},
+        {"name": "CPUS", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}},
+        {"name": "ALL", "value": "$(NS) $(CPUS) $(TLS_key) $$(NS) $(NONE)"}]);
+    let container = json!({"name": "c", "image": "i", "env": env,
+        "envFrom": [{"prefix": "TLS_", "secretRef": {"name": "tls"}}],
+        "volumeMounts": [{"name": "tls", "mountPath": "/certs"}], "readinessProbe": {"tcpSocket": {"port": "hook"}}});
+    let webhook = install(
+        server,
+        json!({"containers": [container], "volumes": [{"name": "tls", "secret": {"secretName": "tls"}}]}),
+    );
+    let script = r#"rm -f root; ln -s "$0" root; cp "$KUBECONFIG" config; echo "$ALL" >> starts
+        until [ -e "$0/certs/quit" ]; do sleep 0.1; done; exit 7"#;
+    let mut program = Command::new(binary())
+        .args(["run-as", "deploy/op", "-n", "default", &format!("--local-port=9443={}", webhook.port())])
+        .args(["--", "sh", "-c", script, "$(POD_ROOT)"])
+        .env("KUBECONFIG", server.data().join("admin.kubeconfig"))
+        .current_dir(server.dir())
+        .stdin(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("started");
+    let read = |name: &str| fs::read_to_string(server.dir().join(name)).unwrap_or_default();
+    server.in_the_end("it starts", || read("starts") == "default 64 old $(NS) $(NONE)\n");
+    admission(server, "admitted");
+    let config: Value = serde_json::from_str(&read("config")).expect("JSON");
+    let refused = server.ask(config["users"][0]["user"]["token"].as_str().expect("a token"), "GET", NODES, None);
+    assert!(refused.text().contains("system:serviceaccount:default:default"), "{}", refused.text());
+
+    patch(server, &format!("{CORE}/secrets/tls"), json!({"stringData": {"key": "new"}}));
+    server.in_the_end("the file follows", || read("root/certs/key") == "new");
+    delete(server, PODS);
+    server.in_the_end("it starts again", || read("starts").contains("64 new"));
+    admission(server, "admitted");
+    patch(server, &format!("{CORE}/secrets/tls"), json!({"stringData": {"quit": "now"}}));
+    assert_eq!(program.wait().expect("ended").code(), Some(7));
+    admission(server, "leads to no process");
+    assert!(!server.dir().join("root").exists());
+}
