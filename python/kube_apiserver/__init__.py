@@ -4,6 +4,7 @@ from .api import ApiError
 from .control_plane import ControlPlane, Refusal
 from .environment import use_kubeconfig
 from .manifests import ManifestError
+from .program import LocalProgram
 from .waiting import eventually
 
-__all__ = ["ApiError", "ControlPlane", "ManifestError", "Refusal", "eventually", "use_kubeconfig"]
+__all__ = ["ApiError", "ControlPlane", "LocalProgram", "ManifestError", "Refusal", "eventually", "use_kubeconfig"]

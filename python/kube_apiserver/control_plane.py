@@ -3,8 +3,10 @@
 import functools
 import json
 import os
+import shlex
 import subprocess
-from collections.abc import Iterable
+import time
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
@@ -15,6 +17,7 @@ import yaml
 from .api import Api
 from .manifests import CRD, Source, apply, read
 from .process import Server, binary
+from .program import LocalProgram
 from .waiting import eventually
 
 if TYPE_CHECKING:
@@ -22,6 +25,7 @@ if TYPE_CHECKING:
 
 # The control plane keeps its own state, and signs its own users' certificates.
 UNSUPPORTED_FLAGS = ("--data-dir", "--etcd-servers", "--client-ca-file")
+FLAGS_VARIABLE = "KUBE_APISERVER_TEST_FLAGS"
 TOKEN_SECONDS = 24 * 3600
 
 
@@ -72,13 +76,15 @@ class ControlPlane:
             raise
 
     def _start(self, flags: list[str], *own: str, keys: Path | None = None) -> None:
-        names = {flag.partition("=")[0] for flag in flags}
-        if unsupported := names.intersection(UNSUPPORTED_FLAGS):
-            raise ValueError(f"a ControlPlane cannot run with {min(unsupported)}")
-        defaults = ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals"]
-        if names.isdisjoint(("--authorization-mode", "--authorization-config")):
+        names, added = flag_names(flags), flag_names(shlex.split(os.environ.get(FLAGS_VARIABLE, "")))
+        for given, origin in (names, ""), (added, f", which {FLAGS_VARIABLE} has"):
+            if unsupported := given.intersection(UNSUPPORTED_FLAGS):
+                raise ValueError(f"a ControlPlane cannot run with {min(unsupported)}{origin}")
+        defaults = ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals", "--record-activity"]
+        if (names | added).isdisjoint(("--authorization-mode", "--authorization-config")):
             defaults.append("--authorization-mode=Node,RBAC")
         self._flags = flags
+        self._programs: list[LocalProgram] = []
         self._server = Server([*defaults, *flags, *own], self._cwd, keys)
         try:
             self._api = Api(self._server.data / "admin.kubeconfig", self._server.directory)
@@ -153,6 +159,56 @@ class ControlPlane:
         )
         return self._api.write_kubeconfig({"token": issued["status"]["token"]}, namespace)
 
+    def run_as(
+        self,
+        workload: str,
+        *command: str | os.PathLike[str],
+        namespace: str = "default",
+        container: str | None = None,
+        ports: Mapping[int, int] | None = None,
+        mount: bool = False,
+        timeout: float = 120,
+    ) -> LocalProgram:
+        """Runs a program in the place of a workload, such as `deployment/operator`, and waits until it is ready.
+
+        `ports` has the local ports that it listens on instead of the container's. With `mount`, it sees the pod's
+        volumes at their real paths.
+        """
+        flags = [f"--kubeconfig={self.kubeconfig}", f"--namespace={namespace}", f"--mount={str(mount).lower()}"]
+        flags += [f"--container={container}"] if container else []
+        flags += [f"--local-port={port}={local}" for port, local in (ports or {}).items()]
+        program = LocalProgram([workload, *flags, "--", *(os.fspath(word) for word in command)], self._cwd, timeout)
+        self._programs.append(program)
+        return program
+
+    def activity(self, user: str) -> dict[str, Any]:
+        """Returns a user's entry in `/debug/activity`. Raises `LookupError` if it has made no request."""
+        for client in self.get(f"/debug/activity?user={quote(user, safe='')}")["clients"]:
+            return dict(client)
+        raise LookupError(f"{user} has made no request")
+
+    def activity_report(self, user: str | None = None) -> str:
+        """Returns the report on one user or on all, as text."""
+        return str(self.get("/debug/activity?format=text" + (f"&user={quote(user, safe='')}" if user else "")))
+
+    def assert_at_rest(self, user: str, quiet: float = 2, timeout: float = 30) -> None:
+        """Waits until a user has written nothing for `quiet` seconds. Leases and reviews do not count.
+
+        Fails with the user's report if no such time begins within `timeout` seconds.
+        """
+        deadline = time.monotonic() + timeout
+        if not eventually(lambda: self.activity_report(user).startswith(user), timeout):
+            raise AssertionError(f"{user} has made no request")
+
+        def writes_again() -> bool:
+            before = self.activity(user)["writes"]
+            return eventually(lambda: self.activity(user)["writes"] != before, quiet)
+
+        while writes_again():
+            if time.monotonic() > deadline:
+                last, report = self.activity(user)["lastWrite"], self.activity_report(user)
+                raise AssertionError(f"not at rest after {timeout} s; the last write was {last}\n{report}")
+
     def refusals(self) -> list[Refusal]:
         """Returns the requests that were refused, oldest first. A fork starts with none."""
         return self._refusals("GET")
@@ -180,6 +236,8 @@ class ControlPlane:
         return f"kube-apiserver refused these requests:\n{refused.rstrip()}" if refused else ""
 
     def close(self) -> None:
+        for program in self._programs:
+            program.stop()
         self._server.stop()
 
     def __enter__(self) -> Self:
@@ -194,6 +252,10 @@ class ControlPlane:
 
     def __repr__(self) -> str:
         return f"<ControlPlane {self.url}>"
+
+
+def flag_names(flags: Iterable[str]) -> set[str]:
+    return {flag.partition("=")[0].replace("_", "-") for flag in flags}
 
 
 def several(sources: Any) -> Iterable[Source]:
