@@ -12,9 +12,11 @@ from testbed.difference import Difference
 from testbed.isolation import interrupt, on_interruption, run_isolated
 from testbed.seeds import seed_list
 
+from .placement import KINDS as PLACEMENTS
 from .run import Run, Trial
-from .scenarios import KINDS
+from .scenarios import KINDS as WORKLOADS
 
+KINDS = WORKLOADS | PLACEMENTS
 TABLE = Path(__file__).with_name("accepted.tsv")
 
 
@@ -46,7 +48,8 @@ def play(arguments: argparse.Namespace, table: accepted.Accepted, scenarios: lis
     for first in range(0, len(scenarios), arguments.at_once):
         trials = [Trial("nodes", "", [])]
         for number, name in enumerate(scenarios[first : first + arguments.at_once]):
-            trials.append(Trial(name, f"scenario{number}", KINDS[name.partition("-")[0]](name).steps(arguments.steps)))
+            scenario = KINDS[name.partition("-")[0]](name)
+            trials.append(Trial(name, f"scenario{number}", scenario.steps(arguments.steps), scenario.setup()))
         run = Run(arguments, table)
         played += trials
         try:

@@ -32,6 +32,7 @@ class Trial:
     scenario: str
     namespace: str
     steps: list[Step]
+    setup: list[Step] = field(default_factory=list)
     history: list[str] = field(default_factory=list)
     # For each difference, its object and the number of steps before it.
     found: dict[Difference, tuple[str, int]] = field(default_factory=dict)
@@ -80,6 +81,8 @@ class Run:
             cluster.wait_for_leaders()
             for trial in trials[1:]:
                 cluster.call("POST", "/api/v1/namespaces", {"metadata": {"name": trial.namespace}})
+                for step in trial.setup:
+                    step.run(cluster, trial.namespace)
         for cluster in self._clusters:
             for trial in trials[1:]:
                 cluster.wait_for(f"/api/v1/namespaces/{trial.namespace}/serviceaccounts/default")

@@ -53,6 +53,10 @@ class Scenario:
         """Returns the spec of a new workload."""
         raise NotImplementedError
 
+    def setup(self) -> list[Step]:
+        """Returns what must be done before any scenario begins, because all of them can see it."""
+        return []
+
     def moves(self) -> list[Move]:
         """Returns what can happen next. A move that is listed twice happens twice as often."""
         return [self.delete, self.delete_pod, self.release_pod, self.cure, self.restrict, self.lift, self.protect]

@@ -34,7 +34,8 @@ def _wake_up(cluster: Cluster, namespace: str) -> list[int]:
 WAKE_UP = Step("wake the controllers", _wake_up)
 
 
-def _refused(cluster: Cluster, method: str, path: str, body: Json | list[Json] | None) -> list[int]:
+def send(cluster: Cluster, method: str, path: str, body: Json | list[Json] | None) -> list[int]:
+    """Sends a request, and returns its status if the server refused it."""
     response = cluster.call(method, path, body)
     if response.status in (0, 400, 415, 422):
         raise SystemExit(f"{method} {path} {json.dumps(body)}: {response}")
@@ -44,7 +45,7 @@ def _refused(cluster: Cluster, method: str, path: str, body: Json | list[Json] |
 def request(method: str, kind: str, name: str, body: Json | list[Json] | None = None) -> Step:
     """Returns a step of one request. Without a name, it is for the collection."""
     title = f"{method} {kind} {name} {json.dumps(body) if body else ''}".replace("  ", " ").strip()
-    return Step(title, lambda cluster, namespace: _refused(cluster, method, path_of(kind, namespace, name), body))
+    return Step(title, lambda cluster, namespace: send(cluster, method, path_of(kind, namespace, name), body))
 
 
 def for_some(method: str, kind: str, which: slice, body: Json | None = None) -> Step:
@@ -53,7 +54,7 @@ def for_some(method: str, kind: str, which: slice, body: Json | None = None) -> 
     def run(cluster: Cluster, namespace: str) -> list[int]:
         for item in cluster.objects(namespace, kind)[which]:
             # The requests before this one may have removed the object.
-            _refused(cluster, method, path_of(kind, namespace, item["metadata"]["name"]), body)
+            send(cluster, method, path_of(kind, namespace, item["metadata"]["name"]), body)
         return []
 
     return Step(f"{method} {kind}s[{which.start or ''}:{which.stop or ''}] {json.dumps(body) if body else ''}", run)
@@ -67,19 +68,17 @@ def annotations(values: dict[str, str | None]) -> Json:
 def pod_security(level: str) -> Step:
     """Returns a step that enforces a level of Pod Security."""
     body = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": level}}}
-    return Step(
-        f"enforce {level}", lambda cluster, name: _refused(cluster, "PATCH", f"/api/v1/namespaces/{name}", body)
-    )
+    return Step(f"enforce {level}", lambda cluster, name: send(cluster, "PATCH", f"/api/v1/namespaces/{name}", body))
 
 
 def config_map(name: str) -> Step:
     """Returns a step that creates a ConfigMap."""
     path, body = "/api/v1/namespaces/{}/configmaps", {"metadata": {"name": name}}
-    return Step(f"POST ConfigMap {name}", lambda cluster, space: _refused(cluster, "POST", path.format(space), body))
+    return Step(f"POST ConfigMap {name}", lambda cluster, space: send(cluster, "POST", path.format(space), body))
 
 
 def _patch_node(cluster: Cluster, node: str, body: Json) -> list[int]:
-    return _refused(cluster, "PATCH", path_of("Node", "", node), body)
+    return send(cluster, "PATCH", path_of("Node", "", node), body)
 
 
 def prepare_nodes(cluster: Cluster) -> None:
@@ -95,6 +94,10 @@ def node_readiness(node: str, *, is_ready: bool) -> Step:
     return Step(f"{node} is {'' if is_ready else 'not '}ready", lambda cluster, _: _patch_node(cluster, node, body))
 
 
+def _tainted(cluster: Cluster) -> set[str]:
+    return {it["metadata"]["name"] for it in cluster.objects("", "Node") if "taints" in it["spec"]}
+
+
 def drain(node: str, spare: str) -> Step:
     """Returns a step that opens a spare node, and drains another as kubectl does, but with one try for each pod."""
 
@@ -102,15 +105,12 @@ def drain(node: str, spare: str) -> Step:
         _patch_node(cluster, node, {"spec": {"unschedulable": True}})
         _patch_node(cluster, spare, {"spec": {"unschedulable": False}})
         # A scheduler's message names the cordon or its taint.
-        until(
-            lambda: [it["metadata"]["name"] for it in cluster.objects("", "Node") if "taints" in it["spec"]] == [node],
-            5,
-        )
+        until(lambda: _tainted(cluster) & set(NODES) == {node}, 5)
         for pod in cluster.call("GET", f"/api/v1/pods?fieldSelector=spec.nodeName={node}").body["items"]:
             metadata = pod["metadata"]
             if all(owner["kind"] != "DaemonSet" for owner in metadata.get("ownerReferences", [])):
                 path = path_of("Pod", metadata["namespace"], metadata["name"])
-                _refused(cluster, "POST", f"{path}/eviction", {"metadata": {"name": metadata["name"]}})
+                send(cluster, "POST", f"{path}/eviction", {"metadata": {"name": metadata["name"]}})
         return []
 
     return Step(f"uncordon {spare}, drain {node}", run)

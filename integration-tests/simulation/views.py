@@ -26,7 +26,9 @@ _ZONE = re.compile(r"simulated-[abc]\b")
 # A quota counts a pod a moment after it has come or gone.
 _USAGE = re.compile(r"used: pods=\d+")
 # The scheduler may see a pod before its new claim is bound.
-_WAITS_FOR_CLAIM = re.compile(r'unbound immediate|"data-[^"]*" not found')
+_WAITS_FOR_CLAIM = re.compile(
+    r'unbound immediate|waiting for ephemeral volume|error getting PVC|"data-[^"]*" not found'
+)
 # The steps of a rollout depend on the order in which its pods become ready.
 _SCALING = re.compile(r"from [1-9]\d* to \d+$")
 _POD_STATUS = ("phase", "conditions", "reason", "message", "nominatedNodeName")
@@ -79,6 +81,8 @@ class Contents:
                 return
             message = self._first_refusals.setdefault(("event", about["uid"]), message)
         message = _NODE.sub("$node", _SCALING.sub("from $some to $some", message))
+        if event["reason"] == "WaitForPodScheduled":
+            message = " ".join(",".join(sorted(word.split(","))) for word in message.split())
         subject = about["kind"], about["name"]
         self._events[subject].add(f"{event['reason']}: {event['type']} from {source}: {message}")
         self._event_counts[subject] += 1
