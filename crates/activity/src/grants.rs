@@ -11,7 +11,7 @@ use apimachinery::{
 };
 use auth::User;
 use kube_core::groups::rbac::PolicyRule as Rule;
-use registry::printer::items;
+use registry::fields::items;
 use storage::cache::Snapshot;
 
 use crate::report::{ClientActivity, UnusedGrant};

@@ -20,7 +20,7 @@ use controllers::framework::{
 use kube_core::simulated::{condition, has_simulated_containers, is_simulated, node_number, put_condition};
 use registry::{
     Lister,
-    printer::{flag, items},
+    fields::{flag, items},
 };
 use storage::cache::Object;
 

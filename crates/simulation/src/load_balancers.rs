@@ -12,7 +12,7 @@ use controllers::framework::{
     Backoff, Client, ControllerContext, Events, Outcome, Queue, Ready,
     objects::{Key, written},
 };
-use registry::{Lister, printer::items};
+use registry::{Lister, fields::items};
 
 use crate::{
     addresses::{self, Pool},

@@ -4,7 +4,7 @@ use apimachinery::{
     Str, Value,
     meta::selector::{Operator, Requirement},
 };
-use registry::printer::items;
+use registry::fields::items;
 use storage::cache::Labels;
 
 /// A pod's node selector and required node affinity, parsed once to be tested against many nodes.

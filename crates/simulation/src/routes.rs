@@ -7,7 +7,7 @@ use apimachinery::{Value, meta::Meta};
 use kube_core::simulated::{LOCAL_PORTS_ADVICE, has_simulated_containers, is_simulated, local_port};
 use registry::{
     Lister, Listers,
-    printer::{int, items},
+    fields::{int, items},
 };
 
 use crate::{addresses, controller::peek};

@@ -7,7 +7,7 @@ use apimachinery::{
     schema::Schema,
 };
 use regex_automata::meta::Regex;
-use registry::printer::items;
+use registry::fields::items;
 
 use crate::annotations::Behavior;
 

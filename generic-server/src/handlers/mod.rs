@@ -100,11 +100,7 @@ impl Target {
 /// Serves a request for a resource that has a row. Requests involving large objects are handled off the reactor.
 pub async fn serve(request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
     // Rare branches are boxed here and below: every request allocates and copies the largest inline one.
-    if is_write(&request, &entry) {
-        serve_by_size(request, entry).await
-    } else {
-        answer(request, entry).await
-    }
+    if is_write(&request, &entry) { serve_by_size(request, entry).await } else { answer(request, entry).await }
 }
 
 /// Serves a write, off the reactor if it is large.

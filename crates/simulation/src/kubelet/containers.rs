@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{GoDuration, Meta, TimeForm, Timestamp},
     object,
 };
-use registry::printer::{flag, int};
+use registry::fields::{flag, int};
 
 use super::dependencies::Missing;
 use crate::{annotations::Behavior, controller::time_at, rules::Rules};

@@ -9,7 +9,7 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 use controllers::framework::{ControllerContext, objects::Key};
-use registry::printer::{flag, items};
+use registry::fields::{flag, items};
 
 use crate::{
     annotations::Behavior,

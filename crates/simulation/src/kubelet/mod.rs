@@ -25,7 +25,7 @@ use controllers::framework::{
 use dependencies::{Dependency, Missing};
 use http::Method;
 use kube_core::simulated::is_simulated;
-use registry::{Lister, printer::items};
+use registry::{Lister, fields::items};
 use status::Host;
 use storage::cache::Object;
 

@@ -4,7 +4,7 @@ use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 use apimachinery::{Value, array, meta::Meta, object};
 use kube_core::simulated::{condition, put_condition};
-use registry::printer::{flag, int, items};
+use registry::fields::{flag, int, items};
 
 use super::containers::{Clock, Report, Role, Step, has_completed, is, untouched};
 use crate::{

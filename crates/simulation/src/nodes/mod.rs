@@ -21,7 +21,7 @@ use kube_core::{
     leader_election::NAMESPACE,
     simulated::{NODE_PREFIX, is_numbered, is_simulated, node_number},
 };
-use registry::{Lister, printer::items};
+use registry::{Lister, fields::items};
 use status::{NOT_READY, new_node, reported};
 pub(crate) use status::{address_of, condition_taints, is_ready};
 use storage::cache::Object;

@@ -8,7 +8,7 @@ use apimachinery::{
     object,
 };
 use kube_core::simulated::{NODE_LABEL, condition, provider_id, put_condition};
-use registry::printer::items;
+use registry::fields::items;
 
 use crate::{addresses, annotations::Behavior, controller::new_condition};
 

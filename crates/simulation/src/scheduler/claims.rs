@@ -2,7 +2,7 @@
 
 use apimachinery::{Str, Value, go_text::quote, meta::Meta};
 use controllers::framework::{ControllerContext, objects::Key};
-use registry::printer::{flag, items};
+use registry::fields::{flag, items};
 use storage::cache::Object;
 
 use super::{

@@ -8,7 +8,7 @@ use std::{
 use apimachinery::{Str, Value, meta::Meta, object};
 use controllers::framework::objects::Key;
 use kube_core::simulated::amounts_in;
-use registry::printer::{flag, items};
+use registry::fields::{flag, items};
 use storage::cache::Labels;
 
 use super::shape::{Amounts, Disk, HostPort, Shape, amounts};

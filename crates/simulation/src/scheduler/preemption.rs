@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{LabelSelector, Meta},
 };
 use controllers::framework::ControllerContext;
-use registry::printer::int;
+use registry::fields::int;
 
 use super::{
     cluster::{Host, Pod},

@@ -12,7 +12,7 @@ use apimachinery::{
     object,
 };
 use kube_core::simulated::{amounts_in, pod_requests};
-use registry::printer::{flag, int, items};
+use registry::fields::{flag, int, items};
 use storage::cache::Labels;
 
 use crate::{

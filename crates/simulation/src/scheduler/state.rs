@@ -10,7 +10,7 @@ use std::{
 use apimachinery::{Str, json::scan, meta::Meta};
 use controllers::framework::{ControllerContext, objects::Key};
 use kube_core::simulated::is_simulated;
-use registry::printer::items;
+use registry::fields::items;
 use storage::cache::Object;
 
 use super::{

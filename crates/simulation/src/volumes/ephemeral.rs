@@ -8,7 +8,7 @@ use apimachinery::{
     object,
 };
 use controllers::framework::{Backoff, ControllerContext, Events, Outcome, Queue, Ready, collection, objects::Key};
-use registry::printer::items;
+use registry::fields::items;
 
 use super::{CLAIMS, claims_of, not_owner};
 use crate::{

@@ -16,7 +16,7 @@ pub(crate) use binder::run as bind;
 use controllers::framework::ControllerContext;
 pub(crate) use ephemeral::run as make_ephemeral_claims;
 pub(crate) use provisioner::run as provision;
-use registry::{Lister, printer::items};
+use registry::{Lister, fields::items};
 
 use crate::controller::{part, peek};
 

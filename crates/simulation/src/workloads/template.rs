@@ -8,9 +8,6 @@ pub(super) const HASH: &str = "pod-template-hash";
 /// them.
 const MAX_COLLISIONS: i64 = 100;
 
-const FNV_OFFSET: u32 = 0x811c_9dc5;
-const FNV_PRIME: u32 = 0x0100_0193;
-
 /// Returns whether two templates make the same pods. Revisions are found this way and never by their hash, so those of
 /// another controller manager are recognized.
 pub(super) fn is_same(one: &Value, other: &Value) -> bool {
@@ -27,8 +24,7 @@ pub(super) fn is_same(one: &Value, other: &Value) -> bool {
 /// Differs: this is upstream's hash only for a StatefulSet. For the other kinds upstream hashes a dump of its Go struct,
 /// which changes with every new field, so only the form is the same.
 pub(super) fn hash(data: &Value, collisions: i64) -> String {
-    let bytes = json::encode(data).into_iter().chain(collisions.to_string().into_bytes());
-    let hash = bytes.fold(FNV_OFFSET, |hash, byte| hash.wrapping_mul(FNV_PRIME) ^ u32::from(byte));
+    let hash = apimachinery::fnv::fnv1::<u32>(&[json::encode(data), collisions.to_string().into_bytes()].concat());
     // The digits become characters that cannot spell a word.
     hash.to_string().bytes().map(|digit| char::from(b"456789bcdf"[usize::from(digit - b'0')])).collect()
 }
