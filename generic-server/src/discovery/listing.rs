@@ -30,7 +30,7 @@ impl Segment {
     /// Creates the entry for `name`.
     pub(super) fn new(name: &str, text: Vec<u8>) -> Arc<Self> {
         let hash: u32 = apimachinery::fnv::fnv1a(name.as_bytes());
-        Arc::new(Segment { text, ends: (hash >> 8) % ABOUT == 0 })
+        Arc::new(Segment { text, ends: (hash >> 8).is_multiple_of(ABOUT) })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests that every kind served in several versions round-trips through the other version.
 
+mod edition;
+
 use apimachinery::{
     Value,
     codec::json,

@@ -1,7 +1,6 @@
 //! The crate's integration tests, in one executable.
 
 mod conversions;
-mod edition;
 mod features;
 mod granted;
 mod lagging;

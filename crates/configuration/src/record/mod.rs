@@ -2,6 +2,7 @@
 //! subcommands find what theirs leaves out: see [`complete`].
 
 mod paths;
+mod shell;
 mod shown;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-pub use self::paths::CERTIFICATE_FILES;
+pub use self::{paths::CERTIFICATE_FILES, shell::command_line};
 use crate::{
     config::{self, Config},
     flags::{self, FLAGS, Parsed},

@@ -54,7 +54,7 @@ fn completed(recorded: &[impl AsRef<str>], given: &[&str]) -> Vec<String> {
 
 impl Record {
     /// Returns a record with every flag, several times each.
-    pub fn of_every_flag(data_dir: &Path) -> Self {
+    pub(super) fn of_every_flag(data_dir: &Path) -> Self {
         let each = |flag: &'static Flag| samples(flag).into_iter().map(|value| format!("--{}={value}", flag.name));
         Record::of(&parse(data_dir, &recorded_flags().flat_map(each).collect::<Vec<_>>()))
     }

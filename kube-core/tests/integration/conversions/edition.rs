@@ -121,6 +121,6 @@ fn the_edition_changes_with_types_defaults_and_conversions() {
         (edition, digest) == (last, recorded),
         "Types, defaults, conversions or EDITION changed, and objects that are already stored must be normalized \
          again. Set EDITION to {next} in crates/registry/src/store/codec/seal.rs, and add \
-         `({next}, {digest})` to EDITIONS in kube-core/tests/integration/edition/mod.rs."
+         `({next}, {digest})` to EDITIONS in kube-core/tests/integration/conversions/edition.rs."
     );
 }
