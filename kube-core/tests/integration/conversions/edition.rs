@@ -94,7 +94,7 @@ fn normalize(row: &Resource, object: Value) -> Vec<u8> {
 #[test]
 fn the_edition_changes_with_types_defaults_and_conversions() {
     let samples = Samples::new();
-    let mut digest = hash(0, builtin::facts().as_bytes());
+    let mut digest: u64 = hash(0, builtin::facts().as_bytes());
     let rows = kube_core::resources();
     for row in &rows {
         let stored = rows.iter().find(|it| it.kind == row.kind && it.group == row.group && it.conversion.is_none());
