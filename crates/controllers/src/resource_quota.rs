@@ -12,7 +12,7 @@ use std::{
 
 use apimachinery::{
     Map, Str, Value,
-    json::scan,
+    json::{self, scan},
     meta::{GrRef, GroupResource, status::Status},
 };
 use generic_server::table::Lookup;
@@ -270,10 +270,54 @@ fn may_use_less(kind: &StoredKind, old: &Object, new: &Object) -> bool {
     let differs = |path: &[&str]| scan::field(&old, path) != scan::field(&new, path);
     let paths: &[&[&str]] = match kind.plural.as_str() {
         _ if !is_ruled(kind) => &[],
-        "pods" => {
-            &[&["spec"], &["status", "phase"], &["status", "containerStatuses"], &["metadata", "deletionTimestamp"]]
-        }
+        "pods" => return pod_may_use_less(&old, &new),
         _ => &[&["spec"], &["status", "allocatedResources"]],
     };
     paths.iter().any(|path| differs(path))
+}
+
+/// Binding or starting a pod must not count: a recount erases the charges of its siblings that are not stored yet.
+fn pod_may_use_less(old: &[u8], new: &[u8]) -> bool {
+    let differs = |path: &[&str]| scan::field(old, path) != scan::field(new, path);
+    let is_finished = |pod| matches!(scan::field(pod, &["status", "phase"]), Some(br#""Succeeded""# | br#""Failed""#));
+    // A container is charged for what it holds until its resize is done.
+    let held = |pod, list: &str| -> Vec<Value> {
+        let statuses = scan::field(pod, &["status", list]).and_then(|text| json::decode(text).ok()).unwrap_or_default();
+        let statuses = statuses.as_array().unwrap_or_default().iter();
+        statuses.flat_map(|it| [it.get("resources"), it.get("allocatedResources")]).flatten().cloned().collect()
+    };
+    let is_resized = |list: &str| {
+        let before = held(old, list);
+        !before.is_empty() && before != held(new, list)
+    };
+    is_finished(old) != is_finished(new)
+        || differs(&["metadata", "deletionTimestamp"])
+        || (differs(&["spec"]) && !differs(&["spec", "nodeName"]))
+        || ["containerStatuses", "initContainerStatuses"]
+            .iter()
+            .any(|list| differs(&["status", list]) && is_resized(list))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn starting_a_pod_causes_no_recount() {
+        let pod = |node: &str, phase: &str, container: &str| {
+            format!(
+                r#"{{"spec":{{"nodeName":"{node}"}},"status":{{"phase":"{phase}","containerStatuses":[{container}]}}}}"#
+            )
+        };
+        let life = [
+            pod("", "Pending", ""),
+            pod("a", "Pending", ""),
+            pod("a", "Running", r#"{"allocatedResources":{"cpu":"2"}}"#),
+            pod("a", "Running", r#"{"allocatedResources":{"cpu":"2"},"ready":true}"#),
+            pod("a", "Running", r#"{"allocatedResources":{"cpu":"1"}}"#),
+            pod("a", "Failed", r#"{"allocatedResources":{"cpu":"1"}}"#),
+        ];
+        let recounts: Vec<_> = life.windows(2).map(|it| pod_may_use_less(it[0].as_bytes(), it[1].as_bytes())).collect();
+        assert_eq!(recounts, [false, false, false, true, true]);
+    }
 }
