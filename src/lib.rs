@@ -11,6 +11,10 @@
 mod activation;
 mod commands;
 pub mod control_plane;
+#[doc(hidden)]
+pub mod pki {
+    pub use ::pki::{Pki, PkiError};
+}
 mod run;
 
 #[doc(hidden)]
@@ -20,5 +24,3 @@ pub use configuration::VERSION;
 #[doc(hidden)]
 pub use configuration::config;
 pub use control_plane::ControlPlane;
-#[doc(hidden)]
-pub use pki;
