@@ -7,6 +7,7 @@ mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
 #[cfg_attr(target_os = "linux", allow(unreachable_pub, reason = "only its tests use it here"))]
 mod portable;
+mod process;
 
 use std::{ffi::OsStr, io, os::unix::net::UnixDatagram};
 
@@ -14,9 +15,10 @@ use std::{ffi::OsStr, io, os::unix::net::UnixDatagram};
 use linux as os;
 #[doc(hidden)]
 pub use os::JEMALLOC_OPTIONS;
-pub use os::{clone_file, process_collector, uptime};
+pub use os::{clone_file, uptime};
 #[cfg(not(target_os = "linux"))]
 use portable as os;
+pub use process::process_collector;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Makes jemalloc the allocator of the executable that calls this macro, which must depend on `tikv-jemallocator`.

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use prometheus::{core::Collector, process_collector::ProcessCollector};
 use rustix::time::ClockId;
 
 /// The options of [`use_jemalloc`](crate::use_jemalloc).
@@ -26,11 +25,6 @@ pub fn uptime() -> Duration {
 /// Makes `to` share the blocks of `from` (a reflink). If this returns false, `to` is unchanged and the caller copies.
 pub fn clone_file(from: &File, to: &File) -> bool {
     rustix::fs::ioctl_ficlone(to, from).is_ok()
-}
-
-/// Returns the `process_*` metrics.
-pub fn process_collector() -> Box<dyn Collector> {
-    Box::new(ProcessCollector::for_self())
 }
 
 /// Parses the name of a Unix socket. One that begins with `@` is in the abstract namespace.
