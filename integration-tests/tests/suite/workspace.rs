@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 19] = [
+const LAYERS: [&[&str]; 20] = [
     &["workspace-hack"],
     &["boxed", "platform", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
@@ -27,6 +27,7 @@ const LAYERS: [&[&str]; 19] = [
     &["configuration"],
     &["pki"],
     &["backup"],
+    &["continuous-backup"],
     &["assembly"],
     &["kube-apiserver", "integration-tests"],
     &["bench", "operator-tests"],

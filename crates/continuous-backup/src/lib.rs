@@ -1,0 +1,1 @@
+//! Continuous backup to S3 or a directory.
