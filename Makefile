@@ -2,7 +2,7 @@
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
-.PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate
+.PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate instructions
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -14,6 +14,10 @@ BUILD_DEBUG = cargo build --workspace --bins --test suite
 PACKAGES = $(TARGET)/dist
 # Incremental builds cost a clean clone more time and disk than they save.
 export CARGO_INCREMENTAL ?= 0
+# With huge pages, the Rust compiler takes a tenth less time. The server's own allocator reads another variable.
+ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
 export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
 # Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags, and SERVER names a binary to
@@ -195,12 +199,13 @@ endif
 fuzz:
 	bash .ci/fuzz
 
-# Runs only the scenarios that specify the server's guarantees.
+# Runs only the scenarios that specify the server's guarantees. It follows an edit, so it builds incrementally.
+scenarios: export CARGO_INCREMENTAL = 1
 scenarios:
 	cargo test --workspace --test suite scenarios::
 
 # Runs the checks that need builds of their own, which CI leaves out.
-release-check: docs public-api outside-crate
+release-check: docs public-api outside-crate instructions
 	bash .ci/library
 	tools/unify-features --check
 	cargo build --locked --workspace --examples
@@ -225,6 +230,13 @@ bench-cluster bench-scale bench-standalone bench-simulation bench-validate: benc
 	$(if $(BENCH),,cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
+
+# Counts the instructions of each operation, and compares them with their ceilings. Needs valgrind.
+instructions:
+	$(if $(SERVER),,cargo build --release)
+	$(if $(BENCH),,$(BUILD_DEBUG))
+	integration-tests/bench/instructions "$(or $(BENCH),$(TARGET)/debug/bench)" \
+		"$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Sets the hot paths' ceilings in integration-tests/bench/tests/allocations.tsv to what is measured now.
 allocations:
