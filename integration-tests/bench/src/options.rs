@@ -23,10 +23,12 @@ bench simulation [PART...] Compares simulated nodes with the stock control plane
                              helm deployment growth
 bench validate [PART...]   Measures `kube-apiserver validate` on --count documents [10000], and on a tenth of them.
                            By default, all parts: chart applications deployments namespaces crds policies errors
+                           The part kubeconform compares with that tool on --count documents [100000]
 bench in-process           Compares control planes in one process with server processes
 
   --server PATH        This project's kube-apiserver
   --go PATH            The Go kube-apiserver. Without it, `cluster` and `simulation` leave Go out
+  --kubeconform PATH   kubeconform. Without it, `validate` leaves that part out
   --etcd PATH          etcd [etcd]
   --target NAME        For `run` and `scale`: embedded, etcd or go [embedded]
   --flag FLAG          One more flag for the servers. Can be repeated
@@ -64,6 +66,7 @@ pub(crate) struct Options {
     pub(crate) operands: Vec<String>,
     server: Option<String>,
     go: Option<String>,
+    pub(crate) kubeconform: Option<String>,
     etcd: String,
     target: String,
     flags: Vec<String>,
@@ -146,6 +149,7 @@ impl Options {
         match name {
             "server" => self.server = Some(value),
             "go" => self.go = Some(value),
+            "kubeconform" => self.kubeconform = Some(value),
             "etcd" => self.etcd = value,
             "target" => self.target = value,
             "flag" => self.flags.push(value),

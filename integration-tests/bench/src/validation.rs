@@ -7,8 +7,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
 
 use crate::{
+    client::Request,
     options::Options,
     process::memory,
     report::{Report, count, figure, median, table},
@@ -28,14 +30,20 @@ const INPUTS: [(&str, &[&str]); 6] = [
 /// How often a small input is run for one figure, because CPU time is counted in ticks of 10 ms.
 const REPEATS: usize = 10;
 
-/// Measures the inputs that the operands name, and `chart`.
+/// Measures the inputs that the operands name, `chart` and `kubeconform`.
 pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     for part in &options.operands {
-        ensure!(part == "chart" || INPUTS.iter().any(|(name, _)| name == part), "unknown part {part:?}; see --help");
+        ensure!(
+            part == "chart" || part == "kubeconform" || INPUTS.iter().any(|(name, _)| name == part),
+            "unknown part {part:?}; see --help"
+        );
     }
     if options.selects("chart") {
         options.print_versions()?;
         report.check("chart", chart(options).await);
+    }
+    if options.selects("kubeconform") && (options.kubeconform.is_some() || !options.operands.is_empty()) {
+        report.check("kubeconform", kubeconform(options).await);
     }
     let large = options.count.unwrap_or(10_000);
     let mut rows = Vec::new();
@@ -51,7 +59,9 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
         }
     }
     let [few, many] = [large / 10, large].map(|size| format!("CPU seconds, {} documents", count(size)));
-    table(&["Input", &few, &many, "Ratio", "Peak MiB"], rows);
+    if !rows.is_empty() {
+        table(&["Input", &few, &many, "Ratio", "Peak MiB"], rows);
+    }
     Ok(())
 }
 
@@ -71,8 +81,66 @@ async fn chart(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Compares with kubeconform, which reads local schemas.
+async fn kubeconform(options: &Options) -> Result<()> {
+    let program = options.kubeconform.as_deref().context("missing --kubeconform")?;
+    let (schemas, server) = (tempfile::tempdir()?, Server::start(&options.named("embedded")?).await?);
+    let document: Value =
+        serde_json::from_slice(&server.admin()?.call(&Request::get("/openapi/v2").accept_json()).await?)?;
+    drop(server);
+    for (group, kind) in [
+        ("core", "ServiceAccount"),
+        ("core", "ConfigMap"),
+        ("core", "Service"),
+        ("apps", "Deployment"),
+        ("networking", "Ingress"),
+    ] {
+        let schema = document["definitions"].get(format!("io.k8s.api.{group}.v1.{kind}")).context(kind)?;
+        fs::write(schemas.path().join(kind.to_lowercase() + ".json"), standalone(schema, &document).to_string())?;
+    }
+    let location = format!("-schema-location={}/{{{{.ResourceKind}}}}.json", schemas.path().display());
+    let (command, size) = ([program, "-strict", &location].map(str::to_owned), options.count.unwrap_or(100_000));
+    let mut rows = Vec::new();
+    for (name, documents) in &INPUTS[..2] {
+        let [ours, our_peak] = measure(options, documents, size, 1).await?;
+        let [theirs, their_peak] = measure_command(options, &command, documents, size, 1).await?;
+        let figures = [ours, theirs, ours / theirs, our_peak, their_peak].map(figure);
+        rows.push([format!("{name}, {} documents", count(size))].into_iter().chain(figures).collect::<Vec<_>>());
+    }
+    table(&["Input", "Our CPU seconds", "kubeconform's", "Ratio", "Our peak MiB", "kubeconform's"], rows);
+    Ok(())
+}
+
+/// Returns a part of an OpenAPI document as a strict JSON schema without references, like those of kubeconform.
+fn standalone(schema: &Value, document: &Value) -> Value {
+    match (schema["$ref"].as_str(), schema) {
+        (Some(name), _) if name.ends_with("IntOrString") || name.ends_with("Quantity") => {
+            json!({"type": ["string", "number"]})
+        }
+        (Some(name), _) => standalone(document.pointer(&name[1..]).unwrap_or(&Value::Null), document),
+        (None, Value::Object(members)) => {
+            let closed = members.contains_key("properties").then(|| ("additionalProperties".to_owned(), json!(false)));
+            members.iter().map(|(name, member)| (name.clone(), standalone(member, document))).chain(closed).collect()
+        }
+        _ => schema.clone(),
+    }
+}
+
 /// Returns the medians of the CPU seconds and the peak memory, in MiB, for an input of this many documents.
 async fn measure(options: &Options, documents: &[&str], size: usize, repeats: usize) -> Result<[f64; 2]> {
+    let mut command = options.named("embedded")?.command;
+    command.push("validate".to_owned());
+    measure_command(options, &command, documents, size, repeats).await
+}
+
+/// Like [`measure`], for a command that takes the input as its last argument.
+async fn measure_command(
+    options: &Options,
+    command: &[String],
+    documents: &[&str],
+    size: usize,
+    repeats: usize,
+) -> Result<[f64; 2]> {
     let document = |index: usize| {
         let text = documents[index % documents.len()].replace("CONTAINER", CONTAINER);
         text.replace("NUMBER", &(index / documents.len()).to_string())
@@ -80,13 +148,12 @@ async fn measure(options: &Options, documents: &[&str], size: usize, repeats: us
     let file = tempfile::Builder::new().suffix(".yaml").tempfile()?;
     let size = size.next_multiple_of(documents.len());
     fs::write(&file, (0..size).map(document).collect::<Vec<_>>().join("---"))?;
-    let command = options.named("embedded")?.command;
     let (mut times, mut peaks) = (Vec::new(), Vec::new());
     for _ in 0..options.rounds {
         let before = children_cpu()?;
         for _ in 0..repeats {
             let mut validate = Command::new(&command[0]);
-            validate.args(&command[1..]).arg("validate").arg(file.path());
+            validate.args(&command[1..]).arg(file.path());
             peaks.push(peak_memory(&mut validate, i32::from(documents == [INVALID_SERVICE])).await?);
         }
         times.push((children_cpu()? - before).as_secs_f64() / repeats as f64);
@@ -99,7 +166,7 @@ async fn peak_memory(command: &mut Command, status: i32) -> Result<f64> {
     let (mut child, mut peak) = (command.stdout(Stdio::null()).spawn()?, f64::NAN);
     loop {
         if let Some(ended) = child.try_wait()? {
-            ensure!(ended.code() == Some(status), "validate ended with {ended}");
+            ensure!(ended.code() == Some(status), "{command:?} ended with {ended}");
             return Ok(peak);
         }
         peak = memory(child.id(), "VmHWM").unwrap_or(peak);
