@@ -54,6 +54,7 @@ fn run(flags: &Parsed) -> Result<()> {
     );
     json_thread(|| {
         let mut reader = Reader::new(&flags.list("ignore-filename-pattern"))?;
+        let flags = settings::with_cluster_flags(&flags, &plan, &mut reader);
         let outcomes = judge(&flags, plan, &mut reader)?;
         let (reader, outcomes, verbose) = (&reader, &outcomes[..], flags.bool("verbose"));
         let report = |colored| Report { reader, outcomes, format, verbose, colored };

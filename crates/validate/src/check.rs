@@ -160,6 +160,14 @@ fn library(
         library.lacks(kind) && !engine::is_listed(&options.skipped, kind) && !engine::is_listed(&options.rejected, kind)
     });
     library.schemas = plan.catalogue.load(kinds)?;
+    if plan.renders {
+        let all = bundles.iter().flat_map(|bundle| &bundle.documents);
+        library.compare(all.map(|document| (&document.value, reader.name(document.origin))));
+        let releases = documents().filter(|object| object.str_at(&["kind"]) == Some("HelmRelease")).count();
+        if releases > 0 {
+            reader.note(format!("HelmReleases whose charts were not rendered with their values: {releases}"));
+        }
+    }
     if !library.schemas.is_empty() {
         let limits = "A schema does not tell a kind's scope, and may lack its CEL rules or be of another release";
         reader.note(format!(

@@ -32,16 +32,20 @@ pub enum ApplyMode {
     Helm,
 }
 
+impl ApplyMode {
+    pub(crate) const FLUX: ApplyMode = ApplyMode::ServerSide("kustomize-controller");
+}
+
 /// How a document reaches its cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
-    /// Whether it was found by rendering a tree.
-    pub(crate) is_of_unit: bool,
     pub(crate) mode: Option<ApplyMode>,
     /// Whether the object is created again if it cannot be updated.
     pub(crate) is_forced: bool,
     /// Whether no kustomization uses it, although it lies among them.
     pub(crate) is_unused: bool,
+    /// Whether it is a resource of a kustomization that was not built, whose patches may change any value.
+    pub(crate) is_fragment: bool,
     /// The variables for which it has stand-ins.
     pub(crate) unknown: BTreeSet<String>,
 }

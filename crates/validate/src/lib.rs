@@ -2,6 +2,7 @@
 
 mod catalogue;
 mod check;
+mod cluster_flags;
 mod document;
 pub mod engine;
 mod error;
@@ -20,6 +21,7 @@ mod variables;
 
 pub use catalogue::Catalogue;
 pub use check::{Plan, Starting, check};
+pub use cluster_flags::{ClusterFlag, cluster_flags};
 pub use document::{ApplyMode, Document};
 pub use error::CheckError;
 pub use export::export;

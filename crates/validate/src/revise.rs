@@ -47,6 +47,21 @@ impl Reviser<'_> {
         if let Some(finding) = findings.iter_mut().find(is_scaled_to_zero) {
             finding.message.push_str("; 0 needs --feature-gates=HPAScaleToZero=true");
         }
+        let has_variable = |finding: &&mut Finding| {
+            finding.severity == Severity::Error && finding.rule == Rule::Validation && finding.message.contains("${")
+        };
+        for finding in findings.iter_mut().filter(has_variable) {
+            finding.message.push_str("; the variable was not replaced, which takes Flux's postBuild or --substitute");
+        }
+        if self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_fragment) {
+            for finding in findings
+                .iter_mut()
+                .filter(|finding| finding.severity == Severity::Error && finding.rule != Rule::UnknownField)
+            {
+                finding.severity = Severity::Unchecked;
+                finding.message.push_str("; its kustomization was not built, and may change that");
+            }
+        }
         let is_unused = self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_unused);
         // It may be a patch that is no longer used, or need one.
         if is_unused && findings.iter().any(|finding| finding.message.contains("Required value")) {

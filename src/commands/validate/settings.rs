@@ -1,6 +1,7 @@
 //! The flags of `validate`, and the control plane and options that they stand for.
 
 use std::{
+    collections::HashSet,
     ffi::OsString,
     path::{Path, PathBuf},
     time::Duration,
@@ -18,8 +19,9 @@ use configuration::{
 use flags::Parser;
 use registry::features::{BINARY, Minor, OLDEST};
 use validate::{
-    ApplyMode, Plan, Settings,
+    ApplyMode, ClusterFlag, Plan, Settings,
     engine::{self, Options},
+    input::Reader,
 };
 
 #[rustfmt::skip]
@@ -132,6 +134,24 @@ pub(super) fn with_file(flags: &Parsed) -> Result<(Parsed, Settings)> {
     let own = parse(words.into_iter()).valid().map_err(|error| anyhow!("{file}: {error}"))?;
     let own = own.arguments().filter(|(flag, _)| !flags.is_given(flag) || *flag == "substitute");
     Ok((flags.with_arguments(own.chain(flags.arguments())), settings))
+}
+
+/// Adds the gates and API versions that a rendered repository enables, unless their flag is given.
+pub(super) fn with_cluster_flags(given: &Parsed, plan: &Plan, reader: &mut Reader) -> Parsed {
+    let (mut flags, mut seen) = (given.with_arguments(given.arguments()), HashSet::new());
+    let found = plan.paths.first().filter(|_| plan.renders).map(|path| validate::cluster_flags(path));
+    for ClusterFlag { name, value, file, .. } in found.unwrap_or_default() {
+        if given.is_given(name) || !seen.insert(value.clone()) {
+            continue;
+        }
+        // The cluster's release may have a gate that this one lacks.
+        let more = flags.with_arguments(flags.arguments().chain([(name, value.as_str())]));
+        if config(&more).is_ok() {
+            reader.note(format!("judged with --{name}={value}, as in {}", file.display()));
+            flags = more;
+        }
+    }
+    flags
 }
 
 /// Returns what the flags ask to be read.

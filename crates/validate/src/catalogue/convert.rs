@@ -147,7 +147,9 @@ impl<'a> Converter<'a> {
         self.copy(from, &mut to, &EXTENSIONS);
         let mut kinds: BTreeSet<&str> =
             if is_untyped { branches.iter().flat_map(|branch| types(branch)).collect() } else { types(from).collect() };
-        kinds.remove("null");
+        if kinds.remove("null") {
+            to.set(&["nullable"], true);
+        }
         let kinds = Vec::from_iter(kinds);
         if flag(from, &[INT_OR_STRING])
             || from.str_at(&["format"]) == Some("int-or-string")

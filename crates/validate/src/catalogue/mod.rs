@@ -2,6 +2,7 @@
 
 mod convert;
 mod download;
+mod references;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +11,10 @@ use std::{
 };
 
 use apimachinery::{Value, codec::yaml, config::redact_urls, meta::GroupVersionKind};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 pub(crate) use self::convert::{OPTIONAL_KEYWORDS, definition};
-use self::download::Downloader;
+use self::{download::Downloader, references::References};
 use crate::{error::CheckError, kustomization::read_text, threads};
 
 /// The layouts below a location that names no file: kubeconform's, and that of the public catalogue of CRDs.
@@ -71,30 +72,38 @@ impl Catalogue {
         threads::block_on(async {
             let (downloader, mut schemas) = (Downloader::new(self), Schemas::new());
             let searches = stream::iter(&kinds).map(|kind| self.find(&downloader, kind));
-            let mut found = searches.buffered(CONCURRENT_DOWNLOADS).zip(stream::iter(&kinds));
-            while let Some((schema, kind)) = found.next().await {
-                schemas.extend(schema?.map(|schema| (kind.clone(), schema)));
+            let found: Vec<_> = searches.buffered(CONCURRENT_DOWNLOADS).try_collect().await?;
+            let mut references = References::default();
+            for (kind, found) in kinds.iter().zip(found) {
+                if let Some((place, schema)) = found {
+                    schemas.insert(kind.clone(), references.bundle(&downloader, &place, schema).await?);
+                }
             }
             Ok(schemas)
         })
     }
 
-    async fn find(&self, downloader: &Downloader<'_>, kind: &GroupVersionKind) -> Result<Option<Value>, CheckError> {
+    /// Returns a kind's schema, and its place.
+    async fn find(
+        &self,
+        downloader: &Downloader<'_>,
+        kind: &GroupVersionKind,
+    ) -> Result<Option<(String, Value)>, CheckError> {
         let templates =
             |location: &String| match location.to_lowercase().ends_with("json") || location.contains(".ResourceKind") {
                 true => vec![location.clone()],
                 false => LAYOUTS.map(|layout| format!("{}/{layout}", location.trim_end_matches('/'))).to_vec(),
             };
-        for template in self.locations.iter().filter(|location| *location != "default").flat_map(templates) {
-            let place = self.expand(&template, kind)?;
-            let found = match is_url(&place) {
-                true => downloader.get(&place).await,
-                false => read(Path::new(place.trim_start_matches("file://"))),
-            };
-            let found =
-                found.map_err(|why| CheckError(redact_urls(&format!("cannot use the schema {place} ({why})"))))?;
-            if found.is_some() {
-                return Ok(found);
+        for location in self.locations.iter().filter(|location| *location != "default") {
+            let mut places = templates(location)
+                .iter()
+                .map(|template| self.expand(template, kind))
+                .collect::<Result<Vec<_>, _>>()?;
+            places.sort_by_key(|place| !downloader.has_cached(place));
+            for place in places {
+                if let Some(schema) = fetch(downloader, &place).await? {
+                    return Ok(Some((place, schema)));
+                }
             }
         }
         Ok(None)
@@ -124,6 +133,12 @@ impl Catalogue {
     }
 }
 
+async fn fetch(downloader: &Downloader<'_>, place: &str) -> Result<Option<Value>, CheckError> {
+    let found =
+        if is_url(place) { downloader.get(place).await } else { read(Path::new(place.trim_start_matches("file://"))) };
+    found.map_err(|why| CheckError(redact_urls(&format!("cannot use the schema {place} ({why})"))))
+}
+
 fn is_url(place: &str) -> bool {
     place.starts_with("http://") || place.starts_with("https://")
 }
@@ -144,6 +159,10 @@ fn parse(text: &[u8]) -> Result<Value, String> {
         "properties",
         "$ref",
         "$schema",
+        "$defs",
+        "definitions",
+        "components",
+        "enum",
         "allOf",
         "anyOf",
         "oneOf",

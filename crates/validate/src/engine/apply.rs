@@ -107,6 +107,12 @@ impl Session<'_> {
         let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), sent_as, is_dry_run).await?;
         found.extend(self.review_invalid(&self.user, row, &answer.notes, old.as_ref()).await);
         found.retain(|finding| !decoding::is_consequence(finding, &findings));
+        for finding in found
+            .iter_mut()
+            .filter(|finding| matches!(sent_as, ApplyMode::ServerSide(_)) && finding.message.ends_with(": \"null\""))
+        {
+            finding.message.push_str("; a server-side apply, as by Flux or Helm 4, does not drop an empty field");
+        }
         doubts::of_webhooks(&mut found);
         findings.extend(found);
         findings.extend(self.limitations(row, registry, &sent, mode));
@@ -128,9 +134,10 @@ impl Session<'_> {
 
     /// Returns whether a document is judged as a new object although there is one. What governs others is always updated.
     fn is_renewed(&self, object: &Value, origin: Origin, stage: Stage) -> bool {
-        let is_forced = self.delivery(Some(origin)).is_some_and(|delivery| delivery.is_forced);
+        let (is_forced, mode) =
+            self.delivery(Some(origin)).map_or((false, None), |delivery| (delivery.is_forced, delivery.mode));
         (stage == Stage::RoleBindings || stage >= Stage::Classes)
-            && (is_forced || owners::is_recreated(object) || owners::is_created_only(object))
+            && (is_forced || owners::is_recreated(object, mode) || owners::is_created_only(object))
     }
 
     /// Returns how an object is sent.

@@ -11,6 +11,7 @@ use apimachinery::{
 use auth::User;
 use bytes::Bytes;
 use generic_server::{
+    audit,
     pipeline::Pipeline,
     table::{Lookup, TableEntry, confirm},
 };
@@ -20,7 +21,7 @@ use http::{
 };
 use http_body_util::BodyExt as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use registry::{Lister, Listers, fields::items, resource::Resource};
+use registry::{Lister, Listers, Write, decode, fields::items, options::WriteOptions, resource::Resource};
 use storage::{Expect, KeyValue, Store};
 
 use super::collector::{ADMITTED, Collector, Notes};
@@ -57,6 +58,14 @@ pub(super) struct Answer {
     /// The warnings that are not from admission.
     pub(super) warnings: Vec<String>,
     pub(super) notes: Notes,
+}
+
+impl Drop for Cluster {
+    /// The rows refer back to their tables through admission, so nothing else would free them.
+    fn drop(&mut self) {
+        self.tables.0.iter().for_each(|table| table.store(Arc::default()));
+        self.collector.release();
+    }
 }
 
 impl Cluster {
@@ -121,6 +130,34 @@ impl Cluster {
     pub(super) async fn create(&self, sender: Sender<'_>, row: &Resource, object: &Value) -> Answer {
         let path = collection(row, Meta::of(object).namespace());
         self.write(sender, (Method::POST, "application/json", CLIENT_SIDE), &path, object).await
+    }
+
+    /// Creates a pod or a claim as a controller would. It needs neither authorization nor a check of its text, so it
+    /// goes straight to the registry.
+    pub(super) async fn create_as_controller(&self, sender: Sender<'_>, entry: &TableEntry, object: &Value) -> Answer {
+        let (row, mut warnings) = (&entry.row, Vec::new());
+        let (Some(registry), Ok(decoded)) =
+            (&entry.registry, decode::conform(row, row.gvk(), object.clone(), &mut Vec::new()))
+        else {
+            return self.create(sender, row, object).await;
+        };
+        let options = WriteOptions {
+            dry_run: sender.is_dry_run,
+            field_manager: "kube-controller-manager".into(),
+            ..WriteOptions::default()
+        };
+        let mut write = Write {
+            row,
+            namespace: Meta::of(object).namespace(),
+            subresource: "",
+            user: sender.user,
+            audit: audit::OFF,
+            options: &options,
+            warnings: &mut warnings,
+        };
+        self.collector.begin(sender.user, sender.is_judged);
+        let refusal = registry.create(&mut write, decoded).await.err().filter(|status| !status.is(ADMITTED));
+        Answer { result: refusal.map_or(Ok(Bytes::new()), Err), warnings, notes: self.collector.end() }
     }
 
     /// Sends a JSON merge patch for an object.

@@ -74,6 +74,11 @@ impl Collector {
         self.state().keeps_managed_fields = true;
     }
 
+    /// Lets go of the plugins, which hold the collector in turn.
+    pub(super) fn release(&self) {
+        self.state().reviewers.clear();
+    }
+
     pub(super) fn keeps_managed_fields(&self) -> bool {
         self.state().keeps_managed_fields
     }

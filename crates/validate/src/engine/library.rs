@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use apimachinery::{
-    Value,
+    Str, Value,
     config::nearest,
     meta::{GroupKind, GroupVersionKind, Meta, Status, kind_of},
 };
@@ -31,6 +31,8 @@ pub(crate) const BY_SCHEMA: &str = ", by its JSON schema";
 pub(crate) struct Library {
     definitions: HashMap<GroupVersionKind, Value>,
     pub(crate) schemas: Schemas,
+    /// The sections that several source files have, by API group and name.
+    shared: HashSet<(Str, Str)>,
 }
 
 impl Library {
@@ -41,6 +43,24 @@ impl Library {
             for version in items(value, &["spec", "versions"]).iter().filter_map(|version| version.str_at(&["name"])) {
                 let kind = GroupVersionKind::new(group.clone(), version, kind.clone());
                 self.definitions.entry(kind).or_insert_with(|| value.clone());
+            }
+        }
+    }
+
+    /// Notes the sections that several source files agree on. Each object comes with the name of its file.
+    pub(crate) fn compare<'a>(&mut self, objects: impl Iterator<Item = (&'a Value, &'a str)>) {
+        let mut first = HashMap::new();
+        for (object, file) in objects {
+            let kind = kind_of(object);
+            let mut due = Vec::from_iter(object.get("spec").filter(|_| self.schemas.contains_key(&kind)));
+            while let Some(node) = due.pop() {
+                due.extend(node.as_array().into_iter().flatten());
+                for (name, section) in node.as_object().into_iter().flatten().filter(|(_, member)| is_section(member)) {
+                    if *first.entry((kind.group.clone(), name)).or_insert(file) != file {
+                        self.shared.insert((kind.group.clone(), name.clone()));
+                    }
+                    due.push(section);
+                }
             }
         }
     }
@@ -71,15 +91,12 @@ pub(super) fn retain_needed(context: &mut Vec<Context>, documents: &[&Value]) {
     context.retain(|context| !is_definition(&context.value) || is_needed(defined_kind(&context.value)));
 }
 
-/// Returns whether an unknown field holds objects, and is neither a misspelled nor a misplaced one of the schema.
-fn is_new_section(object: &Value, field: &str, schema: &Value) -> bool {
-    let mut steps = field.split(['.', '[', ']']).filter(|step| !step.is_empty());
-    let value =
-        steps.try_fold(object, |at, step| at.get(step).or_else(|| at.as_array()?.get(step.parse::<usize>().ok()?)));
-    let section = value.and_then(|value| value.as_object().or_else(|| value.as_array()?.first()?.as_object()));
-    if section.is_none_or(|section| section.is_empty()) || !field.starts_with("spec.") {
-        return false;
-    }
+fn is_section(value: &Value) -> bool {
+    value.as_object().or_else(|| value.as_array()?.first()?.as_object()).is_some_and(|section| !section.is_empty())
+}
+
+/// Returns whether an unknown field is neither a misspelled nor a misplaced one of the schema.
+fn is_foreign(name: &str, schema: &Value) -> bool {
     let (mut due, mut known) = (vec![schema], HashSet::from(["annotations", "labels"]));
     while let Some(node) = due.pop() {
         known.extend(
@@ -87,7 +104,7 @@ fn is_new_section(object: &Value, field: &str, schema: &Value) -> bool {
         );
         due.extend(node.as_object().into_iter().flatten().map(|(_, inner)| inner));
     }
-    nearest(field.rsplit('.').next().unwrap_or(field), known).is_none()
+    nearest(name, known).is_none()
 }
 
 impl Session<'_> {
@@ -95,13 +112,16 @@ impl Session<'_> {
     pub(super) fn qualify_by_schema(&self, document: &Document, findings: &mut Vec<Finding>) {
         let kind = kind_of(&document.value);
         let Some(gap) = self.from_schemas.get(&kind.group_kind()) else { return };
-        let is_of_unit = self.delivery(Some(document.origin)).is_some_and(|delivery| delivery.is_of_unit);
-        let schema = self.surroundings.library.schemas.get(&kind).filter(|_| is_of_unit);
+        let Library { schemas, shared, .. } = self.surroundings.library;
         for finding in findings.iter_mut().filter(|finding| finding.rule == Rule::UnknownField) {
             finding.message.push_str(BY_SCHEMA);
-            if schema.is_some_and(|schema| is_new_section(&document.value, &finding.field, schema)) {
+            let name = finding.field.rsplit('.').next().unwrap_or_default();
+            if finding.field.starts_with("spec.")
+                && shared.contains(&(kind.group.clone(), name.into()))
+                && schemas.get(&kind).is_some_and(|schema| is_foreign(name, schema))
+            {
                 finding.severity = Severity::Unchecked;
-                finding.message.push_str(", unless the cluster's CRD has it; give that with --with");
+                finding.message.push_str("; other files have it too, so give the cluster's own CRD with --with");
             }
         }
         findings.extend(gap.clone());

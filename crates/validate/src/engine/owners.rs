@@ -14,7 +14,7 @@ fn has_sync_option(object: &Value, option: &str) -> bool {
 }
 
 /// Returns whether an object's tool deletes the earlier one, always or when it cannot update it.
-pub(super) fn is_recreated(object: &Value) -> bool {
+pub(super) fn is_recreated(object: &Value, mode: Option<ApplyMode>) -> bool {
     let meta = Meta::of(object);
     // A hook that is deleted only after a failure is still there.
     let is_hook = |(hook, policy, kept): (&str, &str, &str)| {
@@ -25,11 +25,11 @@ pub(super) fn is_recreated(object: &Value) -> bool {
             .str_at(&["metadata", map, "kustomize.toolkit.fluxcd.io/force"])
             .is_some_and(|mark| mark.eq_ignore_ascii_case("enabled"))
     };
-    is_hook(("helm.sh/hook", "helm.sh/hook-delete-policy", "hook-failed"))
+    let is_marked = is_hook(("helm.sh/hook", "helm.sh/hook-delete-policy", "hook-failed"))
         || is_hook(("argocd.argoproj.io/hook", "argocd.argoproj.io/hook-delete-policy", "HookFailed"))
-        || has_sync_option(object, "Force=true")
-        || is_forced("annotations")
-        || is_forced("labels")
+        || has_sync_option(object, "Force=true");
+    // Flux does not read the marks of other tools.
+    is_marked && mode != Some(ApplyMode::FLUX) || is_forced("annotations") || is_forced("labels")
 }
 
 /// Returns whether Flux creates an object, but never updates it.

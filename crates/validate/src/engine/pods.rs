@@ -75,7 +75,8 @@ impl Session<'_> {
     /// Gives back the quota of the pods that an update replaces.
     async fn release(&self, user: &Arc<User>, pod: &Value, running: i64) -> Result<(), Status> {
         let Some(entry) = self.cluster.entry(&kind_of(pod)) else { return Ok(()) };
-        let answer = self.cluster.create(Sender { user, is_judged: false, is_dry_run: true }, &entry.row, pod).await;
+        let answer =
+            self.cluster.create_as_controller(Sender { user, is_judged: false, is_dry_run: true }, &entry, pod).await;
         let Some(admitted) = answer.notes.object else { return Ok(()) };
         quotas::charge(&self.cluster, &entry.row.plural, &admitted, -running).await.map(drop)
     }
@@ -84,7 +85,7 @@ impl Session<'_> {
     async fn create_copies(&self, user: &Arc<User>, object: &Value, copies: i64) -> Result<Vec<Finding>, Status> {
         let Some(entry) = self.cluster.entry(&kind_of(object)) else { return Ok(Vec::new()) };
         let (row, sender) = (&entry.row, Sender { user, is_judged: true, is_dry_run: true });
-        let answer = self.cluster.create(sender, row, object).await;
+        let answer = self.cluster.create_as_controller(sender, &entry, object).await;
         // The server's own warnings repeat those about the template.
         let mut found = findings::of_notes(row, &answer.notes);
         found.extend(findings::of_result(&answer));
@@ -95,7 +96,7 @@ impl Session<'_> {
         if let Some(admitted) = answer.notes.object.filter(|_| copies > 0 && !is_refused) {
             let created = quotas::charge(&self.cluster, &row.plural, &admitted, copies).await?;
             if created < copies {
-                let mut notes = self.cluster.create(sender, row, object).await.notes;
+                let mut notes = self.cluster.create_as_controller(sender, &entry, object).await.notes;
                 notes.refusals.retain(|(plugin, _)| *plugin == "ResourceQuota");
                 for mut finding in findings::of_notes(row, &notes).into_iter().filter(|f| f.severity == Severity::Error)
                 {

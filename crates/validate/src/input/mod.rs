@@ -34,6 +34,7 @@ pub(crate) use self::{
     locate::{Located, Locator},
     rendered::Provenance,
     skip::SkipReason,
+    walk::files,
 };
 use self::{
     file::SourceFile,

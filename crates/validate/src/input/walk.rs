@@ -61,6 +61,14 @@ pub(super) fn candidates(paths: &[PathBuf], ignored: &[Regex]) -> Result<Vec<Can
     Ok(walk.found)
 }
 
+/// Returns the files of any type below a canonical directory, relative to it, without what git ignores.
+pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
+    let (ignored, all) = (git::ignored(directory), candidates(&[directory.to_owned()], &[]).unwrap_or_default());
+    let files =
+        all.iter().filter(|found| found.path.is_file()).filter_map(|found| found.path.strip_prefix(directory).ok());
+    files.filter(|file| !file.ancestors().any(|part| ignored.contains(part))).map(Path::to_owned).collect()
+}
+
 /// Skips what git ignores in the directories among `paths`, unless that is all of one: it is then a build's output.
 pub(super) fn skip_untracked(paths: &[PathBuf], candidates: &mut [Candidate]) {
     for directory in paths.iter().filter(|path| path.is_dir()) {

@@ -19,7 +19,12 @@ const WIDTH: usize = 2000;
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     let renderer = if report.colored { Renderer::styled() } else { Renderer::plain() }.term_width(WIDTH);
     let (mut shown, mut repeats) = (HashSet::new(), 0);
+    // A repository has much that cannot be checked, so its errors come last, where a terminal shows them.
+    let (has_units, mut errors) =
+        (report.outcomes.iter().any(|outcome| report.reader.unit(outcome.origin).is_some()), Vec::<u8>::new());
     for (outcome, findings) in report.documents() {
+        let out: &mut dyn Write =
+            if has_units && outcome.verdict == Verdict::Invalid { &mut errors } else { &mut *out };
         for located in &findings {
             // Units share their bases, and one unknown variable or missing schema concerns many documents.
             let place =
@@ -37,6 +42,7 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
             writeln!(out, "{}", verdict_line(report, outcome))?;
         }
     }
+    out.write_all(&errors)?;
     if repeats > 0 {
         writeln!(out, "note: repeated findings that only --verbose shows: {repeats}")?;
     }

@@ -113,7 +113,7 @@ fn release(tree: &Tree, object: &Value, options: &Value, chart: &Path) -> Result
 }
 
 fn files(tree: &Tree, options: &Value, directory: &Path) -> Result<Vec<PathBuf>, String> {
-    let [included, excluded] = ["include", "exclude"].map(|field| glob(text(options, &[field])));
+    let [included, excluded] = ["include", "exclude"].map(|field| glob(text(options, &[field]), ".*"));
     let is_taken = |file: &&PathBuf| {
         let name = relative(directory, file);
         (flag(options, &["recurse"]) || !name.contains('/'))
@@ -124,10 +124,10 @@ fn files(tree: &Tree, options: &Value, directory: &Path) -> Result<Vec<PathBuf>,
     if files.is_empty() { Err("its directory has no manifests in YAML or JSON".to_owned()) } else { Ok(files) }
 }
 
-/// Compiles a pattern in which `*` also matches slashes.
-fn glob(pattern: &str) -> Option<Regex> {
+/// Compiles a pattern in which `*` stands for the regular expression `star`.
+pub(super) fn glob(pattern: &str, star: &str) -> Option<Regex> {
     let translate = |character| match character {
-        '*' => ".*".to_owned(),
+        '*' => star.to_owned(),
         '?' => ".".to_owned(),
         '{' => "(?:".to_owned(),
         ',' => "|".to_owned(),

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     document::{ApplyMode, Document},
     input::{InputError, Provenance, Reader},
-    kustomization::Role,
+    kustomization::{self, Role},
     outcome::{Finding, Outcome, Rule, Severity},
     program, threads,
 };
@@ -34,6 +34,8 @@ pub(super) struct Builder<'a> {
     pub(super) built: HashMap<String, Vec<(Document, PathBuf)>>,
     /// What could not be rendered or read.
     pub(super) problems: Vec<Outcome>,
+    /// The recipes that failed for lack of something, which is no error.
+    pub(super) excused: HashSet<String>,
     reported: HashSet<(PathBuf, String)>,
 }
 
@@ -51,8 +53,8 @@ pub(super) fn finding(severity: Severity, field: &str, message: String) -> Findi
 
 impl<'a> Builder<'a> {
     pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
-        let (built, problems, reported) = Default::default();
-        Builder { reader, tree, request, helm: LazyCell::new(helm::mode), built, problems, reported }
+        let (built, problems, excused, reported) = Default::default();
+        Builder { reader, tree, request, helm: LazyCell::new(helm::mode), built, problems, excused, reported }
     }
 
     pub(super) fn build<'u>(&mut self, units: impl Iterator<Item = &'u Unit>) -> Result<(), InputError> {
@@ -91,7 +93,7 @@ impl<'a> Builder<'a> {
             for (unit, output) in batch.iter().zip(threads::map(batch.to_vec(), |unit| run(unit, request))) {
                 match output {
                     Ok(output) => self.take(unit, output)?,
-                    Err(why) => self.report(&unit.file(), Severity::Error, format!("cannot be rendered: {why}")),
+                    Err(why) => self.report_failure(unit, &parts(unit), &why, false)?,
                 }
             }
         }
@@ -151,6 +153,13 @@ impl<'a> Builder<'a> {
         said: &str,
         is_partial: bool,
     ) -> Result<(), InputError> {
+        if unit.owner.is_null()
+            && matches!(unit.method, Method::Kustomize { .. })
+            && parts.keys().any(|path| is_template(path))
+        {
+            self.report(&unit.file(), Severity::Unchecked, "not rendered, because it is a template".to_owned());
+            return Ok(());
+        }
         for (file, _) in parts.iter().filter(|(path, role)| **role == Role::Resource && path.is_file()) {
             self.report_refused(file)?;
         }
@@ -169,7 +178,11 @@ impl<'a> Builder<'a> {
             _ => (false, "cannot be rendered"),
         };
         let severity = if is_excused { Severity::Unchecked } else { Severity::Error };
-        let cause = cause(said).replace(&format!("{}/", self.tree.root.display()), "");
+        self.excused.extend(is_excused.then(|| unit.recipe()));
+        // Paths lead from the scratch directory to the tree.
+        let (cause, root) = (cause(said), format!("{}/", self.tree.root.display()));
+        let cause: String =
+            cause.split(&root).map(|part| part.trim_end_matches("..").trim_end_matches("../")).collect();
         self.report(&unit.file(), severity, format!("{start}: {cause}"));
         Ok(())
     }
@@ -203,6 +216,14 @@ fn run(unit: &Unit, request: &Request<'_>) -> Result<Output, String> {
     Ok(Output { printed: program::output(job.command), base: job.base, omitted: job.omitted, scratch })
 }
 
+/// Returns whether a directory's kustomization is the input of a scaffolding tool.
+fn is_template(directory: &Path) -> bool {
+    kustomization::file_in(directory).is_some_and(|file| {
+        kustomization::read(&file).is_err()
+            && kustomization::read_text(&file).is_ok_and(|text| text.contains("{{") || text.contains("{%"))
+    })
+}
+
 /// Returns a renderer's error without its warnings, the way to the failed file, and any Secret that it quotes.
 fn cause(said: &str) -> String {
     let error = said.lines().skip_while(|line| !line.to_lowercase().starts_with("error"));
@@ -210,6 +231,16 @@ fn cause(said: &str) -> String {
         error.filter(|line| !line.is_empty() && !line.starts_with("Use --debug")).collect::<Vec<_>>().join("\n");
     let error = error.split_once(": ").map_or(said, |(_, rest)| rest);
     let error = error.rsplit_once("recursed accumulation of path ").map_or(error, |(_, last)| last);
+    // kustomize tries a resource as a file and then as a directory, and Helm lists every template on the way.
+    let error = error
+        .rsplit_once("accumulation err='")
+        .and_then(|(_, rest)| rest.split_once("': must build at directory"))
+        .map_or(error, |(first, _)| first);
+    let error = error
+        .split_once("': ")
+        .filter(|(start, _)| start.trim_matches(char::is_numeric) == "'/")
+        .map_or(error, |(_, rest)| rest);
+    let error = error.rsplit_once("error calling include:").map_or(error, |(_, last)| last.trim());
     let quoted = error.find(['{', '[', '\n']).filter(|_| error.to_lowercase().contains("secret"));
     error[..quoted.unwrap_or(error.len())].to_owned()
 }

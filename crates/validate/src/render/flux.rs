@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, meta::Meta};
+use apimachinery::{Value, json, meta::Meta, object};
 use registry::fields::{flag, items};
 
 use super::{
@@ -26,11 +26,25 @@ pub(crate) fn is_kustomization(object: &Value) -> bool {
 pub(super) fn directory(tree: &Tree, object: &Value, file: &Path) -> Result<PathBuf, String> {
     let path = text(object, &["spec", "path"]);
     let [kind, name] = ["kind", "name"].map(|field| text(object, &["spec", "sourceRef", field]));
-    let is_own = name == "flux-system"
-        || tree.named(kind, name).iter().any(|source| tree.is_own(text(source, &["spec", "url"])));
+    // Another branch may hold quite another tree, such as a tenant's.
+    let is_this = |source: &Value| {
+        tree.is_own(text(source, &["spec", "url"]))
+            && ["", "main", "master"].contains(&text(source, &["spec", "ref", "branch"]))
+    };
+    let is_own = name == "flux-system" || tree.named(kind, name).iter().any(is_this);
     let found =
         if kind == "ExternalArtifact" { generated(tree, name, path, file) } else { tree.locate(path, file, is_own) };
     found.ok_or_else(|| format!("the path {path:?} of the {kind} {name} is not in this repository"))
+}
+
+/// Returns the units of the Kustomizations that the Flux Operator creates for its instances.
+pub(super) fn instances(tree: &Tree) -> Vec<Unit> {
+    let owner = object! {
+        "apiVersion" => "kustomize.toolkit.fluxcd.io/v1", "kind" => "Kustomization",
+        "metadata" => object! { "name" => "flux-system", "namespace" => "flux-system" },
+    };
+    let paths = tree.of_kind("FluxInstance").filter_map(|instance| instance.str_at(&["spec", "sync", "path"]));
+    paths.filter_map(|path| tree.locate(path, &tree.root, false)).map(|path| unit(tree, &owner, &path)).collect()
 }
 
 /// Finds a path of an artifact that an ArtifactGenerator copies together.
@@ -58,11 +72,7 @@ pub(super) fn unit(tree: &Tree, object: &Value, directory: &Path) -> Unit {
     let resources = resources(tree, directory);
     let is_plain = edits == Value::object() && resources.iter().all(|path| path.is_file());
     let method = if is_plain { Method::Files(resources) } else { Method::Kustomize { resources, edits } };
-    Unit {
-        mode: Some(ApplyMode::ServerSide("kustomize-controller")),
-        owner: object.clone(),
-        ..Unit::new(directory, method)
-    }
+    Unit { mode: Some(ApplyMode::FLUX), owner: object.clone(), ..Unit::new(directory, method) }
 }
 
 /// Without a kustomization, Flux takes the YAML files and the outermost kustomizations below the directory.
@@ -76,6 +86,24 @@ fn resources(tree: &Tree, directory: &Path) -> Vec<PathBuf> {
         inside.filter(|parent| tree.kustomizations.contains(*parent)).last().unwrap_or(path).to_owned()
     };
     files.chain(below(&tree.kustomizations, directory)).map(outermost).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns whether a tree has a webhook, a policy or an operator that changes Kustomizations. Of a chart, only the
+/// name is known.
+pub(super) fn has_mutator(tree: &Tree) -> bool {
+    let mentions = |kind: &str, word: &str| tree.of_kind(kind).any(|object| json::encode_text(object).contains(word));
+    let is_webhook = |name: &str| name.contains("kustomiz") && (name.contains("mutat") || name.contains("webhook"));
+    mentions("MutatingWebhookConfiguration", "kustomize.toolkit.fluxcd.io")
+        || ["MutatingAdmissionPolicy", "MutatingPolicy", "ClusterPolicy", "Policy", "Assign", "FluxInstance"]
+            .iter()
+            .any(|kind| mentions(kind, "postBuild"))
+        || tree.of_kind("HelmRelease").any(|release| is_webhook(Meta::of(release).name()))
+}
+
+/// Returns whether a Kustomization patches the `postBuild` of those that it applies.
+pub(super) fn patches_post_build(tree: &Tree) -> bool {
+    let mut patches = tree.of_kind("Kustomization").flat_map(|object| items(object, &["spec", "patches"]));
+    patches.any(|patch| text(patch, &["patch"]).contains("postBuild"))
 }
 
 /// Returns the variables of a Kustomization, if it substitutes. `applied` has its cluster's ConfigMaps and Secrets.

@@ -3,6 +3,7 @@
 //! A cluster begins with a unit that nothing else names. The units of the Flux Kustomizations in it join it, and those
 //! of Argo CD Applications begin their own. What is left over after that begins further clusters.
 
+mod application_set;
 mod argo;
 mod build;
 mod flux;
@@ -12,7 +13,7 @@ mod tree;
 mod unit;
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -29,7 +30,7 @@ use self::{
 use crate::{
     document::{Deliveries, Delivery, Document},
     input::{InputError, Reader, SkipReason},
-    kustomization,
+    kustomization::{self, Role},
     outcome::{Outcome, Severity},
     settings::ListedUnit,
     variables::{self, Variables},
@@ -69,8 +70,19 @@ pub(crate) fn render(
     let mut tree = Tree::new(request.directory, request.origin);
     tree.list(reader, request.directory)?;
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
+    let (has_mutator, may_inherit) =
+        (flux::has_mutator(&tree), flux::patches_post_build(&tree) || request.directory != tree.root);
     let (clusters, used, begun) = Default::default();
-    let mut walk = Walk { builder: Builder::new(reader, tree, request), request, substitutes, clusters, used, begun };
+    let mut walk = Walk {
+        builder: Builder::new(reader, tree, request),
+        request,
+        substitutes,
+        has_mutator,
+        may_inherit,
+        clusters,
+        used,
+        begun,
+    };
     if request.units.is_empty() {
         walk.discover()?;
     } else {
@@ -110,6 +122,10 @@ struct Walk<'a> {
     request: &'a Request<'a>,
     /// Whether the tree is Flux's, so that a unit may have variables although no Kustomization is known to name it.
     substitutes: bool,
+    /// Whether admission may give any Kustomization a `postBuild`.
+    has_mutator: bool,
+    /// Whether a patch may give one to a Kustomization whose parent is not known.
+    may_inherit: bool,
     clusters: Vec<Cluster>,
     /// The files and directories that have been rendered.
     used: HashSet<PathBuf>,
@@ -121,8 +137,8 @@ impl Walk<'_> {
     fn discover(&mut self) -> Result<(), InputError> {
         let tree = &self.builder.tree;
         let files = tree.kustomizations.iter().filter_map(|directory| kustomization::file_in(directory));
-        let named: HashSet<_> =
-            files.flat_map(|file| kustomization::local_paths(&file)).map(|(_, path)| path).collect();
+        let named: HashMap<_, _> =
+            files.flat_map(|file| kustomization::local_paths(&file)).map(|(role, path)| (path, role)).collect();
         let of_file = |file: &PathBuf| {
             tree.sources[file]
                 .documents
@@ -130,13 +146,16 @@ impl Walk<'_> {
                 .map(|document| (file.clone(), document.value.clone()))
                 .collect::<Vec<_>>()
         };
-        let (mut deployed, mut roots) = (HashSet::new(), Vec::new());
+        let (mut deployed, mut roots) = (HashSet::new(), flux::instances(tree));
+        roots.retain(|unit| unit.directory.starts_with(self.request.directory));
         for (file, object) in tree.manifests.iter().flat_map(of_file).collect::<Vec<_>>() {
             for unit in self.units_of(&object, &file)?.into_iter().flatten() {
                 let parts = parts(&unit);
-                // The first Kustomization of a cluster applies itself.
-                roots.extend(parts.contains_key(&file).then_some(unit));
-                deployed.extend(parts.into_keys());
+                // The first Kustomization of a cluster applies itself. One without a path may get it from a patch.
+                if !is_kustomization(&object) || object.at(&["spec", "path"]).is_some() {
+                    roots.extend(parts.contains_key(&file).then_some(unit));
+                    deployed.extend(parts.into_keys());
+                }
             }
         }
         self.follow(roots)?;
@@ -147,10 +166,13 @@ impl Walk<'_> {
             .collect();
         self.follow(units)?;
         for taken in [deployed, HashSet::new()] {
-            let is_free = |path: &PathBuf| !taken.contains(path) && !named.contains(path);
+            let is_free = |path: &PathBuf| !taken.contains(path) && !named.contains_key(path);
             self.follow(self.overlays(&is_free))?;
             self.follow(self.loose(&is_free))?;
         }
+        // What is left of the resources is in unused components, or in units that need a remote source.
+        let fragments = self.loose(&|path| named.get(path) == Some(&Role::Resource));
+        self.follow(fragments.into_iter().map(|unit| Unit { is_fragment: true, ..unit }).collect())?;
         for file in
             below(&self.builder.tree.manifests, self.request.directory).filter(|file| !self.used.contains(*file))
         {
@@ -206,6 +228,12 @@ impl Walk<'_> {
                 None => Ok(flux::unit(tree, object, &directory)),
             }));
         }
+        for generated in application_set::applications(&self.builder.tree, object) {
+            match generated {
+                Ok(application) => units.extend(self.units_of(&application, file)?),
+                Err(why) => units.push(Err(why)),
+            }
+        }
         Ok(units)
     }
 
@@ -251,7 +279,17 @@ impl Walk<'_> {
 
     /// Adds a rendered unit to its cluster, and returns the units that it names.
     fn join(&mut self, cluster: usize, unit: Unit, may_go_on: bool) -> Result<Vec<(usize, Unit)>, InputError> {
-        self.used.extend(parts(&unit).into_keys());
+        let is_excused = self.builder.excused.contains(&unit.recipe());
+        let is_left = |(path, role): &(PathBuf, Role)| is_excused && *role == Role::Resource && path.is_file();
+        self.used.extend(parts(&unit).into_iter().filter(|part| !is_left(part)).map(|(path, _)| path));
+        // A Kustomization that applies itself ends up as it is rendered, and may then render something else.
+        let own = self.builder.built[&unit.recipe()]
+            .iter()
+            .map(|(document, _)| &document.value)
+            .find(|object| is_kustomization(object) && owner_name(object) == owner_name(&unit.owner));
+        if let Some(own) = own.filter(|own| may_go_on && **own != unit.owner) {
+            return Ok(vec![(cluster, flux::unit(&self.builder.tree, own, &unit.directory))]);
+        }
         let (name, variables) = (self.name(&unit), self.variables(&self.clusters[cluster], &unit));
         let (mut documents, mut next) = (Vec::new(), Vec::new());
         for (mut document, file) in self.builder.built[&unit.recipe()].clone() {
@@ -261,7 +299,8 @@ impl Walk<'_> {
             if let Some(variables) = variables.as_ref().filter(|_| is_flux) {
                 variables::substitute(&mut object, variables);
             }
-            for named in self.units_of(&object, &file)? {
+            let named = if unit.is_fragment { Vec::new() } else { self.units_of(&object, &file)? };
+            for named in named {
                 match named.and_then(|named| {
                     may_go_on.then_some(named).ok_or_else(|| format!("it ends a chain of {MAX_CHAIN}"))
                 }) {
@@ -271,9 +310,12 @@ impl Walk<'_> {
                     Ok(named) if !is_flux || object.at(&["spec", "kubeConfig"]).is_some() => {
                         next.extend(self.begin(named))
                     }
-                    Ok(named) => next.extend(
-                        self.clusters[cluster].followed.insert(owner_name(&object)).then_some((cluster, named)),
-                    ),
+                    Ok(named) => {
+                        let named = Unit { is_orphan: unit.owner.is_null(), ..named };
+                        next.extend(
+                            self.clusters[cluster].followed.insert(owner_name(&object)).then_some((cluster, named)),
+                        )
+                    }
                 }
             }
             documents.push(document);
@@ -295,10 +337,12 @@ impl Walk<'_> {
 
     /// Returns the variables of a unit, if it is substituted.
     fn variables(&self, cluster: &Cluster, unit: &Unit) -> Option<Variables> {
-        let may_have = unit.owner.is_null() && self.substitutes && !matches!(unit.method, Method::Helm(_));
-        // A webhook or an operator may give a Kustomization its `postBuild`.
-        let is_assumed =
-            may_have || is_kustomization(&unit.owner) || !self.request.variables.is_empty() && unit.owner.is_null();
+        let is_given = !self.request.variables.is_empty();
+        let is_assumed = if unit.owner.is_null() {
+            is_given || self.substitutes && !matches!(unit.method, Method::Helm(_))
+        } else {
+            is_kustomization(&unit.owner) && (is_given || self.has_mutator || unit.is_orphan && self.may_inherit)
+        };
         let mut variables =
             flux::variables(&self.builder.tree, &unit.owner, &cluster.settings).or(is_assumed.then(Variables::new))?;
         variables.extend(self.request.variables.clone());
@@ -321,10 +365,10 @@ impl Walk<'_> {
                 deliveries.insert(
                     document.origin,
                     Delivery {
-                        is_of_unit: true,
                         mode,
                         is_forced,
-                        is_unused: cluster.is_unused,
+                        is_unused: cluster.is_unused && unit.owner.is_null(),
+                        is_fragment: unit.is_fragment,
                         unknown: unknown.unwrap_or_default(),
                     },
                 );

@@ -1,6 +1,7 @@
 //! The files of a repository, and what they name.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
 };
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     git,
-    input::{Input, InputError, Reader},
+    input::{self, Input, InputError, Reader},
     kustomization::{self, Role},
 };
 
@@ -34,6 +35,7 @@ pub(super) struct Tree {
     objects: BTreeMap<(Str, Str), Vec<Value>>,
     /// The directories whose files are known.
     listed: Vec<PathBuf>,
+    files: OnceCell<Vec<PathBuf>>,
 }
 
 impl Tree {
@@ -76,6 +78,11 @@ impl Tree {
             self.sources.insert(file.to_owned(), reader.read_source(file)?);
         }
         Ok(&self.sources[file])
+    }
+
+    /// Returns all files of the repository, relative to its root.
+    pub(super) fn files(&self) -> &[PathBuf] {
+        self.files.get_or_init(|| input::files(&self.root))
     }
 
     pub(super) fn named(&self, kind: &str, name: &str) -> &[Value] {

@@ -19,6 +19,10 @@ pub(super) struct Unit {
     pub(super) mode: Option<ApplyMode>,
     /// The Flux Kustomization or Argo CD Application that names it, or null.
     pub(super) owner: Value,
+    /// Whether no Kustomization is known to apply that owner.
+    pub(super) is_orphan: bool,
+    /// Whether its files are resources of kustomizations that were not built.
+    pub(super) is_fragment: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -54,7 +58,15 @@ pub(super) struct Job {
 
 impl Unit {
     pub(super) fn new(directory: &Path, method: Method) -> Unit {
-        Unit { directory: directory.to_owned(), method, namespace: None, mode: None, owner: Value::Null }
+        Unit {
+            directory: directory.to_owned(),
+            method,
+            namespace: None,
+            mode: None,
+            owner: Value::Null,
+            is_orphan: false,
+            is_fragment: false,
+        }
     }
 
     pub(super) fn overlay(directory: &Path, edits: Value) -> Unit {

@@ -153,3 +153,76 @@ spec: {{policyName: {name}, validationActions: [Deny], paramRef: {{name: a, para
     tree.write("cluster.yaml", &exported);
     tree.finds("web.yaml --with cluster.yaml", &["web.yaml:1 error: 'open'", "web.yaml:1 unchecked: 'shut'"]);
 }
+
+#[test]
+fn application_sets_are_expanded() {
+    let tree = Tree::new(
+        "
+== set.yaml
+apiVersion: argoproj.io/v1alpha1
+kind: ApplicationSet
+metadata: {name: all}
+spec:
+  generators:
+  - matrix:
+      generators:
+      - git: {directories: [{path: 'apps/*'}, {path: apps/old, exclude: true}]}
+      - list: {elements: [{web: {size: -1}}, {web: {size: 1}}]}
+  - git: {files: [{path: 'apps/*/config.json'}]}
+  - pullRequest: {}
+  template:
+    metadata: {name: '{{.path.basename}}-{{.name}}'}
+    spec: {source: {path: '{{ .path.path }}', helm: {values: 'size: {{.web.size}}'}}}
+== apps/web/config.json
+{\"web\": {\"size\": -2}}",
+    );
+    for name in ["web", "old"] {
+        tree.write(&format!("apps/{name}/Chart.yaml"), "{apiVersion: v2, name: a, version: 1.0.0}");
+        tree.write(&format!("apps/{name}/templates/a.yaml"), &web("{{ .Values.size }}", ""));
+    }
+    tree.finds(
+        "--render",
+        &[
+            "apps/web/templates/a.yaml:5 error: -1",
+            "apps/web/templates/a.yaml:5 error: -2",
+            "set.yaml:4 unchecked: pullRequest generator",
+            "set.yaml:2 unchecked: no CustomResourceDefinition",
+        ],
+    );
+}
+
+#[test]
+fn first_kustomization_gets_its_own_patch() {
+    let tree = Tree::new("
+== new/cluster/sync.yaml
+{apiVersion: kustomize.toolkit.fluxcd.io/v1, kind: Kustomization, metadata: {name: a}, spec: {path: cluster}}
+== new/cluster/kustomization.yaml
+resources: [sync.yaml, web.yaml]
+patches: [{target: {kind: Kustomization}, patch: '[{\"op\": \"add\", \"path\": \"/spec/postBuild\", \"value\": {\"substitute\": {\"SIZE\": \"-1\"}}}]'}]");
+    tree.write("new/cluster/web.yaml", &web("${SIZE}", ""));
+    tree.finds("--render new --skip=Kustomization", &["new/cluster/web.yaml:5 error: -1"]);
+    // Flux does not know Helm's hooks.
+    tree.write("old.yaml", &job("a", "helm.sh/hook: pre-upgrade"));
+    tree.write("new/cluster/web.yaml", &job("b", "helm.sh/hook: pre-upgrade"));
+    tree.finds("--render new --skip=Kustomization --against old.yaml", &["new/cluster/web.yaml:1 error: immutable"]);
+}
+
+#[test]
+fn what_cannot_be_built_is_no_error() {
+    let tree = Tree::new(
+        "
+== scaffold/kustomization.yaml
+namespace: {{ .name }}-system
+== extra/kustomization.yaml
+{apiVersion: kustomize.config.k8s.io/v1alpha1, kind: Component, resources: [web.yaml]}",
+    );
+    tree.write("extra/web.yaml", &web("-1", "typo: 1"));
+    tree.finds(
+        "--render",
+        &[
+            "scaffold/kustomization.yaml:null unchecked: a template",
+            "extra/web.yaml:5 unchecked: may change",
+            "extra/web.yaml:9 error: typo",
+        ],
+    );
+}

@@ -220,5 +220,56 @@ spec: {path: ./web, sourceRef: {kind: ExternalArtifact, name: apps}, postBuild: 
     tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:5 error: -1"]);
     let all = std::fs::read_to_string(tree.0.path().join("k8s/cluster/all.yaml")).expect("the file");
     tree.write("k8s/cluster/all.yaml", &all.replace(", postBuild: {substitute: {SIZE: '-1'}}", ""));
-    tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:1 unchecked: ${SIZE}"]);
+    tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:5 error: cannot unmarshal"]);
+    tree.write("hook.yaml", "{apiVersion: kyverno.io/v1, kind: Policy, metadata: {name: a}, spec: {add: postBuild}}");
+    tree.finds("--render --skip=Kustomization,ArtifactGenerator,Policy", &["k8s/apps/web/a.yaml:1 unchecked: ${SIZE}"]);
+}
+
+#[test]
+fn gates_come_from_the_servers_configuration() {
+    let tree = Tree::new(
+        "
+== a.yaml
+{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: a}, spec: {minReplicas: 0, maxReplicas: 1,
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a},
+  metrics: [{type: External, external: {metric: {name: a}, target: {type: Value, value: '1'}}}]}}",
+    );
+    let refused = &["a.yaml:1 error: HPAScaleToZero"][..];
+    for (text, expected) in [
+        ("apiServer: {}\nkubelet:\n  feature-gates: GATES", refused),
+        ("apiServer:\n  # feature-gates: GATES", refused),
+        ("cluster:\n  apiServer:\n    extraArgs:\n      feature-gates: GATES", &[]),
+        ("kind: KubeAPIServerConfig\nextraArgs:\n  feature-gates: GATES", &[]),
+        ("apiServer:\n  extraArgs:\n  - name: feature-gates\n    value: 'GATES'", &[]),
+        ("kube-apiserver-arg:\n- feature-gates=GATES", &[]),
+    ] {
+        tree.write("nodes/control.yaml.j2", &text.replace("GATES", "HPAScaleToZero=true,Gone=true"));
+        assert_eq!(
+            tree.finds("--render", expected)["notes"].to_string().contains("control.yaml.j2"),
+            expected.is_empty()
+        );
+    }
+    tree.finds("--render --feature-gates=", refused);
+}
+
+#[test]
+fn operator_begins_cluster_without_other_branches() {
+    let tree = Tree::new("
+== fleet/flux.yaml
+{apiVersion: fluxcd.controlplane.io/v1, kind: FluxInstance, metadata: {name: a}, spec: {sync: {path: live}}}
+== fleet/live/a/team.yaml
+{apiVersion: kustomize.toolkit.fluxcd.io/v1, kind: Kustomization, metadata: {name: a}, spec: {sourceRef: {kind: GitRepository, name: a}}}
+---
+{apiVersion: source.toolkit.fluxcd.io/v1, kind: GitRepository, metadata: {name: a}, spec: {url: a/fleet, ref: {branch: team}}}
+---
+{apiVersion: v1, kind: ResourceQuota, metadata: {name: a}, spec: {hard: {pods: '1'}}}");
+    tree.write("fleet/live/b/web.yaml", &web("2", ""));
+    tree.finds(
+        "--render fleet --skip=FluxInstance,GitRepository",
+        &[
+            "fleet/live/b/web.yaml:7 error: exceeded quota",
+            "fleet/live/a/team.yaml:1 unchecked: not in this repository",
+            "fleet/live/a/team.yaml:1 unchecked: no CustomResourceDefinition",
+        ],
+    );
 }

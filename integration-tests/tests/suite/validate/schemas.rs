@@ -6,7 +6,12 @@ use std::{
     thread,
 };
 
-use super::{tree::Tree, widgets};
+use integration_tests::{Answer, Proxy, Webhook};
+
+use super::{
+    tree::{Tree, said},
+    widgets,
+};
 
 const SCHEMA: &str = r##"{"type": "object", "$defs": {"size": {"type": ["integer", "null"], "exclusiveMinimum": 0}},
   "properties": {"spec": {"type": "object", "additionalProperties": false, "properties": {
@@ -66,10 +71,50 @@ fn downloads_are_retried_and_cached() {
 }
 
 #[test]
-fn new_section_may_be_of_another_release() {
+fn only_shared_section_may_be_of_another_release() {
     let tree = widget("backup: {a: 1}, frea: {a: 1}, color: red");
-    tree.finds(
-        "--render --schema-location=s",
-        &["a.yaml:1 unchecked: spec.backup", "a.yaml:1 error: spec.frea", "a.yaml:1 error: spec.color"],
+    let errors = ["a.yaml:1 error: spec.backup", "a.yaml:1 error: spec.frea", "a.yaml:1 error: spec.color"];
+    tree.finds("--render --schema-location=s", &errors);
+    tree.write(
+        "b.yaml",
+        "{apiVersion: example.com/v1, kind: Widget, metadata: {name: b}, spec: {backup: {a: 1}, frea: {a: 1}}}",
     );
+    let shared = ["a.yaml:1 unchecked: spec.backup", "b.yaml:1 unchecked: spec.backup", "b.yaml:1 error: spec.frea"];
+    tree.finds("--render --schema-location=s", &[&shared[..], &errors[1..]].concat());
+}
+
+const REFERRING: &str = r#"{"properties": {"spec": {"$ref": "../all.json#/properties/spec"}}}"#;
+
+#[test]
+fn references_lead_to_other_files() {
+    let tree = widget("size: 0");
+    tree.write("s/example.com/widget_v1.json", REFERRING);
+    tree.finds("a.yaml --schema-location=s", &["a.yaml:1 unchecked: without its $ref"]);
+    tree.write("s/all.json", SCHEMA);
+    tree.finds("a.yaml --schema-location=s", &["a.yaml:1 error: greater than 0"]);
+}
+
+#[test]
+fn private_catalogue_is_read_through_proxy() {
+    let server = Webhook::serve(&["schemas.test"], |path, _| match path {
+        "/example.com/widget_v1.json" => Answer::Raw(200, REFERRING.to_owned()),
+        "/all.json" => Answer::Raw(200, SCHEMA.replace(r#"{"type": "object"}"#, r#"{"$ref": "https://other.test/a"}"#)),
+        _ => Answer::Raw(404, String::new()),
+    });
+    let (tree, port) = (widget("size: 0"), server.port());
+    let (proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
+    let run = |authority: &str| {
+        tree.write("ca.pem", authority);
+        let mut command = tree.command("validate a.yaml --cache=cache --schema-location=https://me:hush@schemas.test");
+        said(command.env_clear().env("HTTPS_PROXY", &address).env("SSL_CERT_FILE", "ca.pem"))
+    };
+    let (status, text) = run(&Webhook::start(&["schemas.test"], Answer::Json).authority());
+    assert!(status == 2 && text.contains("certificate: x509") && !text.contains("hush"), "{text}");
+    for _ in 0..2 {
+        let (status, text) = run(&server.authority());
+        assert!(status == 1 && text.contains("greater than 0") && text.contains("without its $ref"), "{text}");
+        assert_eq!(server.calls(), 3);
+    }
+    assert_eq!(server.header("authorization").as_deref(), Some("Basic bWU6aHVzaA=="));
+    assert_eq!(proxy.asked(), ["schemas.test:443"]);
 }
