@@ -9,7 +9,7 @@ from random import Random
 from testbed import nesting
 from testbed.client import HOST, SNAPSHOT_PATH, Response, until
 
-from . import definitions, races
+from . import damage, definitions, races
 from .api import CONFIG_MAPS, DEFINITIONS, SECRETS, TIMEOUT, Key, Resource, Write
 from .installation import Installation
 from .limits import MAX_STORED
@@ -18,7 +18,7 @@ from .violation import Check, require
 from .workload import WRITERS, Workload
 
 ANY_STORE = ["stop", "kill", "kill-writing", "schema-race", "rotate-key", "compact"]
-EMBEDDED_ONLY = ["backup", "live-restore", "from-snapshot", "fork", "to-etcd"]
+EMBEDDED_ONLY = ["backup", "live-restore", "from-snapshot", "fork", "damage-files", "lose-files", "repair", "to-etcd"]
 ETCD_ONLY = ["to-embedded"]
 STEPS = ANY_STORE + EMBEDDED_ONLY + ETCD_ONLY
 RELOADS = re.compile(
@@ -101,6 +101,17 @@ class Steps:
         site.server.arguments[1:] = shlex.split(commands[0])
         site.start()
         self._model.restore(saved)
+
+    def _damage_files(self) -> None:
+        self._end()
+        damage.harm_files(self._site, self._workload, damage.DAMAGE)
+
+    def _lose_files(self) -> None:
+        self._end()
+        damage.harm_files(self._site, self._workload, ["removed"])
+
+    def _repair(self) -> None:
+        damage.lose_owner(self._site, self._workload)
 
     def _snapshot(self) -> tuple[bytes, dict[Key, Entry]]:
         """Takes a snapshot and writes on. Returns that snapshot or an earlier one."""

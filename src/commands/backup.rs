@@ -33,6 +33,7 @@ fn run(given: &Parsed) -> Result<()> {
          pki directory in --data-dir and of the files that the server's flags name"
     );
     let flags = flags.with_arguments(flags.arguments().filter(|(flag, _)| !flag.starts_with("etcd-servers")));
+    backup::refuse_damaged_files(&flags, &|| super::check::start_errors(&flags)).context("cannot back up")?;
     let file = Path::new(&flags.operands[0]);
     let verified = backup::backup(&flags, file, &mut progress::phases());
     let verified = verified.with_context(|| format!("cannot back up to {}", file.display()))?;

@@ -34,6 +34,17 @@ pub(super) const COMMAND: Command = Command {
     run,
 };
 
+/// Returns the errors that a start with these flags would meet before it opens the store.
+pub(super) fn start_errors(flags: &Parsed) -> Vec<String> {
+    let (config, mut errors) = Config::with_errors(flags);
+    errors.extend(PemFiles::read(flags).errors);
+    if let Ok(runtime) = crate::run::runtime() {
+        errors.extend(runtime.block_on(start::dry_run(&config)).0);
+        assembly::instance::end_runtime(runtime);
+    }
+    errors
+}
+
 fn run(given: &Parsed) -> Result<()> {
     // With further flags, one that is left out may be the change to be checked.
     let recorded = given.arguments().all(|(flag, _)| flag == "data-dir").then(|| record::complete(given));

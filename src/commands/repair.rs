@@ -11,13 +11,14 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use assembly::chain::stores::EMBEDDED;
-use backup::Existing;
+use backup::{Existing, REPAIR_STAGING as STAGING, Repair};
 use configuration::{
     flags::{Flag, Parsed, ValueKind},
     owner::Owner,
+    record,
 };
 use pki::DataDirLock;
-use storage::embedded::{self, Repaired};
+use storage::embedded::Repaired;
 
 use super::{
     Command,
@@ -31,7 +32,8 @@ pub(super) const COMMAND: Command = Command {
     description: "Reads what is left of the store in --data-dir, and creates the data directory DIR from it, with the \
         same certificates and keys. DIR must be empty or missing. The server must be stopped, and --data-dir is never \
         changed.\n\n\
-        It lists every object that the damage has hit, and the writes that are lost. Objects keep their resource \
+        It lists every object and file that the damage has hit, the writes that are lost, and the dependents of lost \
+        objects, which it keeps from the garbage collector. Other objects keep their resource \
         versions, history is dropped, and clients list again. When root runs it, the files go to the owner of the old \
         store.\n\n  \
         kube-apiserver repair /var/lib/repaired --data-dir /var/lib/kube-apiserver",
@@ -40,13 +42,19 @@ pub(super) const COMMAND: Command = Command {
         "from-backup",
         ValueKind::String,
         "",
-        "A backup or snapshot of the same cluster. It supplies only what the damage has hit.",
+        "A backup or snapshot of the same cluster. It supplies only the objects and files that the damage has hit.",
     )],
     run,
 };
 
-/// The directory in DIR in which the repair is built.
-const STAGING: &str = "repair.partial";
+/// The outcome of a repair.
+struct Built {
+    repaired: Repaired,
+    /// The report's lines on files and dependents.
+    findings: Vec<String>,
+    /// The entries of the old directory that the new one lacks.
+    left_out: Vec<PathBuf>,
+}
 
 fn run(flags: &Parsed) -> Result<()> {
     ensure!(
@@ -71,9 +79,9 @@ fn run(flags: &Parsed) -> Result<()> {
     if built.is_err() && is_created {
         let _ = fs::remove_dir(&new);
     }
-    let (repaired, left_out) = built.with_context(|| format!("cannot repair {}", old.display()))?;
+    let Built { repaired, findings, left_out } = built.with_context(|| format!("cannot repair {}", old.display()))?;
 
-    report::lines(&repaired).iter().for_each(|line| say(line));
+    report::lines(&repaired, findings).iter().for_each(|line| say(line));
     left_out.iter().for_each(|path| say(&format!("Not copied: {}", path.display())));
     let (old, new) = (old.display(), new.display());
     say(&format!("Repaired into {new}: {} objects, resourceVersion {}.", repaired.keys, repaired.revision));
@@ -100,8 +108,8 @@ fn target(dir: &Path, old: &Path) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// Builds the data directory `new` in `staging`. Also returns the entries of the old one that it lacks.
-fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<(Repaired, Vec<PathBuf>)> {
+/// Builds the data directory `new` in `staging`.
+fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<Built> {
     let (new, mut progress) = (staging.join("new"), progress::phases());
     if staging.exists() {
         fs::remove_dir_all(staging).with_context(|| format!("cannot remove {}", staging.display()))?;
@@ -117,9 +125,12 @@ fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<(Repaired, Vec<Pa
         let verified = backup::verify(&file, Some(flags), &mut progress).with_context(unusable)?;
         backup::restore(&file, &verified, restored, Existing::Refuse, &mut progress).with_context(unusable)?;
         say(&format!("Using {}: {}", file.display(), summary(&verified)));
-        files::copy_missing_keys(restored, &new)?;
     }
     progress("salvaging the store", 0)?;
-    let backup = restored.map(|restored| restored.join(EMBEDDED));
-    Ok((embedded::repair(&old.join(EMBEDDED), &new.join(EMBEDDED), backup.as_deref())?, left_out))
+    let (flags, runtime) = (&record::complete(flags), crate::run::runtime()?);
+    let backup = restored.as_deref().map(|restored| (&*file, restored));
+    let start_errors = &|| super::check::start_errors(flags);
+    let ended = Repair { flags, old, new: &new, backup, start_errors, runtime: &runtime }.run();
+    assembly::instance::end_runtime(runtime);
+    ended.map(|(repaired, findings)| Built { repaired, findings, left_out })
 }

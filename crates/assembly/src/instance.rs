@@ -84,7 +84,15 @@ impl Files {
             || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
         let probe = || writable_with_space(&store, true).context("--data-dir");
         let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
-        environment.step(backup::refuse_interrupted_restore(data))?;
+        // An unfinished restore or migration is the better explanation of a missing store.
+        let is_migrating = data.join(chain::stores::MIGRATING).exists();
+        if environment.step(backup::refuse_interrupted_restore(data))?.is_some() && !is_migrating {
+            environment.step(backup::refuse_missing_store(config))?;
+        }
+        let keys = backup::KeyReview::of(config, environment.record.as_ref());
+        if !environment.is_dry_run() {
+            keys.save(data);
+        }
         let pki = certificates(config, environment)?;
         let load = || Tls::load(pki.tls.clone()).context("cannot load the TLS configuration");
         let tls = environment.step((!is_unset(&pki.tls.default.certificate)).then(load).transpose())?.flatten();

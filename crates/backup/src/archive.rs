@@ -22,7 +22,8 @@ use tar::Header;
 
 use super::{
     Observer, cannot,
-    files::{Files, FlagFile, Listing, MAX_FILES, is_safe_name},
+    files::{Files, FlagFile, Listing, MAX_BYTES, MAX_FILES, is_safe_name},
+    keys::KeyPair,
     parent,
 };
 
@@ -58,7 +59,17 @@ pub struct Manifest {
     pub listing: Listing,
 }
 
+/// What a backup has left out if its data directory had no record. Earlier releases wrote the same words.
+pub(super) const NO_RECORD: &str =
+    "the files of any server flags that `backup` was not given, because the data directory has no flags.json";
+
 impl Manifest {
+    /// Returns whether the command line is the server's, and not just what `backup` happened to be given.
+    pub(super) fn has_flags(&self) -> bool {
+        let authorizes = |(flag, _): (&str, &str)| ["authorization-mode", "authorization-config"].contains(&flag);
+        !self.listing.left_out.iter().any(|what| what == NO_RECORD) || self.record().arguments().any(authorizes)
+    }
+
     /// Returns the server's command line.
     pub(super) fn record(&self) -> Record {
         self.record.clone().unwrap_or_else(|| {
@@ -163,6 +174,16 @@ pub(super) struct Contents {
     pub(super) snapshot: Range<u64>,
     /// The encryption configuration, unless it was unpacked.
     pub(super) encryption: Option<Vec<u8>>,
+    /// The contents of the keys and configuration files by name, unless they were unpacked.
+    pub(super) files: BTreeMap<String, Vec<u8>>,
+}
+
+impl Contents {
+    /// Returns the fingerprints of the intact root keys.
+    pub(super) fn root_keys(&self) -> BTreeSet<String> {
+        let pairs = pki::ROOT_KEYS.iter().map(|key| KeyPair::of(key, &self.files));
+        pairs.filter_map(|pair| pair.private.fingerprint().map(str::to_owned)).collect()
+    }
 }
 
 /// Checks the structure and every sum of a backup. With `unpack`, also writes its files into that empty directory,
@@ -175,7 +196,7 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
     let (text, sum) = reader.text(size)?;
     let manifest = parse_manifest(&text)?;
     let (mut sums, mut names, mut snapshot) = (vec![sum_line(MANIFEST, sum)], BTreeSet::new(), None);
-    let (listing, mut encryption) = (&manifest.listing, None);
+    let (listing, mut files, mut room) = (&manifest.listing, BTreeMap::new(), MAX_BYTES as u64);
     let stated = loop {
         let (name, size) = reader.header()?;
         if name == SUMS {
@@ -189,10 +210,10 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
         }
         let sum = match unpack {
             Some(dir) => reader.unpack(size, &dir.join(&name))?,
-            None if listing.files.iter().any(|file| file.flag == ENCRYPTION && file.name == name) => {
-                let (text, sum) = reader.text(size)?;
-                encryption = Some(text);
-                sum
+            None if name != SNAPSHOT && size <= room => {
+                room -= size;
+                let content: &mut Vec<u8> = files.entry(name.clone()).or_default();
+                reader.content(size, &mut |piece| Ok(content.write_all(piece)?))?
             }
             None => reader.content(size, &mut |_| Ok(()))?,
         };
@@ -211,7 +232,8 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
         bail!("its {MANIFEST} has an unsafe or unknown path: {:?}", file.name);
     }
     let snapshot = snapshot.with_context(|| format!("it is corrupt: {SNAPSHOT} is missing"))?;
-    Ok(Contents { manifest, snapshot, encryption })
+    let encryption = listing.contents(&files).find(|(file, _)| file.flag == ENCRYPTION).map(|(_, it)| it.to_vec());
+    Ok(Contents { manifest, snapshot, encryption, files })
 }
 
 fn parse_manifest(text: &[u8]) -> Result<Manifest> {

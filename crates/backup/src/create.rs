@@ -23,7 +23,10 @@ use tempfile::TempDir;
 
 use super::{
     Keys, Observer, PKI, STORE, Verified, archive, cannot, check_space,
+    damage::{self, StartErrors},
     files::{Files, Sources},
+    inventory::Inventory,
+    keys::{self, KeyPair},
     parent, refuse_interrupted_restore,
     socket::Request,
     sync_dir, verify,
@@ -36,6 +39,30 @@ const TEMPORARY: &str = ".kube-apiserver-backup-";
 const DRAFT_LOCK: &str = "lock";
 /// The number of bytes written between syncs. The writes of a server on the same disk may wait behind each.
 const SYNC_EVERY: usize = 8 << 20;
+/// The files that a store consists of, and the one that it can do without.
+const STORE_FILES: [&str; 5] = ["FORMAT", "store.redb", "store.journal.0", "store.journal.1", ACKNOWLEDGED];
+const ACKNOWLEDGED: &str = "store.acknowledged";
+const PUT_BACK: &str = "put the file back, or run `kube-apiserver repair` with --from-backup";
+
+/// Fails if a stopped server has a file that it could not start with. A running one saves the contents that it uses.
+pub fn refuse_damaged_files(flags: &Parsed, start_errors: StartErrors<'_>) -> Result<()> {
+    let data_dir = &config::data_dir(flags);
+    // The backup itself reports a store that is missing or cannot be locked.
+    let locks = embedded::holds_store(&data_dir.join(STORE)).then(|| lock_stopped(data_dir));
+    let Some(Ok(Some(_locks))) = locks else { return Ok(()) };
+    if let Some(why) = KeyPair::needed(flags, &keys::read(data_dir)).iter().find_map(KeyPair::damage) {
+        bail!("{why}; {PUT_BACK}");
+    }
+    let mut files = stopped_files(flags, data_dir)?;
+    // The objects are the test of that one.
+    files.listing.files.retain(|file| file.flag != ENCRYPTION);
+    for found in damage::differences(&files, &Inventory::load(data_dir), start_errors) {
+        if let Some(why) = found.damage {
+            bail!("{} of --{} is damaged: {why}; {PUT_BACK}", found.path.display(), found.flag);
+        }
+    }
+    Ok(())
+}
 
 /// Backs up the data directory of a server with these flags to `target`, whether it runs or not. Blocks.
 pub fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Result<Verified> {
@@ -47,7 +74,7 @@ pub fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Result<Ve
     }
     ensure!(embedded::holds_store(&store), "{} holds no store; pass the server's --data-dir", data_dir.display());
     check_target(target, data_dir)?;
-    let size = fs::read_dir(&store)?.flatten().filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum();
+    let size = STORE_FILES.iter().filter_map(|name| store.join(name).metadata().ok()).map(|file| file.len()).sum();
     // A backup in one of the service's directories becomes the service's.
     let dir = parent(target).canonicalize()?;
     let is_scheduled = Path::new(&flags.text("backup-dir")).canonicalize().is_ok_and(|it| it == dir);
@@ -114,18 +141,23 @@ fn lock_stopped(data_dir: &Path) -> Result<Option<Vec<File>>> {
 }
 
 /// Reads the files of a stopped server.
-fn stopped_files(flags: &Parsed, data_dir: &Path) -> Result<Files> {
+pub(super) fn stopped_files(flags: &Parsed, data_dir: &Path) -> Result<Files> {
     let (mut record, recorded) =
         (Record::of(flags).moved(data_dir, |_, _| None), Record::load(data_dir).ok().flatten());
     if let Some(recorded) = recorded.clone().filter(|recorded| !recorded.working_dir.is_empty()) {
         (record.working_dir, record.encryption_hash) = (recorded.working_dir, recorded.encryption_hash);
     }
     let mut files = Sources::new(record, data_dir).collect()?;
+    let inventory = Inventory::load(data_dir);
     if recorded.is_none() {
-        files.listing.left_out.push(format!(
-            "the files of any server flags that `backup` was not given, because the data directory has no {RECORD}"
-        ));
+        files.listing.left_out.push(archive::NO_RECORD.to_owned());
+        // The first releases wrote none.
+        let had_record = inventory.is_recorded || data_dir.join(RECORD).exists();
+        let is_given = ["authorization-mode", "authorization-config"].iter().any(|flag| flags.is_given(flag));
+        files.listing.lost.extend((had_record && !is_given).then(|| RECORD.to_owned()));
     }
+    let missing = damage::missing(&files, &inventory);
+    files.listing.lost.extend(missing.iter().map(|file| file.path.display().to_string()));
     Ok(files)
 }
 
@@ -141,10 +173,9 @@ fn write_stopped(
     let (store, copied) = (data_dir.join(STORE), draft.dir.path().join(STORE));
     let created = fs::create_dir(&copied).and_then(|()| draft.owner.map_or(Ok(()), |owner| owner.give(&copied)));
     created.map_err(cannot("create", &copied))?;
-    for entry in fs::read_dir(&store).map_err(cannot("read", &store))? {
-        let name = entry.map_err(cannot("read", &store))?.file_name();
-        let (from, to) = (store.join(&name), copied.join(&name));
-        if from.is_file() {
+    for name in STORE_FILES {
+        let (from, to) = (store.join(name), copied.join(name));
+        if from.is_file() && (name != ACKNOWLEDGED || fs::read(&from).is_ok()) {
             let mut source = File::open(&from).map_err(cannot("read", &from))?;
             let mut target = File::create(&to).map_err(cannot("write", &to))?;
             if !platform::clone_file(&source, &target) {
@@ -220,6 +251,7 @@ impl Draft {
         self.file.sync_all().map_err(cannot("write", target))?;
         let verified = verify(&self.path, None, observe).context("verification failed")?;
         check_keys(&verified, target)?;
+        check_losses(&verified, target, observe)?;
         self.owner.map_or(Ok(()), |owner| owner.give(&self.path)).map_err(cannot("change the owner of", target))?;
         fs::rename(&self.path, target).map_err(cannot("write", target))?;
         sync_dir(parent(target))?;
@@ -230,6 +262,7 @@ impl Draft {
 /// Refuses a backup whose keys are not the server's. One without keys is allowed, but replaces no other.
 fn check_keys(verified: &Verified, target: &Path) -> Result<()> {
     match &verified.keys {
+        Keys::Wrong(why) if verified.findings.damaged_file.is_some() => bail!("{why}; {PUT_BACK}"),
         Keys::Wrong(why) => bail!(
             "{why}{}. Put back the file that the server ran with, or pass --{ENCRYPTION}= to back up without keys",
             verified.findings.named.first().map(|object| format!(" ({object})")).unwrap_or_default()
@@ -240,6 +273,21 @@ fn check_keys(verified: &Verified, target: &Path) -> Result<()> {
             verified.findings.undecryptable
         ),
         _ => Ok(()),
+    }
+}
+
+/// Refuses to replace a backup that has a file which the cluster has lost since.
+fn check_losses(verified: &Verified, target: &Path, observe: Observer<'_>) -> Result<()> {
+    let existing = verified.lost_files().next().and_then(|_| File::open(target).ok());
+    let Some(existing) = existing.filter(|file| file.metadata().is_ok_and(|it| it.len() > 0)) else { return Ok(()) };
+    // The file may be intact even in a backup that is not.
+    let lost_before = archive::read(existing, None, observe).map(|it| it.manifest.listing.lost).unwrap_or_default();
+    match verified.lost_files().find(|name| !lost_before.contains(*name)) {
+        Some(name) => bail!(
+            "the cluster's {name} is gone, and the backup that this would replace may hold the only copy; put the file \
+             back, or choose another name"
+        ),
+        None => Ok(()),
     }
 }
 

@@ -5,7 +5,7 @@
 //! disk.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::Read as _,
     path::{Path, PathBuf},
@@ -19,13 +19,17 @@ use x509::pem::Pem;
 
 use super::{
     MIGRATED, PKI, cannot,
+    inventory::Inventory,
+    keys::KeyPair,
+    parent,
+    preflight::are_all_gone,
     references::{self, Reference},
 };
 
 /// The directory for the files that flags name, in a backup and in a restored data directory.
 pub(super) const FLAG_FILES: &str = "flag-files";
 /// The limits on everything but the snapshot, which is held in memory: its bytes, and its number of files.
-const MAX_BYTES: usize = 64 << 20;
+pub(super) const MAX_BYTES: usize = 64 << 20;
 pub(super) const MAX_FILES: usize = 1000;
 
 /// The flags whose files are read once, even if another flag names the same file and reloads it.
@@ -60,12 +64,23 @@ pub struct Listing {
     pub changed: Vec<PathBuf>,
     /// What a restored server may need and the backup lacks.
     pub left_out: Vec<String>,
+    /// The files that the cluster has had and needs, and that were gone.
+    #[serde(default)]
+    pub(crate) lost: BTreeSet<String>,
 }
 
 impl Listing {
     /// Returns all files and directories.
     pub fn all(&self) -> impl Iterator<Item = &FlagFile> {
         self.files.iter().chain(&self.referred).chain(&self.directories)
+    }
+
+    /// Returns the flags' files with their contents, given all contents by name.
+    pub(super) fn contents<'a>(
+        &'a self,
+        all: &'a BTreeMap<String, Vec<u8>>,
+    ) -> impl Iterator<Item = (&'a FlagFile, &'a [u8])> {
+        self.all().filter_map(move |file| Some((file, all.get(&file.name)?.as_slice())))
     }
 
     /// Returns the name in the archive of a flag's file or directory.
@@ -83,6 +98,8 @@ pub(super) struct Files {
     pub(super) listing: Listing,
     /// Where the contents come from.
     pub(super) origins: Vec<PathBuf>,
+    /// The flags and paths of the files that could not be included.
+    pub(super) unread: Vec<(String, PathBuf)>,
 }
 
 /// Where one server's files come from.
@@ -111,7 +128,8 @@ impl Sources {
     /// Returns the files in use, and remembers those that it reads for the first time. Blocks.
     pub(super) fn collect(&mut self) -> Result<Files> {
         let mut files = Files { record: self.record.clone(), ..Files::default() };
-        self.add_pki(&mut files)?;
+        self.add_pki(&mut files);
+        self.note_lost_keys(&mut files);
         let (named, reloaded) = (self.record.files(), self.reloaded.current());
         self.refresh_signers(&named);
         for (flag, path) in &named {
@@ -148,7 +166,7 @@ impl Sources {
     }
 
     /// Adds the generated keys. Renewed certificates count; a damaged one, or another service account key, does not.
-    fn add_pki(&mut self, files: &mut Files) -> Result<()> {
+    fn add_pki(&mut self, files: &mut Files) {
         let dir = self.data_dir.join(PKI);
         let mut read_all = || {
             // Renewals hold this lock while they replace a key and its certificate.
@@ -158,11 +176,9 @@ impl Sources {
         };
         match read_all() {
             Ok(()) => {}
-            Err(_) if self.pki.is_empty() && !dir.exists() => {
-                let what = format!("generated certificates and keys: {} does not exist", dir.display());
-                files.listing.left_out.push(what);
+            Err(error) if self.pki.is_empty() => {
+                files.listing.left_out.push(format!("generated certificates and keys: {error}"));
             }
-            Err(error) if self.pki.is_empty() => return Err(error),
             Err(error) => files.listing.left_out.push(format!("any renewed certificates: {error}")),
         }
         let is_usable = |all: &BTreeMap<String, Vec<u8>>, stem: &str| match self.pki.get(&format!("{stem}.key")) {
@@ -171,7 +187,11 @@ impl Sources {
         };
         let stays = |name: &str| {
             let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
-            stem == "pki/sa" || is_usable(&self.pki, stem) && !is_usable(&files.contents, stem)
+            let root_key = pki::ROOT_KEYS.iter().find(|key| [key.private, key.public].contains(&name));
+            let is_damaged = root_key.is_some_and(|key| KeyPair::of(key, &files.contents).damage().is_some());
+            // A public key without its private one is about to be replaced.
+            stem == "pki/sa" && self.pki.contains_key("pki/sa.key")
+                || is_usable(&self.pki, stem) && (is_damaged || !is_usable(&files.contents, stem))
         };
         let lost = self.pki.iter().filter(|(name, old)| files.contents.get(*name) != Some(old) && stays(name));
         for (name, old) in lost.collect::<Vec<_>>() {
@@ -179,7 +199,18 @@ impl Sources {
             files.contents.insert(name.clone(), old.clone());
         }
         self.pki = files.contents.clone();
-        Ok(())
+    }
+
+    fn note_lost_keys(&self, files: &mut Files) {
+        let (inventory, pairs) = (Inventory::load(&self.data_dir), KeyPair::needed(&self.record.parsed(), &self.pki));
+        let are_all_gone = !inventory.is_recorded && are_all_gone(&pairs, &self.data_dir);
+        for pair in pairs {
+            if are_all_gone || inventory.is_lacking(&pair) {
+                files.listing.lost.insert(pair.key.private.to_owned());
+            } else if pair.key.is_ca() && !pair.is_absent() && !self.pki.contains_key(pair.key.public) {
+                files.listing.lost.insert(pair.key.public.to_owned());
+            }
+        }
     }
 
     /// Takes each signing CA from the disk, if it is usable there.
@@ -228,6 +259,7 @@ impl Sources {
             let name = files.free_name(&format!("{FLAG_FILES}/{flag}"), path);
             files.insert(name.clone(), path, content).map(|()| name)
         });
+        files.unread.extend(added.is_err().then(|| (flag.to_owned(), path.to_owned())));
         let name = added.map_err(|error| files.listing.left_out.push(format!("a file of --{flag}: {error}"))).ok()?;
         Some(FlagFile { flag: flag.to_owned(), path: path.to_owned(), name })
     }
@@ -240,26 +272,39 @@ impl Files {
         content.map(|content| references::find(&self.record, flag, path, content)).unwrap_or_default()
     }
 
-    /// Adds a directory, following links. Fails unless all of it can be read.
+    /// Adds a directory of keys, following links, and names what it leaves out. Stray files never crowd out the root
+    /// keys, or the files of flags.
     fn add_dir(&mut self, dir: &Path, name: &str) -> Result<()> {
-        for entry in fs::read_dir(dir).map_err(cannot("read", dir))? {
-            let entry = entry.map_err(cannot("read", dir))?;
-            let (path, name) = (entry.path(), format!("{name}/{}", entry.file_name().to_string_lossy()));
-            if name.ends_with(".new") {
-                continue;
+        let entries = fs::read_dir(dir).map_err(cannot("read", dir))?.flatten();
+        let named = |entry: fs::DirEntry| (entry.path(), format!("{name}/{}", entry.file_name().to_string_lossy()));
+        let mut entries: Vec<_> = entries.map(named).filter(|(_, name)| !name.ends_with(".new")).collect();
+        entries.sort_by_cached_key(|(path, name)| {
+            let is_root_key = pki::ROOT_KEYS.iter().any(|key| [key.private, key.public].contains(&name.as_str()));
+            (!is_root_key, path.is_dir(), !name.ends_with(".key") && !name.ends_with(".crt"))
+        });
+        for (path, name) in entries {
+            if self.contents.len() + self.listing.left_out.len() >= MAX_FILES / 2 {
+                self.listing.left_out.push(format!("the rest of {}: it has too many files", dir.display()));
+                break;
             }
-            if !is_safe_name(&name) {
-                let what = format!("{}: its name is too long or has unusual characters", path.display());
-                self.listing.left_out.push(what);
-            } else if path.is_dir() {
-                self.add_dir(&path, &name)?;
-            } else if path.is_file() {
-                self.insert(name, &path, read(&path)?)?;
-            } else {
-                self.listing.left_out.push(format!("{}: it is not a regular file", path.display()));
+            if let Err(error) = self.add_entry(&path, name) {
+                self.listing.left_out.push(error.to_string());
             }
         }
         Ok(())
+    }
+
+    fn add_entry(&mut self, path: &Path, name: String) -> Result<()> {
+        let shown = path.display();
+        ensure!(is_safe_name(&name), "{shown}: its name is too long or has unusual characters");
+        let found = path.metadata().map_err(cannot("read", path))?;
+        if found.is_dir() {
+            ensure!(!parent(path).canonicalize()?.starts_with(path.canonicalize()?), "{shown}: it contains itself");
+            return self.add_dir(path, &name);
+        }
+        let room = (MAX_BYTES / 2).saturating_sub(self.contents.values().map(Vec::len).sum());
+        ensure!(found.len() <= room as u64, "{shown}: it is too large");
+        self.insert(name, path, read(path)?)
     }
 
     /// Adds a directory of admission manifests, as it is on disk.

@@ -5,10 +5,15 @@
 
 mod archive;
 mod create;
+mod damage;
 mod files;
+mod inventory;
+mod keys;
 mod objects;
+mod preflight;
 mod readable;
 mod references;
+mod repair;
 mod restore;
 mod retention;
 mod schedule;
@@ -28,10 +33,13 @@ use configuration::{
     config::{Backups, Config},
     record::{self, Record},
 };
-pub use create::backup;
+pub use create::{backup, refuse_damaged_files};
+pub use damage::StartErrors;
 use generic_server::transport::{Lifecycle, Usage};
 pub use objects::{is_snapshot, objects};
 use pki::Pki;
+pub use preflight::{KeyReview, refuse_missing_store};
+pub use repair::{REPAIR_STAGING, Repair};
 pub use restore::{Existing, Restored, refuse_interrupted_restore, restore};
 use storage::{
     embedded::{Embedded, Snapshot},
@@ -40,7 +48,10 @@ use storage::{
 use tokio_util::sync::CancellationToken;
 pub use verify::{Keys, Verified, verify};
 
-use self::files::{Files, Sources};
+use self::{
+    files::{Files, Sources},
+    inventory::Inventory,
+};
 
 /// Entries of the data directory.
 const STORE: &str = "store";
@@ -82,7 +93,9 @@ pub fn start(
     });
     let generating = pki.service_account_signing_key.clone().filter(|key| signs_tokens && !key.exists());
     // This makes the sources remember what the server has just read. A backup reports any error.
-    let _ = server.files();
+    server.update_inventory(None);
+    let prefix = format!("{}/", config.storage.prefix.trim_end_matches('/'));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().identify(prefix, ready.clone())));
     tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().wait_for_key(generating)));
     tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
     if let Some(backups) = Backups::of(&config.flags) {
@@ -112,9 +125,26 @@ impl Server {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             let this = self.clone();
-            let _ = tokio::task::spawn_blocking(move || this.files()).await;
+            let _ = tokio::task::spawn_blocking(move || this.update_inventory(None)).await;
         }
         self.has_keys.cancel();
+    }
+
+    /// Notes which cluster the store holds, once a first start has created it.
+    async fn identify(self: Arc<Self>, prefix: String, ready: CancellationToken) {
+        ready.cancelled().await;
+        let cluster = inventory::cluster_id(&*self.store, &prefix).await;
+        let _ = tokio::task::spawn_blocking(move || self.update_inventory(cluster)).await;
+    }
+
+    /// Tells the store which files are in use. Blocks.
+    fn update_inventory(&self, cluster: Option<String>) {
+        let Ok(files) = self.files() else { return };
+        let _one_writer = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inventory = Inventory::load(&self.data_dir);
+        inventory.add(&files);
+        inventory.cluster = cluster.or(inventory.cluster);
+        inventory.save_or_warn(&self.data_dir);
     }
 
     /// Takes a snapshot, once the keys that belong with it exist.

@@ -61,7 +61,7 @@ pub fn objects(path: &Path, prefix: &str) -> Result<Vec<Value>> {
     Ok(objects)
 }
 
-fn decode(stored: &[u8]) -> Option<Value> {
+pub(super) fn decode(stored: &[u8]) -> Option<Value> {
     match stored.starts_with(protobuf::MAGIC) {
         true => protobuf::decode(stored).ok(),
         false => json::decode(stored).ok().or_else(|| cbor::decode(stored).ok()),

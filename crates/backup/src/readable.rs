@@ -1,6 +1,6 @@
 //! Finds the objects that a server could not read with a backup's encryption configuration.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use apimachinery::Str;
 use storage::{
@@ -22,23 +22,22 @@ pub struct Findings {
     pub named: Vec<String>,
     /// The number of objects that only a KMS plugin can decrypt.
     pub(crate) by_kms: u64,
+    /// Why a server cannot start with the backup's keys.
+    pub(crate) damaged_file: Option<String>,
+    /// The fingerprints of the backup's root keys.
+    pub(crate) root_keys: BTreeSet<String>,
 }
 
 /// Tests values as a server with these keys would read them.
 pub(super) struct Reader {
     keyring: Option<Keyring>,
-    /// `--etcd-prefix`, with a trailing slash.
-    prefix: String,
-    /// The groups and resources of the built-in kinds, by their paths below the prefix.
-    built_in: HashMap<Str, (Str, Str)>,
+    resources: Resources,
     pub(super) findings: Findings,
 }
 
 impl Reader {
     pub(super) fn new(keyring: Option<Keyring>, prefix: String) -> Self {
-        let rows = keyring.iter().flat_map(|_| kube_core::resources()).filter(|row| row.is_stored());
-        let built_in = rows.map(|row| (row.storage_path, (row.storage_version.group, row.plural))).collect();
-        Reader { keyring, prefix, built_in, findings: Findings::default() }
+        Reader { keyring, resources: Resources::new(prefix), findings: Findings::default() }
     }
 
     pub(super) fn test(&mut self, KeyValue { key, value, .. }: &KeyValue) {
@@ -46,7 +45,7 @@ impl Reader {
             return self.unreadable(key, why);
         }
         let readability = match &self.keyring {
-            Some(keyring) => keyring.test(self.resource(key), key, value),
+            Some(keyring) => keyring.test(self.resources.of(key), key, value),
             None => encrypt::unconfigured(value).map_or(Readability::Readable, Readability::Unreadable),
         };
         match readability {
@@ -65,9 +64,25 @@ impl Reader {
             self.findings.named.push(format!("{key}: {why}"));
         }
     }
+}
+
+/// Maps keys to resources.
+pub(super) struct Resources {
+    /// `--etcd-prefix`, with a trailing slash.
+    prefix: String,
+    /// The groups and resources of the built-in kinds, by their paths below the prefix.
+    built_in: HashMap<Str, (Str, Str)>,
+}
+
+impl Resources {
+    pub(super) fn new(prefix: String) -> Self {
+        let rows = kube_core::resources().into_iter().filter(|row| row.is_stored());
+        let built_in = rows.map(|row| (row.storage_path, (row.storage_version.group, row.plural))).collect();
+        Resources { prefix, built_in }
+    }
 
     /// Returns the group and resource of a key, if it is an object's.
-    fn resource<'a>(&'a self, key: &'a str) -> Option<(&'a str, &'a str)> {
+    pub(super) fn of<'a>(&'a self, key: &'a str) -> Option<(&'a str, &'a str)> {
         let path = key.strip_prefix(&self.prefix)?;
         let mut starts = path.match_indices('/').map(|(end, _)| &path[..end]);
         let (first, second) = (starts.next()?, starts.next());
@@ -84,16 +99,14 @@ mod tests {
 
     #[test]
     fn keys_name_their_resources() {
-        let config = r#"{"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
-            "resources": [{"resources": ["*.*"], "providers": [{"identity": {}}]}]}"#;
-        let reader = Reader::new(Keyring::parse(config.as_bytes()).ok(), "/p/".to_owned());
+        let resources = Resources::new("/p/".to_owned());
         for row in kube_core::resources().iter().filter(|row| row.is_stored() && row.is_storage_version()) {
             let key = format!("/p/{}/namespace/name", row.storage_path);
-            assert_eq!(reader.resource(&key), Some((row.group.as_str(), row.plural.as_str())));
+            assert_eq!(resources.of(&key), Some((row.group.as_str(), row.plural.as_str())));
         }
-        assert_eq!(reader.resource("/p/example.com/widgets/a"), Some(("example.com", "widgets")));
+        assert_eq!(resources.of("/p/example.com/widgets/a"), Some(("example.com", "widgets")));
         for key in ["/p/masterleases/10.0.0.1", "/p/ranges/serviceips", "/other/secrets/a/b"] {
-            assert_eq!(reader.resource(key), None);
+            assert_eq!(resources.of(key), None);
         }
     }
 }

@@ -25,7 +25,7 @@ use storage::{
 };
 
 use super::{
-    MIGRATED, Observer, PKI, STAMP, STORE, Verified,
+    MIGRATED, Observer, PKI, REPAIR_STAGING, STAMP, STORE, Verified,
     archive::{self, Manifest},
     cannot, check_space,
     files::FLAG_FILES,
@@ -52,16 +52,21 @@ pub struct Restored {
     pub replaced: Option<PathBuf>,
     /// The user ID that owns the restored files.
     pub owner: u32,
-    /// The command line of the restored server, unless the file was a bare snapshot.
+    /// The command line of the restored server, unless the file was a bare snapshot or lacks the flags.
     pub record: Option<Record>,
 }
 
-/// Fails if a restore has left the data directory without a store, where a server would begin an empty cluster.
+/// Fails if a restore or a repair has left the data directory without a store, where a server would begin an empty cluster.
 pub fn refuse_interrupted_restore(data_dir: &Path) -> Result<()> {
     ensure!(
         !is_interrupted(data_dir),
         "a restore into {0} is running or was interrupted; run `kube-apiserver restore` again, or remove {0}/{STAGING} \
          to start an empty cluster",
+        data_dir.display()
+    );
+    ensure!(
+        !data_dir.join(REPAIR_STAGING).exists() || embedded::holds_store(&data_dir.join(STORE)),
+        "a repair into {} is running or was interrupted; empty that directory, and run `kube-apiserver repair` again",
         data_dir.display()
     );
     Ok(())
@@ -163,6 +168,9 @@ impl Job<'_> {
         create_store(&snapshot, &new.join(STORE), observe)?;
         fs::remove_file(&snapshot).map_err(cannot("remove", &snapshot))?;
         let record = relocate(&manifest, new, self.data_dir)?;
+        if !manifest.has_flags() {
+            return Ok(None);
+        }
         record.save(new).map_err(cannot("write to", new))?;
         Ok(Some(record))
     }

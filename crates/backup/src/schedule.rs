@@ -5,7 +5,7 @@
 //! so a server that has lost its data never deletes the backups of that data.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     fs::{self, DirBuilder},
     io::{self, Write as _},
     os::unix::fs::DirBuilderExt as _,
@@ -49,6 +49,8 @@ pub(super) struct Schedule {
     unreadable: Gauge,
     /// The number of unreadable objects in the backups that this process has verified, by their numbers.
     verified: Mutex<HashMap<u64, u64>>,
+    /// The fingerprints of the root keys in the backups that it has read, by their numbers.
+    root_keys: Mutex<HashMap<u64, BTreeSet<String>>>,
 }
 
 impl Schedule {
@@ -70,6 +72,7 @@ impl Schedule {
             duration: gauge("duration_seconds", "Time that the last scheduled backup took to write and verify.")?,
             unreadable: gauge("unreadable_objects", "Number of unreadable objects in the last scheduled backup.")?,
             verified: Mutex::default(),
+            root_keys: Mutex::default(),
         })
     }
 
@@ -143,7 +146,8 @@ impl Schedule {
             tracing::warn!(file = %name, warning, "scheduled backup needs attention");
         }
         let unreadable = verified.findings.unreadable;
-        self.prune(&older, name.number, unreadable);
+        let kept = self.last_with_key(&older, name.number, verified.findings.root_keys.clone());
+        self.prune(&older, name.number, unreadable, &kept);
         self.size.set(verified.size as f64);
         self.unreadable.set(unreadable as f64);
         self.last_success.set(name.time.as_second() as f64);
@@ -151,8 +155,37 @@ impl Schedule {
         Ok(())
     }
 
-    /// Deletes the backups that the one with this number has made superfluous. Blocks.
-    fn prune(&self, older: &[Name], number: u64, unreadable: u64) {
+    /// Returns the numbers of the old backups that may be the last with some root key, given the keys of a new one.
+    /// Blocks.
+    fn last_with_key(&self, older: &[Name], number: u64, mut saved: BTreeSet<String>) -> BTreeSet<u64> {
+        let mut known = self.root_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|number, _| older.iter().any(|old| old.number == *number));
+        known.insert(number, saved.clone());
+        let mut kept = BTreeSet::new();
+        for old in older.iter().rev().filter(|_| older.len() >= self.settings.retention) {
+            // The one that is relied on is read each time, because it may have been damaged since.
+            if known.get(&old.number).is_some_and(|keys| keys.is_subset(&saved)) {
+                continue;
+            }
+            let file = fs::File::open(self.settings.dir.join(old.to_string())).map_err(anyhow::Error::from);
+            match file.and_then(|file| archive::read(file, None, &mut self.server.observer())) {
+                Ok(contents) => {
+                    let keys = contents.root_keys();
+                    if !keys.is_subset(&saved) {
+                        tracing::info!(file = %old, "keeping the last backup that has an earlier key");
+                        kept.insert(old.number);
+                    }
+                    saved.extend(keys.iter().cloned());
+                    known.insert(old.number, keys);
+                }
+                Err(error) => kept.extend(error.is::<io::Error>().then_some(old.number)),
+            }
+        }
+        kept
+    }
+
+    /// Deletes the backups that the one with this number has made superfluous, except for the `kept`. Blocks.
+    fn prune(&self, older: &[Name], number: u64, unreadable: u64, kept: &BTreeSet<u64>) {
         let Backups { dir, retention, .. } = &self.settings;
         let mut known = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|number, _| older.iter().any(|old| old.number == *number));
@@ -174,7 +207,9 @@ impl Schedule {
             }
         };
         for old in retention::expired(older, *retention, unreadable, examine) {
-            if let Err(error) = fs::remove_file(dir.join(old.to_string())) {
+            if !kept.contains(&old.number)
+                && let Err(error) = fs::remove_file(dir.join(old.to_string()))
+            {
                 tracing::warn!(file = %old, %error, "cannot delete an old backup");
             }
         }
@@ -196,7 +231,9 @@ fn store_id(data_dir: &Path) -> Result<String> {
     let path = store.join(ID);
     match fs::read_to_string(&path) {
         Ok(id) if id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => return Ok(id),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(cannot("read", &path)(error)),
+        Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
+            return Err(cannot("read", &path)(error));
+        }
         _ => {}
     }
     let mut random = [0; 4];

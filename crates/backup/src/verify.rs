@@ -12,8 +12,9 @@ use storage::{Revision, embedded, encrypt::Keyring};
 
 use super::{
     Observer,
-    archive::{self, Manifest},
-    files,
+    archive::{self, Contents, Manifest},
+    damage, files,
+    keys::KeyPair,
     readable::{Findings, Reader},
 };
 
@@ -44,20 +45,34 @@ pub enum Keys {
     Fit,
     /// There is none, although the server may have had one, and objects are encrypted.
     Missing,
-    /// It is unusable for this reason.
+    /// It, or another key that the server needs, is unusable for this reason.
     Wrong(String),
 }
 
 impl Verified {
-    /// Returns whether every object can be read, as far as that can be known without a KMS plugin.
+    /// Returns whether no file is lost and every object can be read, as far as that can be known without a KMS plugin.
     pub fn is_whole(&self) -> bool {
-        self.findings.unreadable == 0 && self.keys == Keys::Fit
+        self.findings.unreadable == 0 && self.keys == Keys::Fit && self.lost_files().next().is_none()
+    }
+
+    /// Returns the files that the cluster needs, and had lost before the backup.
+    pub(super) fn lost_files(&self) -> impl Iterator<Item = &String> {
+        self.manifest.iter().flat_map(|manifest| &manifest.listing.lost)
     }
 
     /// Returns what an operator must know about the file.
     pub fn warnings(&self) -> Vec<String> {
         let Findings { unreadable, named, by_kms, .. } = &self.findings;
         let mut warnings: Vec<_> = self.left_out.iter().map(|what| format!("not included: {what}")).collect();
+        warnings
+            .extend(self.lost_files().map(|name| format!("lost: the cluster's {name} was gone before this backup")));
+        if self.manifest.as_ref().is_some_and(|manifest| !manifest.has_flags()) {
+            warnings.push(
+                "the server's flags are unknown. Start a restored server with the original ones, above all \
+                 --authorization-mode; any saved files are under flag-files/"
+                    .to_owned(),
+            );
+        }
         for path in self.manifest.iter().flat_map(|manifest| &manifest.listing.changed) {
             let what = "was changed or removed after the server read it; the backup has the content that was in use";
             warnings.push(format!("{} {what}", path.display()));
@@ -83,8 +98,10 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
     let is_backup = archive::is_backup(&file);
     let flags = flags.filter(|_| !is_backup).map(record::complete);
     let flags = flags.as_ref();
+    let (mut damaged_file, mut root_keys) = Default::default();
     let (manifest, part, encryption) = if is_backup {
         let contents = archive::read(file, None, observe)?;
+        (damaged_file, root_keys) = (damaged_key(&contents), contents.root_keys());
         (Some(contents.manifest), contents.snapshot, contents.encryption)
     } else {
         observe("verifying checksums", 0)?;
@@ -114,7 +131,7 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
         "it has no keys under {prefix}: it is a snapshot of etcd, or needs another --etcd-prefix"
     );
     damaged.iter().for_each(|key| reader.unreadable(key, "its value was damaged in the store"));
-    let findings = reader.findings;
+    let findings = Findings { damaged_file, root_keys, ..reader.findings };
     let used = record.and_then(|record| record.encryption_hash);
     let keys = match (fault, findings.undecryptable) {
         (Some(fault), _) => Keys::Wrong(format!("the file of --{ENCRYPTION} is invalid: {fault}")),
@@ -123,12 +140,22 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
         _ if encryption.is_none() => Keys::Missing,
         (None, count) => Keys::Wrong(format!("the file of --{ENCRYPTION} does not decrypt {count} objects")),
     };
+    let keys = findings.damaged_file.clone().map_or(keys, Keys::Wrong);
     let left_out = left_out(manifest.as_ref(), encryption.is_some(), &findings);
     Ok(Verified { manifest, size: metadata.len(), revision, objects, bytes, left_out, findings, keys })
 }
 
+/// Returns why a server cannot start with the keys and certificates in a backup.
+fn damaged_key(Contents { manifest, files, .. }: &Contents) -> Option<String> {
+    let is_key = |flag: &str| ["-key-file", "-cert-file", "-key"].iter().any(|end| flag.ends_with(end));
+    let mut given = manifest.listing.files.iter().filter(|file| is_key(&file.flag));
+    let blank = given.find(|file| files.get(&file.name).is_some_and(|content| damage::is_zeroed(content)));
+    let generated = KeyPair::needed(&manifest.record().parsed(), files).iter().find_map(KeyPair::damage);
+    generated.or(blank.map(|file| format!("{} of --{} is damaged", file.path.display(), file.flag)))
+}
+
 /// Returns `--etcd-prefix` with a slash at both ends.
-fn prefix(flags: &Parsed) -> String {
+pub(super) fn prefix(flags: &Parsed) -> String {
     format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'))
 }
 

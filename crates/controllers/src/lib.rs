@@ -56,6 +56,7 @@ use framework::Framework;
 use generic_server::tasks::Task;
 use kube_core::service_accounts::KeySource;
 pub use names::names;
+pub use objects::LOST_OWNER;
 pub use options::ControllerOptions;
 pub use selection::{Selection, UnknownController};
 use tokio::sync::watch;

@@ -88,6 +88,17 @@ pub fn all<'a>(lister: &'a Lister, snapshot: &'a Snapshot, namespace: &str) -> R
     lister.objects(snapshot, namespace).collect()
 }
 
+/// The label of an object whose owner was lost to damage, and the annotation with its references to such owners.
+pub const LOST_OWNER: &str = "kube-apiserver/lost-owner";
+
+/// Deletes an object whose service or account is gone, unless `repair` has marked it to be kept.
+pub(crate) async fn delete_leftover(client: &Client, path: &str, object: &Value) -> Result<Outcome, Status> {
+    if object.at(&["metadata", "labels", LOST_OWNER]).is_some() {
+        return Ok(Outcome::Done);
+    }
+    delete(client, path, Deletion::unchanged(object)).await
+}
+
 /// Deletes an object. Requests a retry if the preconditions no longer hold.
 pub async fn delete(client: &Client, path: &str, deletion: Deletion<'_>) -> Result<Outcome, Status> {
     written(client.delete(path, deletion).await)

@@ -14,7 +14,6 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use storage::cache::Object;
 
 use crate::{
-    client::Deletion,
     context::ControllerContext,
     follow::follow,
     objects,
@@ -111,7 +110,7 @@ async fn sync(shared: &ControllerContext, token: &Token) -> Result<Outcome, Stat
     let secret = secrets.decode(&found.json())?;
     let (client, path) = (shared.client(), token.secret.path(SECRETS.in_version("v1")));
     let Some(account) = account(shared, token).await? else {
-        return objects::delete(&client, &path, Deletion::unchanged(&secret)).await;
+        return objects::delete_leftover(&client, &path, &secret).await;
     };
     let Some(filled) = filled(shared, &secret, Meta::of(&account)).await? else {
         // Only the deletion of a cached account is noticed.

@@ -20,6 +20,7 @@ use x509_parser::{asn1_rs::Tag, certificate::X509Certificate, extensions::Parsed
 
 use super::{
     pass::{DAY, Pass, Phase},
+    root_keys::is_altered,
     store::{Folder, PkiError},
 };
 
@@ -28,8 +29,11 @@ const LIFETIME: i64 = 3650 * DAY;
 /// client certificate.
 const RENEW_BEFORE: i64 = 395 * DAY;
 
+const PUT_BACK: &str = "put the file back, or run `kube-apiserver repair` with --from-backup";
+
 /// File name of the service account signing key.
 pub(super) const SERVICE_ACCOUNT_KEY: &str = "sa.key";
+const SERVICE_ACCOUNT_PUBLIC_KEY: &str = "sa.pub";
 
 /// A CA in the data directory.
 pub(super) struct Authority {
@@ -58,8 +62,12 @@ impl Authority {
                 (pem, Some(key))
             }
         };
-        let (chain, _) = Pem::parse(pem.as_bytes()).chain().map_err(|error| wrong(error.into()))?;
-        let key = key.map(|key| pair(&pem, &key).map(|(_, key)| key)).transpose().map_err(wrong)?;
+        let (chain, _) = Pem::parse(pem.as_bytes()).chain().map_err(|error| wrong(anyhow!("{error}; {PUT_BACK}")))?;
+        if is_altered(&chain[0]) {
+            return Err(wrong(anyhow!("it is damaged: its signature does not match; {PUT_BACK}")));
+        }
+        let key = key.map(|key| pair(&pem, &key).map(|(_, key)| key)).transpose();
+        let key = key.map_err(|error| wrong(anyhow!("{error:#} ({}); {PUT_BACK}", files.key.display())))?;
         let path = files.certificate.display();
         let renewal = renewed(&chain, key.as_ref(), pass.now)
             .and_then(|pem| Ok(pem.map(|pem| folder.write(&names.0, &pem)).transpose()?));
@@ -230,10 +238,21 @@ pub(super) fn store_service_account_key(folder: &Folder, pair: &KeyPair) -> Resu
     let _lock = folder.lock()?;
     // Another replica may have been faster.
     if folder.read(SERVICE_ACCOUNT_KEY)?.is_none() {
-        folder.write("sa.pub", &pair.public_key_pem())?;
-        folder.write(SERVICE_ACCOUNT_KEY, &pair.serialize_pem())?;
+        // In this order, a public key on its own proves that the private one was lost.
+        let (private, public) = (pair.serialize_pem(), pair.public_key_pem());
+        folder.write_all(&[(SERVICE_ACCOUNT_KEY, &private), (SERVICE_ACCOUNT_PUBLIC_KEY, &public)])?;
     }
     Ok(())
+}
+
+/// Derives a missing `sa.pub` from its key, if that is possible. Only other programs need the file.
+pub(super) fn ensure_service_account_public_key(folder: &Folder) {
+    if !folder.path(SERVICE_ACCOUNT_PUBLIC_KEY).exists()
+        && let Ok(Some(key)) = folder.read(SERVICE_ACCOUNT_KEY)
+        && let Ok(pair) = KeyPair::from_pem(&key)
+    {
+        let _ = folder.write(SERVICE_ACCOUNT_PUBLIC_KEY, &pair.public_key_pem());
+    }
 }
 
 /// Returns the common name of a file's first certificate (empty if it has none); `None` if there is no certificate.

@@ -94,10 +94,18 @@ impl Leaf {
     ) -> Result<CertificateFiles, PkiError> {
         let names = (format!("{file}.crt"), format!("{file}.key"));
         let files = CertificateFiles { certificate: folder.path(&names.0), key: folder.path(&names.1) };
-        let stored =
-            folder.read(&names.0)?.zip(folder.read(&names.1)?).and_then(|(pem, key)| self.parse(&pem, &key, ca));
+        let read = |name: &str| match folder.read(name) {
+            // A file that the disk cannot read is replaced like any damaged one.
+            Err(error) if !error.is_read_only => Ok(Some(String::new())),
+            read => read,
+        };
+        let found = read(&names.0)?.zip(read(&names.1)?);
+        let stored = found.as_ref().and_then(|(pem, key)| self.parse(pem, key, ca));
         if stored.is_none() && pass.phase == Phase::Running {
             return Ok(files);
+        }
+        if stored.is_none() && found.is_some_and(|(pem, key)| pair(&pem, &key).is_err()) {
+            tracing::warn!("{} or {} is damaged; a start issues both anew", files.certificate.display(), names.1);
         }
         let stored = stored.filter(|stored| stored.is_from_ca);
         let sans = self.sans_after(stored.as_ref(), pass);
@@ -114,8 +122,7 @@ impl Leaf {
             }
             let key = KeyPair::generate().map_err(failed)?;
             let certificate = self.sign(&sans, &key, issuer, pass).map_err(failed)?;
-            folder.write(&names.1, &key.serialize_pem())?;
-            folder.write(&names.0, &certificate)
+            folder.write_all(&[(&names.1, &key.serialize_pem()), (&names.0, &certificate)])
         };
         let is_usable =
             stored.as_ref().is_some_and(|stored| (stored.not_before..=stored.not_after).contains(&pass.now));
@@ -126,7 +133,7 @@ impl Leaf {
             Ok(()) if stored.is_some() => {
                 tracing::info!(path = %files.certificate.display(), "reissued the certificate")
             }
-            Err(error) if is_usable && (error.is_read_only || ca.issuer().is_none()) => {
+            Err(error) if is_usable => {
                 tracing::warn!(%error, "cannot reissue {}, the old certificate stays in use", names.0);
             }
             issued => issued?,

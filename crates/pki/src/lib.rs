@@ -8,6 +8,7 @@ mod leaf;
 mod lock;
 mod pass;
 mod renewal;
+mod root_keys;
 mod store;
 mod trust;
 mod user;
@@ -26,8 +27,9 @@ use leaf::{Leaf, San};
 pub use lock::DataDirLock;
 use pass::{Pass, Phase};
 pub use renewal::Renewal;
+pub use root_keys::{ROOT_KEYS, RootKey};
 use store::Folder;
-pub use store::{PkiError, skip_syncs};
+pub use store::{PkiError, skip_syncs, write_if_changed};
 use trust::Trust;
 pub use user::User;
 
@@ -164,6 +166,9 @@ impl Pki {
         if needs_ca {
             self.generate_with_ca(config, &folder, pass)?;
         }
+        if pass.phase == Phase::Start {
+            authority::ensure_service_account_public_key(&folder);
+        }
         if needs_front_proxy {
             self.generate_front_proxy(&folder, pass)?;
         }
@@ -197,7 +202,7 @@ impl Pki {
         let leaf = Leaf::server(LOOPBACK_NAME, [San::parse(LOOPBACK_NAME)].into());
         self.loopback = match leaf.ensure(folder, "loopback", ca, pass) {
             // Kubeconfigs can do without it.
-            Err(error) if error.is_read_only || ca.issuer().is_none() => None,
+            Err(error) if error.is_read_only || error.is_full || ca.issuer().is_none() => None,
             files => Some(files?).filter(|files| !is_unset(&files.certificate)),
         };
         let names = vec![LOOPBACK_NAME.to_owned()];
@@ -250,8 +255,8 @@ impl Pki {
     fn store_kubeconfig(&self, text: &str) -> Result<PathBuf, PkiError> {
         let _lock = Folder::existing(&self.kubeconfig.with_file_name("pki")).lock()?;
         match store::write_if_changed(&self.kubeconfig, text.as_bytes()) {
-            Err(error) if error.is_read_only && self.kubeconfig.exists() => {
-                tracing::warn!(%error, "cannot update admin.kubeconfig; make the data directory writable");
+            Err(error) if error.is_full || error.is_read_only && self.kubeconfig.exists() => {
+                tracing::warn!(%error, "cannot update admin.kubeconfig; make the data directory writable, or free some space");
             }
             written => written?,
         }

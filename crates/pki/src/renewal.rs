@@ -41,7 +41,8 @@ impl Renewal {
         };
         let Some(text) = text.filter(|text| self.kubeconfig.as_ref() != Some(text)) else { return Ok(None) };
         let path = self.pki.store_kubeconfig(&text)?;
-        self.kubeconfig = Some(text);
+        // On a full disk the old file stays, and the next check tries again.
+        self.kubeconfig = Some(text).filter(|text| std::fs::read(&path).is_ok_and(|file| file == text.as_bytes()));
         Ok(Some(path))
     }
 
@@ -71,7 +72,7 @@ impl Renewal {
 
     pub(super) fn check(&mut self, pass: Pass) -> Result<(), PkiError> {
         let renewed = Pki::given(&self.config).generate_missing(&self.config, pass);
-        if let Some(path) = self.write_kubeconfig()? {
+        if let Some(path) = self.write_kubeconfig()?.filter(|_| self.kubeconfig.is_some()) {
             tracing::info!(path = %path.display(), "updated the admin kubeconfig");
         }
         renewed

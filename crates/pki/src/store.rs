@@ -18,16 +18,19 @@ pub struct PkiError {
     message: String,
     /// Whether the file system or the permissions forbid writing.
     pub(super) is_read_only: bool,
+    /// Whether the disk or the user's quota is full.
+    pub(super) is_full: bool,
 }
 
 impl PkiError {
     pub(super) fn new(path: &Path, message: impl ToString) -> Self {
-        Self { path: path.to_path_buf(), message: message.to_string(), is_read_only: false }
+        Self { path: path.to_path_buf(), message: message.to_string(), is_read_only: false, is_full: false }
     }
 
     pub(super) fn io(path: &Path, error: &io::Error) -> Self {
         let is_read_only = matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied);
-        Self { is_read_only, ..Self::new(path, generic_server::config_files::plain_io_error(error)) }
+        let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        Self { is_read_only, is_full, ..Self::new(path, generic_server::config_files::plain_io_error(error)) }
     }
 }
 
@@ -80,15 +83,21 @@ impl Folder {
     /// Reads a file; `None` if it does not exist.
     pub(super) fn read(&self, name: &str) -> Result<Option<String>, PkiError> {
         let path = self.path(name);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Some(text)),
+        match fs::read(&path) {
+            Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(PkiError::io(&path, &error)),
         }
     }
 
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), PkiError> {
-        if self.is_dry_run { Ok(()) } else { write(&self.path(name), text.as_bytes()) }
+        self.write_all(&[(name, text)])
+    }
+
+    /// Writes files that belong together. On a full disk, none of them changes.
+    pub(super) fn write_all(&self, files: &[(&str, &str)]) -> Result<(), PkiError> {
+        let files: Vec<_> = files.iter().map(|(name, text)| (self.path(name), text.as_bytes())).collect();
+        if self.is_dry_run { Ok(()) } else { write(&files) }
     }
 }
 
@@ -129,28 +138,35 @@ fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Writes the file with mode 0600, atomically and durably, because a key's signatures outlive the process that
-/// generated it.
-fn write(path: &Path, content: &[u8]) -> Result<(), PkiError> {
-    let temporary = path.with_extension("new");
-    let attempt = || {
+/// Writes files with mode 0600, each atomically and durably, because a key's signatures outlive the process that
+/// generated it. None gets its name before all are on the disk.
+fn write(files: &[(PathBuf, &[u8])]) -> Result<(), PkiError> {
+    let temporary = |path: &Path| path.with_added_extension("new");
+    let stage = |path: &Path, content: &[u8]| {
         // A file left by a crash must not keep its mode.
-        match fs::remove_file(&temporary) {
+        match fs::remove_file(temporary(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary(path))?;
         file.write_all(content)?;
-        sync(&file)?;
-        fs::rename(&temporary, path)?;
-        sync_dir(parent(path))
+        sync(&file)
     };
-    attempt().map_err(|error| PkiError::io(path, &error))
+    for (path, content) in files {
+        if let Err(error) = stage(path, content) {
+            files.iter().for_each(|(path, _)| drop(fs::remove_file(temporary(path))));
+            return Err(PkiError::io(path, &error));
+        }
+    }
+    files.iter().try_for_each(|(path, _)| {
+        let renamed = fs::rename(temporary(path), path).and_then(|()| sync_dir(parent(path)));
+        renamed.map_err(|error| PkiError::io(path, &error))
+    })
 }
 
-/// Writes the file unless it already has this content.
-pub(super) fn write_if_changed(path: &Path, content: &[u8]) -> Result<(), PkiError> {
-    if fs::read(path).is_ok_and(|old| old == content) { Ok(()) } else { write(path, content) }
+/// Replaces a file atomically and durably with one of mode 0600, unless it already has this content.
+pub fn write_if_changed(path: &Path, content: &[u8]) -> Result<(), PkiError> {
+    if fs::read(path).is_ok_and(|old| old == content) { Ok(()) } else { write(&[(path.to_owned(), content)]) }
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, PkiError> {

@@ -400,3 +400,32 @@ fn inspection_writes_nothing() {
     fs::write(&made.client_ca, "rubbish").expect("writes");
     assert_eq!(Pki::inspect(&config).1.len(), 1);
 }
+
+#[test]
+fn flipped_ca_is_detected() {
+    let dir = tempfile::tempdir().expect("a directory");
+    Pki::ensure(&config(dir.path(), &[])).expect("is made");
+    let ca = &ROOT_KEYS[0];
+    let [key, pem] = [ca.private, ca.public].map(|name| fs::read(dir.path().join(name)).expect("a file"));
+    let fingerprint = ca.private_fingerprint(&key, None);
+    assert!(fingerprint.is_some() && fingerprint == ca.public_fingerprint(&pem));
+    let der = Pem::parse(&pem).chain().expect("PEM").0[0].to_vec();
+    for at in 0..der.len() {
+        let mut flipped = der.clone();
+        flipped[at] ^= 8;
+        assert_ne!(ca.public_fingerprint(x509::pem::encode_certificate(&flipped).as_bytes()), fingerprint, "{at}");
+    }
+}
+
+#[test]
+fn failed_renewal_keeps_the_pair() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = config(dir.path(), &[]);
+    start_at(&config, now());
+    let before = files(dir.path());
+    // The key can be written, and its certificate cannot.
+    fs::create_dir(dir.path().join("pki/apiserver.crt.new")).expect("is made");
+    assert!(start_at(&config, now() + 350 * DAY).serving.not_after() < now() + 366 * DAY);
+    let serving = |(path, _): &(PathBuf, Vec<u8>)| path.to_string_lossy().contains("/apiserver.");
+    assert!(files(dir.path()).into_iter().filter(serving).eq(before.into_iter().filter(serving)));
+}

@@ -252,6 +252,7 @@ fn schedule_keeps_good_backups() {
 
     // A server that has lost its data rotates only its own backups.
     fs::remove_dir_all(server.data().join("store")).unwrap();
+    fs::remove_file(server.data().join("flags.json")).unwrap();
     server.set_arguments(&[&flag, "--backup-retention=1", "--backup-interval=1s", &encryption_flag(server.dir())]);
     server.run();
     server.in_the_end("two more backups", || server.log().matches("scheduled backup written").count() >= 2);

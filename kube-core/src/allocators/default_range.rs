@@ -39,6 +39,9 @@ fn cidrs_of(range: &Value) -> Vec<&str> {
 }
 
 async fn keep(ranges: &Arc<Registry>, wanted: &[String]) -> TaskResult {
+    if ranges.synced().await?.get(&ranges.key("", NAME)).is_some_and(|entry| entry.object().is_none()) {
+        return Ok(()); // it is unreadable, and is created again once it has been deleted
+    }
     let range = match ranges.get_value("", NAME).await {
         Ok(range) => range,
         Err(status) if status.is_not_found() => {

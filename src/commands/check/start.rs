@@ -17,21 +17,28 @@ pub(super) struct Opened {
 
 /// Checks everything but the store. Returns `None` if the errors leave no way to read it.
 pub(super) async fn check(config: &Config, report: &mut Report) -> Option<Opened> {
-    let environment = Environment { dry_run: Some(Mutex::default()), ..Environment::default() };
-    let ended = instance::dry_run(config, &environment).await;
-    let errors = environment.dry_run.unwrap_or_default().into_inner().unwrap_or_else(PoisonError::into_inner);
-    for error in errors.iter().chain(ended.as_ref().err()).map(|error| format!("{error:#}")) {
+    let (errors, opened) = dry_run(config).await;
+    for error in errors {
         if !is_known(config, report, &error) {
             report.error(error);
         }
     }
-    let (egress, encryption) = ended.ok()?;
+    let Opened { egress, encryption } = opened?;
     for (name, health) in encryption.iter().flat_map(|encryption| encryption.kms_health()) {
         if let Err(error) = health {
             report.error(format!("KMS provider {name} is unavailable; check the plugin: {error}"));
         }
     }
     (encryption.is_some() == config.storage.encryption.is_some()).then_some(Opened { egress, encryption })
+}
+
+/// Returns the errors of a start, and what it has opened if it got to its end.
+pub(super) async fn dry_run(config: &Config) -> (Vec<String>, Option<Opened>) {
+    let environment = Environment { dry_run: Some(Mutex::default()), ..Environment::default() };
+    let ended = instance::dry_run(config, &environment).await;
+    let errors = environment.dry_run.unwrap_or_default().into_inner().unwrap_or_else(PoisonError::into_inner);
+    let errors = errors.iter().chain(ended.as_ref().err()).map(|error| format!("{error:#}")).collect();
+    (errors, ended.ok().map(|(egress, encryption)| Opened { egress, encryption }))
 }
 
 /// Returns whether an earlier error is about the same flag or, if this one names none, about the same file.

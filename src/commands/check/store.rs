@@ -90,7 +90,11 @@ async fn embedded(config: &Config, opened: &Opened) -> Result<Report> {
     let dir = config.data_dir.join("store");
     let mut report = Report::default();
     if std::fs::read_dir(&dir).map_or_else(|error| error.kind() == NotFound, |mut files| files.next().is_none()) {
-        report.coverage = format!("There is no store in {} yet; the server would create it.", dir.display());
+        let is_new = backup::refuse_interrupted_restore(&config.data_dir).and(backup::refuse_missing_store(config));
+        report.coverage = match is_new {
+            Ok(()) => format!("There is no store in {} yet; the server would create it.", dir.display()),
+            Err(_) => NOT_READ.to_owned(),
+        };
         return Ok(report);
     }
     let mut known = Vec::new();

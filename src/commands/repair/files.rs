@@ -11,9 +11,8 @@ use anyhow::{Context as _, Result};
 use assembly::chain::stores::EMBEDDED;
 use configuration::owner::Owner;
 
-const PKI: &str = "pki";
 /// The directories that a server needs. Others hold forks, backups or replaced installations.
-const DIRECTORIES: [&str; 2] = [PKI, "flag-files"];
+const DIRECTORIES: [&str; 2] = ["pki", "flag-files"];
 /// The size of the largest file that is taken for a part of the configuration, in bytes.
 const MAX_FILE: u64 = 4 << 20;
 
@@ -23,43 +22,48 @@ pub(super) fn copy_installation(old: &Path, new: &Path) -> Result<Vec<PathBuf>> 
     for entry in fs::read_dir(old).with_context(|| format!("cannot read {}", old.display()))? {
         let name = entry?.file_name();
         let path = old.join(&name);
-        let found = path.symlink_metadata().with_context(|| format!("cannot read {}", path.display()))?;
-        if name == EMBEDDED || name == "lost+found" || found.file_type().is_socket() {
+        if name == EMBEDDED || name == "lost+found" {
             continue;
         }
-        let is_needed =
-            if found.is_dir() { DIRECTORIES.iter().any(|dir| name == *dir) } else { found.len() <= MAX_FILE };
-        match is_needed {
-            true => copy(&path, &new.join(&name), old)?,
+        match !path.is_dir() || path.is_symlink() || DIRECTORIES.iter().any(|dir| name == *dir) {
+            true => copy(&path, &new.join(&name), old, &mut left_out)?,
             false => left_out.push(path),
         }
     }
     Ok(left_out)
 }
 
-/// Copies the certificates and keys of a restored backup, if the damaged directory has lost them.
-pub(super) fn copy_missing_keys(restored: &Path, new: &Path) -> Result<()> {
-    let is_missing = new.join(PKI).symlink_metadata().is_err() && restored.join(PKI).exists();
-    if is_missing { copy(&restored.join(PKI), &new.join(PKI), restored) } else { Ok(()) }
-}
-
-/// Copies a tree that lies in `root`. Links are not followed, because root may be copying for another user.
-fn copy(from: &Path, to: &Path, root: &Path) -> Result<()> {
+/// Copies a tree that lies in `root`, except for what is large or cannot be read. Links are not followed, because root
+/// may be copying for another user.
+fn copy(from: &Path, to: &Path, root: &Path, left_out: &mut Vec<PathBuf>) -> Result<()> {
     let failed = || format!("cannot copy {}", from.display());
-    let found = from.symlink_metadata().with_context(failed)?;
-    if found.is_dir() {
-        DirBuilder::new().mode(0o700).create(to).with_context(failed)?;
-        for entry in fs::read_dir(from).with_context(failed)? {
-            let name = entry.with_context(failed)?.file_name();
-            copy(&from.join(&name), &to.join(&name), root)?;
+    match from.symlink_metadata() {
+        Ok(found)
+            if found.is_dir()
+                && let Ok(entries) = fs::read_dir(from) =>
+        {
+            DirBuilder::new().mode(0o700).create(to).with_context(failed)?;
+            for entry in entries.flatten() {
+                copy(&entry.path(), &to.join(entry.file_name()), root, left_out)?;
+            }
         }
-    } else if found.is_symlink() {
-        // A relative link that leaves the directory would not survive the move.
-        let outside = from.canonicalize().ok().filter(|target| !target.starts_with(root));
-        let target = fs::read_link(from).with_context(failed)?;
-        symlink(outside.filter(|_| target.is_relative()).unwrap_or(target), to).with_context(failed)?;
-    } else if found.is_file() {
-        fs::copy(from, to).with_context(failed)?;
+        Ok(found)
+            if found.is_symlink()
+                && let Ok(target) = fs::read_link(from) =>
+        {
+            // A relative link that leaves the directory would not survive the move.
+            let outside = from.canonicalize().ok().filter(|target| !target.starts_with(root));
+            symlink(outside.filter(|_| target.is_relative()).unwrap_or(target), to).with_context(failed)?;
+        }
+        Ok(found)
+            if found.is_file()
+                && found.len() <= MAX_FILE
+                && let Ok(content) = fs::read(from) =>
+        {
+            fs::write(to, content).and_then(|()| fs::set_permissions(to, found.permissions())).with_context(failed)?;
+        }
+        Ok(found) if found.file_type().is_socket() => {}
+        _ => left_out.push(from.to_owned()),
     }
     Ok(())
 }

@@ -8,8 +8,8 @@ use storage::embedded::{LostWrites, Outcome, Repaired};
 /// The number of ranges of lost writes that are listed. The last one stands for all the rest.
 const MAX_RANGES: usize = 50;
 
-/// Returns one line for each loss, and a conclusion.
-pub(super) fn lines(Repaired { damaged, lost, unknown_after, .. }: &Repaired) -> Vec<String> {
+/// Returns one line for each loss, the `further` findings, and a conclusion.
+pub(super) fn lines(Repaired { damaged, lost, unknown_after, .. }: &Repaired, further: Vec<String>) -> Vec<String> {
     let of_key = |(key, outcome): &(_, Outcome)| match outcome {
         Outcome::Older(revision) => {
             format!("older: {key}: its newest value is lost; it is back at revision {revision}")
@@ -28,6 +28,7 @@ pub(super) fn lines(Repaired { damaged, lost, unknown_after, .. }: &Repaired) ->
                 .to_owned(),
         );
     }
+    lines.extend(further);
     match unknown_after {
         Some(last) => lines.push(format!(
             "The files do not show whether revision {last} was the last write. Any later ones are lost."

@@ -69,6 +69,8 @@ struct Stored {
     files: BTreeMap<String, Vec<PathBuf>>,
     #[serde(flatten)]
     record: Option<Record>,
+    /// The hash of the arguments and directories. Earlier releases wrote none.
+    checksum: Option<String>,
 }
 
 /// Returns a command's flags over those that its data directory records. A flag on the command line replaces all
@@ -162,20 +164,44 @@ impl Record {
         Record { arguments, working_dir: text(Path::new(".")), data_dir: text(data_dir), encryption_hash: None }
     }
 
-    /// Reads the record of a data directory. The first releases wrote none.
+    /// Reads the record of a data directory, or else its store's copy. The first releases wrote none.
     pub fn load(data_dir: &Path) -> io::Result<Option<Self>> {
+        let own = Self::read(data_dir);
+        let needs_copy = !matches!(own, Ok(Some(_))) && is_embedded(data_dir);
+        needs_copy
+            .then(|| Self::read(&data_dir.join("store")))
+            .filter(|copy| matches!(copy, Ok(Some(_))))
+            .unwrap_or(own)
+    }
+
+    /// Like [`Record::load`], without regard to the copy.
+    pub fn read(data_dir: &Path) -> io::Result<Option<Self>> {
         use io::ErrorKind::{NotADirectory, NotFound};
         let content = match fs::read(data_dir.join(RECORD)) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
             read => read?,
         };
-        let Stored { flags, files, record } = serde_json::from_slice(&content)?;
+        let Stored { flags, files, record, checksum } = serde_json::from_slice(&content)?;
+        if checksum.is_some() && checksum != record.as_ref().map(Self::checksum) {
+            return Err(io::Error::other("its checksum does not match"));
+        }
         Ok(Some(record.unwrap_or_else(|| Self::of_shown(&flags, &files))))
     }
 
-    /// Writes the record, unless it is unchanged. It is not synced, because that would delay every start.
+    fn checksum(&self) -> String {
+        reload::hash(format!("{}\0{}\0{}", self.arguments.join("\0"), self.working_dir, self.data_dir).as_bytes())
+    }
+
+    /// Writes the record and the store's copy, unless they are unchanged. They are not synced, because that would
+    /// delay every start.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let mut stored = Stored { flags: self.shown(), files: BTreeMap::new(), record: Some(self.clone()) };
+        let copied = if is_embedded(data_dir) { self.write(&data_dir.join("store")) } else { Ok(()) };
+        self.write(data_dir).and(copied)
+    }
+
+    fn write(&self, data_dir: &Path) -> io::Result<()> {
+        let (record, checksum) = (Some(self.clone()), Some(self.checksum()));
+        let mut stored = Stored { flags: self.shown(), files: BTreeMap::new(), record, checksum };
         self.files().into_iter().for_each(|(flag, path)| stored.files.entry(flag.to_owned()).or_default().push(path));
         let (path, content) = (data_dir.join(RECORD), serde_json::to_vec_pretty(&stored)?);
         if fs::read(&path).is_ok_and(|old| old == content) {

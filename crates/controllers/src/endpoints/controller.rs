@@ -21,7 +21,7 @@ use super::{
     trigger_time::{self, TriggerTimes},
 };
 use crate::{
-    client::{Deletion, segment},
+    client::segment,
     context::ControllerContext,
     events::{About, Events},
     follow::follow,
@@ -142,7 +142,7 @@ impl Controller {
             return Ok(Outcome::Retry);
         }
         let path = key.path(ENDPOINTS.in_version("v1"));
-        objects::delete(&self.shared.client(), &path, Deletion::unchanged(&endpoints)).await
+        objects::delete_leftover(&self.shared.client(), &path, &endpoints).await
     }
 
     async fn write(&self, key: &Key, new: Value, is_new: bool) -> Result<Outcome, Status> {

@@ -2,11 +2,12 @@
 
 use std::{
     any::Any,
+    cell::Cell,
     fmt, io,
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak},
 };
 
 use redb::{Database, StorageBackend};
@@ -172,9 +173,43 @@ pub(crate) fn close(database: Option<Database>) {
 
 /// Runs an action on stored data, treating an engine panic as corruption of `what`.
 pub(crate) fn sound<T>(what: &str, act: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    let _quiet = QuietPanics::begin();
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
         Err(Error::Corrupt(format!("{what}: {}", panic_text(&*panic).unwrap_or("the engine could not read it"))))
     })
+}
+
+thread_local! {
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Keeps this thread's panics from the panic hook while it exists, because they are reported as errors.
+struct QuietPanics {
+    was_quiet: bool,
+}
+
+impl QuietPanics {
+    fn begin() -> Self {
+        static WRAP_HOOK: Once = Once::new();
+        // The hook cannot be changed during a panic.
+        if !std::thread::panicking() {
+            WRAP_HOOK.call_once(|| {
+                let hook = std::panic::take_hook();
+                std::panic::set_hook(Box::new(move |panic| {
+                    if !IS_QUIET.get() {
+                        hook(panic);
+                    }
+                }));
+            });
+        }
+        QuietPanics { was_quiet: IS_QUIET.replace(true) }
+    }
+}
+
+impl Drop for QuietPanics {
+    fn drop(&mut self) {
+        IS_QUIET.set(self.was_quiet);
+    }
 }
 
 /// Returns a panic's message.

@@ -39,6 +39,8 @@ pub struct Repaired {
     pub lost: Vec<LostWrites>,
     /// The newest revision of which there is a trace, if the files cannot show that it was the last.
     pub unknown_after: Option<Revision>,
+    /// Whether writes that both have prove the backup to be of this store.
+    pub shares_writes: bool,
 }
 
 /// What became of a key.
@@ -82,6 +84,7 @@ pub fn repair(damaged: &Path, new: &Path, backup: Option<&Path>) -> Result<Repai
     let mut own = Remains::find(damaged)?;
     let saved = backup.map(Remains::find).transpose()?;
     let backup = saved.as_ref().map(|saved| Backup::of(saved, &mut own)).transpose()?;
+    let shares_writes = saved.as_ref().map_or(Ok(false), |saved| shares_writes(&own, saved))?;
     let mut keys: BTreeMap<&Arc<str>, Vec<Revision>> = BTreeMap::new();
     own.records.iter().for_each(|(revision, version)| keys.entry(&version.key).or_default().push(*revision));
     for key in backup.iter().flat_map(|backup| backup.current.keys()) {
@@ -107,7 +110,24 @@ pub fn repair(damaged: &Path, new: &Path, backup: Option<&Path>) -> Result<Repai
         revisions: range.start..=range.end - 1,
     });
     let unknown_after = (!own.is_end_known).then_some(own.last);
-    Ok(Repaired { keys: kept.len(), revision, damaged: hit, lost: lost.collect(), unknown_after })
+    Ok(Repaired { keys: kept.len(), revision, damaged: hit, lost: lost.collect(), unknown_after, shares_writes })
+}
+
+/// Returns whether two stores have a revision's value in common, and fails if they disagree on one. Keys prove little,
+/// since all clusters begin with the same ones.
+fn shares_writes(own: &Remains, saved: &Remains) -> Result<bool, Error> {
+    let mut is_shared = false;
+    for revision in saved.records.keys().filter(|revision| own.has_value(**revision) && saved.has_value(**revision)) {
+        let value = saved.value(*revision)?;
+        if own.value(*revision)? == value {
+            is_shared = true;
+        } else if !super::is_damaged(&value) {
+            return Err(Error::Unavailable(format!(
+                "the backup is of another store: its revision {revision} wrote a different value"
+            )));
+        }
+    }
+    Ok(is_shared)
 }
 
 /// An earlier state of the damaged store.

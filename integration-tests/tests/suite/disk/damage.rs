@@ -1,5 +1,7 @@
 //! A server on a damaged store, and the `check` and `repair` subcommands.
 
+mod installation;
+
 use std::{
     collections::BTreeMap,
     fs,

@@ -65,7 +65,8 @@ async fn ensure_all(sources: &[Arc<Registry>; 4]) -> TaskResult {
 /// Creates a missing binding of public viewers with the subjects, labels and annotations of `system:discovery`, which
 /// used to grant the same. A cluster that has shut anonymous users out of that binding does not let them in again.
 async fn split_from_discovery(bindings: &Registry, wanted: &Value) -> Result<(), Status> {
-    if bindings.find("", PUBLIC_VIEWERS).await?.is_some() {
+    // An unreadable binding is there too.
+    if bindings.synced().await?.get(&bindings.key("", PUBLIC_VIEWERS)).is_some() {
         return Ok(());
     }
     let Some(discovery) = bindings.value_in_store("", "system:discovery").await? else { return Ok(()) };
@@ -135,13 +136,15 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
     let text = |key: &str| Str::from(wanted.str_at(&["metadata", key]).unwrap_or_default());
     let (namespace, name) = (text("namespace"), text("name"));
     let key = registry.key(&namespace, &name);
-    let found = registry.synced().await?.get(&key).and_then(|entry| entry.object().cloned());
+    let found = registry.synced().await?.get(&key).map(|entry| entry.object().cloned());
     let Some(found) = found else {
         return match registry.create_as_server(wanted).await {
             Err(status) if !status.is_already_exists() => Err(status),
             _ => Ok(()), // created, or another server won the race
         };
     };
+    // An unreadable one may hold an administrator's changes, so it is not replaced.
+    let Some(found) = found else { return Ok(()) };
     let old = registry.decode(&found.json())?;
     if old.get("roleRef") != wanted.get("roleRef") && !has_opted_out(&old) {
         // A binding's role reference is immutable, so recreate the binding.

@@ -1,0 +1,99 @@
+//! What a store knows of the files that belong to it.
+//!
+//! The inventory lies beside the database and not in it, because a snapshot or a fork may start a cluster with other
+//! keys. Nothing depends on it: where it is missing or damaged, the keys' public halves say what they can.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use storage::Store;
+
+use super::{
+    STORE,
+    files::Files,
+    keys::{KeyFile, KeyPair},
+    objects,
+};
+
+/// The keys and files that a store was last served with.
+#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(super) struct Inventory {
+    /// See [`cluster_id`].
+    pub(super) cluster: Option<String>,
+    /// The fingerprints of the root keys, by their paths in the data directory.
+    pub(super) keys: BTreeMap<String, String>,
+    /// The keys that a start did not find. What has taken their place does not count.
+    pub(super) lost: BTreeSet<String>,
+    /// The hashes of each flag's files.
+    pub(super) files: BTreeMap<String, BTreeSet<String>>,
+    /// Whether this was read from a file.
+    #[serde(skip)]
+    pub(super) is_recorded: bool,
+}
+
+impl Inventory {
+    /// Returns the path of the file, which is a line with the hash of the rest, and JSON.
+    pub(super) fn path(data_dir: &Path) -> PathBuf {
+        data_dir.join(STORE).join("inventory")
+    }
+
+    /// Reads the inventory. It is empty if the file is missing or damaged.
+    pub(super) fn load(data_dir: &Path) -> Self {
+        let text = fs::read_to_string(Self::path(data_dir)).unwrap_or_default();
+        let intact = text.split_once('\n').filter(|(hash, json)| *hash == reload::hash(json.as_bytes()));
+        let read = intact.and_then(|(_, json)| serde_json::from_str::<Self>(json).ok());
+        read.map(|read| Inventory { is_recorded: true, ..read }).unwrap_or_default()
+    }
+
+    /// Writes the inventory durably, unless it is unchanged.
+    pub(super) fn save(&self, data_dir: &Path) -> Result<()> {
+        let json = serde_json::to_string_pretty(self)? + "\n";
+        let text = format!("{}\n{json}", reload::hash(json.as_bytes()));
+        Ok(pki::write_if_changed(&Self::path(data_dir), text.as_bytes())?)
+    }
+
+    /// Like [`Inventory::save`], for a server, which also runs on a full disk.
+    pub(super) fn save_or_warn(&self, data_dir: &Path) {
+        if let Err(error) = self.save(data_dir) {
+            tracing::warn!(%error, "cannot record which keys belong to the store; the next start tries again");
+        }
+    }
+
+    /// Notes the files that a server uses, and the keys that are new.
+    pub(super) fn add(&mut self, files: &Files) {
+        for pair in KeyPair::needed(&files.record.parsed(), &files.contents) {
+            if let KeyFile::Intact(fingerprint) = pair.private {
+                self.keys.entry(pair.key.private.to_owned()).or_insert(fingerprint);
+            }
+        }
+        self.files.clear();
+        for (file, content) in files.listing.contents(&files.contents) {
+            self.files.entry(file.flag.clone()).or_default().insert(reload::hash(content));
+        }
+    }
+
+    /// Returns the fingerprint that a key should have, if the store is known to have one.
+    pub(super) fn expected<'a>(&'a self, pair: &'a KeyPair) -> Option<&'a str> {
+        let is_kept_elsewhere = self.is_recorded && pair.key.is_ca() && pair.private == KeyFile::Missing;
+        let (private, public) = (pair.private.fingerprint(), pair.public.fingerprint().filter(|_| !is_kept_elsewhere));
+        let found = if pair.key.is_ca() { public.or(private) } else { private.or(public) };
+        self.keys.get(pair.key.private).map(String::as_str).or(found)
+    }
+
+    /// Returns whether the store has a key, and these files lack it.
+    pub(super) fn is_lacking(&self, pair: &KeyPair) -> bool {
+        self.expected(pair) != pair.private.fingerprint()
+    }
+}
+
+/// Returns the UID of the namespace `kube-system`, unless it is encrypted or lost. `prefix` ends in a slash.
+pub(super) async fn cluster_id(store: &dyn Store, prefix: &str) -> Option<String> {
+    let stored = store.get(&format!("{prefix}namespaces/kube-system")).await.ok()?.0?;
+    objects::decode(&stored.value)?.str_at(&["metadata", "uid"]).map(str::to_owned)
+}

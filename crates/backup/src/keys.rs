@@ -1,0 +1,74 @@
+//! The state of the root keys in a data directory or a backup.
+
+use std::{collections::BTreeMap, path::Path};
+
+use configuration::flags::Parsed;
+use pki::{ROOT_KEYS, RootKey};
+
+use super::files;
+
+/// What one file of a key holds.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum KeyFile {
+    Missing,
+    Damaged,
+    /// The key with this fingerprint.
+    Intact(String),
+}
+
+impl KeyFile {
+    pub(super) fn fingerprint(&self) -> Option<&str> {
+        if let KeyFile::Intact(fingerprint) = self { Some(fingerprint) } else { None }
+    }
+}
+
+/// The two files of a key.
+pub(super) struct KeyPair {
+    pub(super) key: &'static RootKey,
+    pub(super) private: KeyFile,
+    pub(super) public: KeyFile,
+}
+
+impl KeyPair {
+    /// Examines a key, given contents by their paths in the data directory.
+    pub(super) fn of(key: &'static RootKey, contents: &BTreeMap<String, Vec<u8>>) -> Self {
+        let [private, public] = [key.private, key.public].map(|name| contents.get(name).map(Vec::as_slice));
+        let state = |found: Option<String>| found.map_or(KeyFile::Damaged, KeyFile::Intact);
+        KeyPair {
+            key,
+            private: private.map_or(KeyFile::Missing, |content| state(key.private_fingerprint(content, public))),
+            public: public.map_or(KeyFile::Missing, |content| state(key.public_fingerprint(content))),
+        }
+    }
+
+    /// Examines the keys that a server with these flags uses.
+    pub(super) fn needed(flags: &Parsed, contents: &BTreeMap<String, Vec<u8>>) -> Vec<Self> {
+        let is_set = |flag: &str| flags.arguments().any(|(name, value)| name == flag && !value.is_empty());
+        ROOT_KEYS.iter().filter(|key| key.is_needed(&is_set)).map(|key| Self::of(key, contents)).collect()
+    }
+
+    /// Returns why a server cannot start with these files.
+    pub(super) fn damage(&self) -> Option<String> {
+        let RootKey { private, public, .. } = self.key;
+        match (&self.private, &self.public) {
+            (KeyFile::Damaged, _) => Some(format!("{private} is damaged or cannot be read")),
+            _ if !self.key.is_ca() => None,
+            (_, KeyFile::Damaged) => Some(format!("{public} is damaged or cannot be read")),
+            (KeyFile::Intact(one), KeyFile::Intact(other)) if one != other => {
+                Some(format!("{private} is not the key of {public}"))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.private == KeyFile::Missing && self.public == KeyFile::Missing
+    }
+}
+
+/// Reads the files of all root keys. One that cannot be read is empty, and so counts as damaged.
+pub(super) fn read(data_dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    let names = ROOT_KEYS.iter().flat_map(|key| [key.private, key.public]);
+    let present = names.filter(|name| data_dir.join(name).try_exists().unwrap_or(true));
+    present.map(|name| (name.to_owned(), files::read(&data_dir.join(name)).unwrap_or_default())).collect()
+}

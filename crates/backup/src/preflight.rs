@@ -1,0 +1,142 @@
+//! Notices what a data directory has lost, before a start would make it anew.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use configuration::{
+    config::Config,
+    record::{RECORD, Record},
+};
+use storage::embedded::holds_store;
+
+use super::{
+    PKI, STORE,
+    inventory::Inventory,
+    keys::{self, KeyFile, KeyPair},
+};
+
+/// Returns whether a server has run in a data directory. It writes these files after it has created its store, so
+/// prepared keys and an interrupted first start do not count.
+pub(super) fn was_served(data_dir: &Path) -> bool {
+    [RECORD, "admin.kubeconfig"].iter().any(|name| data_dir.join(name).exists())
+}
+
+/// Fails if the embedded store is gone from a data directory that had one, and warns if it may have had one.
+pub fn refuse_missing_store(config: &Config) -> Result<()> {
+    let (data_dir, store) = (&config.data_dir, config.data_dir.join(STORE));
+    // The store itself reports a lost database, and a directory that cannot be read.
+    let is_there = holds_store(&store) || store.join("FORMAT").try_exists().unwrap_or(true);
+    if config.storage.etcd.is_some() || is_there || !was_served(data_dir) {
+        return Ok(());
+    }
+    let (store, record) = (store.display(), data_dir.join(RECORD));
+    match Record::read(data_dir) {
+        _ if config.storage.from_snapshot.is_some() => {
+            tracing::warn!("the store in {store} is gone, so the cluster goes back to --from-snapshot");
+        }
+        Ok(Some(last)) if !last.parsed().list("etcd-servers").is_empty() => {
+            tracing::warn!("the last start used etcd; without --etcd-servers, an empty store is created in {store}");
+        }
+        Ok(None) => {
+            tracing::warn!("a server has run here before, but {store} holds no store; the cluster starts empty")
+        }
+        _ => bail!(
+            "the store in {store} is missing, although a server has run in this data directory; mount its disk or run \
+             `kube-apiserver restore`, or remove {} to start an empty cluster with the old keys",
+            record.display()
+        ),
+    }
+    Ok(())
+}
+
+/// What a start has learned about the keys.
+#[must_use = "a real start saves it"]
+pub struct KeyReview(Option<Inventory>);
+
+impl KeyReview {
+    /// Compares the generated keys with those that belong to the store, and logs a warning for each difference.
+    pub fn of(config: &Config, record: Option<&Record>) -> Self {
+        let (data_dir, is_embedded) = (&config.data_dir, config.storage.etcd.is_none());
+        let has_store = is_embedded && holds_store(&data_dir.join(STORE));
+        if !has_store && !was_served(data_dir) {
+            return KeyReview(None);
+        }
+        let known = if has_store { Inventory::load(data_dir) } else { Inventory::default() };
+        let rewritten = |path: &Path| tracing::warn!("{} is damaged; a start writes it anew", path.display());
+        if has_store && !known.is_recorded && Inventory::path(data_dir).exists() {
+            rewritten(&Inventory::path(data_dir));
+        }
+        if Record::read(data_dir).is_err() {
+            rewritten(&data_dir.join(RECORD));
+        }
+        let flags = record.map_or_else(|| Record::of_config(config).parsed(), Record::parsed);
+        let pairs = KeyPair::needed(&flags, &keys::read(data_dir));
+        if !known.is_recorded && are_all_gone(&pairs, data_dir) {
+            let (dir, names) = (data_dir.join(PKI), Vec::from_iter(pairs.iter().map(|pair| pair.key.private)));
+            tracing::warn!(
+                "{} has no keys, although a server has run here before. With new ones, old kubeconfigs and tokens stop \
+                 working; put back {} from a backup, and restart",
+                dir.display(),
+                names.join(", ")
+            );
+        }
+        let has_own_key = pairs.iter().any(|pair| pair.private.fingerprint().is_some() && !known.is_lacking(pair));
+        let mut next = known.clone();
+        // Damage stops the start with an error of its own.
+        for pair in pairs.iter().filter(|pair| pair.damage().is_none()) {
+            review(pair, &known, &mut next, has_own_key, data_dir);
+        }
+        KeyReview((has_store && next != known).then_some(next))
+    }
+
+    /// Makes the store remember its losses, before new keys hide them.
+    pub fn save(self, data_dir: &Path) {
+        if let Some(inventory) = self.0 {
+            inventory.save_or_warn(data_dir);
+        }
+    }
+}
+
+/// Returns whether a data directory has had keys, and has no trace of them.
+pub(super) fn are_all_gone(pairs: &[KeyPair], data_dir: &Path) -> bool {
+    !pairs.is_empty() && pairs.iter().all(KeyPair::is_absent) && was_served(data_dir)
+}
+
+/// Warns of a key that is not the store's, and notes in `next` whether it was lost or replaced on purpose.
+fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: bool, data_dir: &Path) {
+    let (name, signed) = (pair.key.private, pair.key.signed);
+    let (private, public) = (data_dir.join(name), data_dir.join(pair.key.public));
+    let (private, public) = (private.display(), public.display());
+    let Some(expected) = known.expected(pair) else { return };
+    // No accident yields another valid key, or takes just the two files of one.
+    let is_replaced = match pair.private {
+        KeyFile::Missing => pair.is_absent() && has_own_key,
+        _ => !known.lost.contains(name),
+    };
+    if !known.is_lacking(pair) {
+        next.lost.remove(name);
+        if pair.key.is_ca() && pair.public == KeyFile::Missing {
+            tracing::warn!("{public} is missing; a start makes it anew from its key. If you provided it, put it back");
+        }
+    } else if is_replaced {
+        next.keys.remove(name);
+        next.lost.remove(name);
+        tracing::warn!(
+            "{private} was replaced or removed since the last start, and {signed} depend on the old key. If that is \
+             not intended, put it back with {public}, and restart"
+        );
+    } else if pair.key.is_ca() && !known.is_recorded {
+        tracing::warn!("{private} is missing, so its CA cannot sign; put it back, unless you keep it elsewhere");
+    } else {
+        next.keys.insert(name.to_owned(), expected.to_owned());
+        next.lost.insert(name.to_owned());
+        let what = if pair.private == KeyFile::Missing { "is missing" } else { "stands in for a lost key" };
+        let inventory = Inventory::path(data_dir);
+        let accept = inventory.exists().then(|| format!(", or remove {} to accept the loss", inventory.display()));
+        tracing::warn!(
+            "{private} {what}, and {signed} depend on the old key. Put it back from a backup with {public} and \
+             restart{}",
+            accept.unwrap_or_default()
+        );
+    }
+}

@@ -1,0 +1,91 @@
+//! The generated keys that cannot be made again without harm, because clients hold what they have signed.
+
+use x509::pem::Pem;
+use x509_parser::{extensions::ParsedExtension, parse_x509_certificate};
+
+use super::authority::has_signed;
+
+/// A private key in the data directory, and the file with its public half.
+#[derive(Debug)]
+pub struct RootKey {
+    /// The key's path in the data directory.
+    pub private: &'static str,
+    /// The path of its certificate or public key.
+    pub public: &'static str,
+    /// What does not work without it, in the plural.
+    pub signed: &'static str,
+    /// The sets of flags that each make it unnecessary.
+    replaced_by: &'static [&'static [&'static str]],
+}
+
+/// All such keys.
+pub static ROOT_KEYS: [RootKey; 3] = [
+    RootKey {
+        private: "pki/ca.key",
+        public: "pki/ca.crt",
+        signed: "issued kubeconfigs and the renewal of certificates",
+        replaced_by: &[&["tls-cert-file", "client-ca-file", "kubelet-client-certificate"]],
+    },
+    RootKey {
+        private: "pki/front-proxy-ca.key",
+        public: "pki/front-proxy-ca.crt",
+        signed: "requests to aggregated servers",
+        replaced_by: &[&["requestheader-client-ca-file", "proxy-client-cert-file"]],
+    },
+    RootKey {
+        private: "pki/sa.key",
+        public: "pki/sa.pub",
+        signed: "issued service account tokens",
+        replaced_by: &[
+            &["service-account-signing-key-file"],
+            &["service-account-key-file"],
+            &["service-account-signing-endpoint"],
+        ],
+    },
+];
+
+impl RootKey {
+    /// Returns whether a server uses the key, given which of its flags have values.
+    pub fn is_needed(&self, is_set: &dyn Fn(&str) -> bool) -> bool {
+        !self.replaced_by.iter().any(|flags| flags.iter().all(|flag| is_set(flag)))
+    }
+
+    /// Returns whether the public half is a CA certificate. Otherwise the server never reads it.
+    pub fn is_ca(&self) -> bool {
+        self.public.ends_with(".crt")
+    }
+
+    /// Returns the fingerprint of the private key in a file's content, unless it is unusable. Of several keys, a CA's
+    /// is the one that fits its certificate.
+    pub fn private_fingerprint(&self, content: &[u8], public: Option<&[u8]>) -> Option<String> {
+        let certificate = public.and_then(|public| Pem::parse(public).chain().ok()).filter(|_| self.is_ca());
+        let fitting = certificate.and_then(|(_, leaf)| Pem::parse(content).key_for(&leaf, &x509::provider()).ok());
+        let key = fitting.or_else(|| Pem::parse(content).token_signing_key().ok())?;
+        key.signing.public_key().map(|public| reload::hash(&public))
+    }
+
+    /// Returns the same fingerprint from the content of the public half, unless it is damaged.
+    pub fn public_fingerprint(&self, content: &[u8]) -> Option<String> {
+        if !self.is_ca() {
+            return Pem::parse(content).token_public_keys().ok()?.first().map(|public| reload::hash(public));
+        }
+        let (chain, _) = Pem::parse(content).chain().ok()?;
+        let (_, certificate) = parse_x509_certificate(&chain[0]).ok()?;
+        (!is_altered(&chain[0])).then(|| reload::hash(certificate.public_key().raw))
+    }
+}
+
+/// Returns whether a certificate has the form of a generated CA's, and does not bear its own signature.
+pub(super) fn is_altered(der: &[u8]) -> bool {
+    /// The length of a P-256 public key in PKIX.
+    const GENERATED_KEY: usize = 91;
+    let Ok((_, certificate)) = parse_x509_certificate(der) else { return false };
+    let (issuer, subject) = (certificate.issuer().as_raw(), certificate.subject().as_raw());
+    // The damage may be in one of the names. A character of PEM spans two bytes.
+    let is_self_issued =
+        issuer.len() == subject.len() && issuer.iter().zip(subject).filter(|(one, other)| one != other).count() <= 2;
+    let mut extensions = certificate.extensions().iter().map(|extension| extension.parsed_extension());
+    let names_signer = extensions.any(|extension| matches!(extension, ParsedExtension::AuthorityKeyIdentifier(_)));
+    let is_signed = || certificate.signature_algorithm == certificate.tbs_certificate.signature && has_signed(der, der);
+    is_self_issued && !names_signer && certificate.public_key().raw.len() == GENERATED_KEY && !is_signed()
+}
