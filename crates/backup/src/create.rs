@@ -24,9 +24,9 @@ use tempfile::TempDir;
 use super::{
     Keys, Observer, PKI, STORE, Verified, archive, cannot, check_space,
     damage::{self, StartErrors},
-    files::{Files, Sources},
+    files::{Files, Sources, read_root_keys},
     inventory::Inventory,
-    keys::{self, KeyPair},
+    keys::KeyPair,
     parent, refuse_interrupted_restore,
     socket::Request,
     sync_dir, verify,
@@ -50,7 +50,7 @@ pub fn refuse_damaged_files(flags: &Parsed, start_errors: StartErrors<'_>) -> Re
     // The backup itself reports a store that is missing or cannot be locked.
     let locks = embedded::holds_store(&data_dir.join(STORE)).then(|| lock_stopped(data_dir));
     let Some(Ok(Some(_locks))) = locks else { return Ok(()) };
-    if let Some(why) = KeyPair::needed(flags, &keys::read(data_dir)).iter().find_map(KeyPair::damage) {
+    if let Some(why) = KeyPair::needed(flags, &read_root_keys(data_dir)).iter().find_map(KeyPair::damage) {
         bail!("{why}; {PUT_BACK}");
     }
     let mut files = stopped_files(flags, data_dir)?;

@@ -20,9 +20,8 @@ use x509::pem::Pem;
 use super::{
     MIGRATED, PKI, cannot,
     inventory::Inventory,
-    keys::KeyPair,
+    keys::{KeyFile, KeyPair, are_all_gone},
     parent,
-    preflight::are_all_gone,
     references::{self, Reference},
 };
 
@@ -266,6 +265,19 @@ impl Sources {
 }
 
 impl Files {
+    /// Notes the files that a server uses, and the keys that are new.
+    pub(super) fn add_to(&self, inventory: &mut Inventory) {
+        for pair in KeyPair::needed(&self.record.parsed(), &self.contents) {
+            if let KeyFile::Intact(fingerprint) = pair.private {
+                inventory.keys.entry(pair.key.private.to_owned()).or_insert(fingerprint);
+            }
+        }
+        inventory.files.clear();
+        for (file, content) in self.listing.contents(&self.contents) {
+            inventory.files.entry(file.flag.clone()).or_default().insert(reload::hash(content));
+        }
+    }
+
     /// Returns what a file that has been added refers to.
     fn references(&self, flag: &str, path: &Path) -> Vec<Reference> {
         let content = self.listing.name_of(flag, path).and_then(|name| self.contents.get(name));
@@ -359,6 +371,13 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
     let mut content = Vec::new();
     let read = fs::File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut content));
     read.map(|_| content).map_err(cannot("read", path))
+}
+
+/// Reads the files of all root keys. One that cannot be read is empty, and so counts as damaged.
+pub(super) fn read_root_keys(data_dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    let names = pki::ROOT_KEYS.iter().flat_map(|key| [key.private, key.public]);
+    let present = names.filter(|name| data_dir.join(name).try_exists().unwrap_or(true));
+    present.map(|name| (name.to_owned(), read(&data_dir.join(name)).unwrap_or_default())).collect()
 }
 
 /// Returns whether there is a certificate and its key.

@@ -11,20 +11,17 @@ use std::{
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use storage::Store;
 
 use super::{
     STORE,
-    files::Files,
     keys::{KeyFile, KeyPair},
-    objects,
 };
 
 /// The keys and files that a store was last served with.
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(super) struct Inventory {
-    /// See [`cluster_id`].
+    /// The UID of the namespace `kube-system`.
     pub(super) cluster: Option<String>,
     /// The fingerprints of the root keys, by their paths in the data directory.
     pub(super) keys: BTreeMap<String, String>,
@@ -65,19 +62,6 @@ impl Inventory {
         }
     }
 
-    /// Notes the files that a server uses, and the keys that are new.
-    pub(super) fn add(&mut self, files: &Files) {
-        for pair in KeyPair::needed(&files.record.parsed(), &files.contents) {
-            if let KeyFile::Intact(fingerprint) = pair.private {
-                self.keys.entry(pair.key.private.to_owned()).or_insert(fingerprint);
-            }
-        }
-        self.files.clear();
-        for (file, content) in files.listing.contents(&files.contents) {
-            self.files.entry(file.flag.clone()).or_default().insert(reload::hash(content));
-        }
-    }
-
     /// Returns the fingerprint that a key should have, if the store is known to have one.
     pub(super) fn expected<'a>(&'a self, pair: &'a KeyPair) -> Option<&'a str> {
         let is_kept_elsewhere = self.is_recorded && pair.key.is_ca() && pair.private == KeyFile::Missing;
@@ -90,10 +74,4 @@ impl Inventory {
     pub(super) fn is_lacking(&self, pair: &KeyPair) -> bool {
         self.expected(pair) != pair.private.fingerprint()
     }
-}
-
-/// Returns the UID of the namespace `kube-system`, unless it is encrypted or lost. `prefix` ends in a slash.
-pub(super) async fn cluster_id(store: &dyn Store, prefix: &str) -> Option<String> {
-    let stored = store.get(&format!("{prefix}namespaces/kube-system")).await.ok()?.0?;
-    objects::decode(&stored.value)?.str_at(&["metadata", "uid"]).map(str::to_owned)
 }

@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use configuration::flags::Parsed;
+use configuration::{flags::Parsed, record::RECORD};
 use pki::{ROOT_KEYS, RootKey};
-
-use super::files;
 
 /// What one file of a key holds.
 #[derive(Debug, PartialEq, Eq)]
@@ -66,9 +64,13 @@ impl KeyPair {
     }
 }
 
-/// Reads the files of all root keys. One that cannot be read is empty, and so counts as damaged.
-pub(super) fn read(data_dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let names = ROOT_KEYS.iter().flat_map(|key| [key.private, key.public]);
-    let present = names.filter(|name| data_dir.join(name).try_exists().unwrap_or(true));
-    present.map(|name| (name.to_owned(), files::read(&data_dir.join(name)).unwrap_or_default())).collect()
+/// Returns whether a server has run in a data directory. It writes these files after it has created its store, so
+/// prepared keys and an interrupted first start do not count.
+pub(super) fn was_served(data_dir: &Path) -> bool {
+    [RECORD, "admin.kubeconfig"].iter().any(|name| data_dir.join(name).exists())
+}
+
+/// Returns whether a data directory has had keys, and has no trace of them.
+pub(super) fn are_all_gone(pairs: &[KeyPair], data_dir: &Path) -> bool {
+    !pairs.is_empty() && pairs.iter().all(KeyPair::is_absent) && was_served(data_dir)
 }

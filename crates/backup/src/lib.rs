@@ -133,7 +133,7 @@ impl Server {
     /// Notes which cluster the store holds, once a first start has created it.
     async fn identify(self: Arc<Self>, prefix: String, ready: CancellationToken) {
         ready.cancelled().await;
-        let cluster = inventory::cluster_id(&*self.store, &prefix).await;
+        let cluster = objects::cluster_id(&*self.store, &prefix).await;
         let _ = tokio::task::spawn_blocking(move || self.update_inventory(cluster)).await;
     }
 
@@ -142,7 +142,7 @@ impl Server {
         let Ok(files) = self.files() else { return };
         let _one_writer = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let mut inventory = Inventory::load(&self.data_dir);
-        inventory.add(&files);
+        files.add_to(&mut inventory);
         inventory.cluster = cluster.or(inventory.cluster);
         inventory.save_or_warn(&self.data_dir);
     }

@@ -7,7 +7,7 @@ use apimachinery::{
     Value,
     codec::{cbor, json, protobuf},
 };
-use storage::{KeyValue, embedded, encrypt};
+use storage::{KeyValue, Store, embedded, encrypt};
 
 use super::archive;
 
@@ -66,4 +66,10 @@ pub(super) fn decode(stored: &[u8]) -> Option<Value> {
         true => protobuf::decode(stored).ok(),
         false => json::decode(stored).ok().or_else(|| cbor::decode(stored).ok()),
     }
+}
+
+/// Returns the UID of the namespace `kube-system`, unless it is encrypted or lost. `prefix` ends in a slash.
+pub(super) async fn cluster_id(store: &dyn Store, prefix: &str) -> Option<String> {
+    let stored = store.get(&format!("{prefix}namespaces/kube-system")).await.ok()?.0?;
+    decode(&stored.value)?.str_at(&["metadata", "uid"]).map(str::to_owned)
 }

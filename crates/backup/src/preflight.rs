@@ -11,15 +11,10 @@ use storage::embedded::holds_store;
 
 use super::{
     PKI, STORE,
+    files::read_root_keys,
     inventory::Inventory,
-    keys::{self, KeyFile, KeyPair},
+    keys::{KeyFile, KeyPair, are_all_gone, was_served},
 };
-
-/// Returns whether a server has run in a data directory. It writes these files after it has created its store, so
-/// prepared keys and an interrupted first start do not count.
-pub(super) fn was_served(data_dir: &Path) -> bool {
-    [RECORD, "admin.kubeconfig"].iter().any(|name| data_dir.join(name).exists())
-}
 
 /// Fails if the embedded store is gone from a data directory that had one, and warns if it may have had one.
 pub fn refuse_missing_store(config: &Config) -> Result<()> {
@@ -70,7 +65,7 @@ impl KeyReview {
             rewritten(&data_dir.join(RECORD));
         }
         let flags = record.map_or_else(|| Record::of_config(config).parsed(), Record::parsed);
-        let pairs = KeyPair::needed(&flags, &keys::read(data_dir));
+        let pairs = KeyPair::needed(&flags, &read_root_keys(data_dir));
         if !known.is_recorded && are_all_gone(&pairs, data_dir) {
             let (dir, names) = (data_dir.join(PKI), Vec::from_iter(pairs.iter().map(|pair| pair.key.private)));
             tracing::warn!(
@@ -95,11 +90,6 @@ impl KeyReview {
             inventory.save_or_warn(data_dir);
         }
     }
-}
-
-/// Returns whether a data directory has had keys, and has no trace of them.
-pub(super) fn are_all_gone(pairs: &[KeyPair], data_dir: &Path) -> bool {
-    !pairs.is_empty() && pairs.iter().all(KeyPair::is_absent) && was_served(data_dir)
 }
 
 /// Warns of a key that is not the store's, and notes in `next` whether it was lost or replaced on purpose.

@@ -18,8 +18,10 @@ use super::{
     STORE,
     archive::{self, Contents},
     damage::StartErrors,
-    inventory::{Inventory, cluster_id},
-    keys::{self, KeyPair},
+    files::read_root_keys,
+    inventory::Inventory,
+    keys::KeyPair,
+    objects::cluster_id,
     verify::prefix,
 };
 
@@ -60,7 +62,8 @@ impl Repair<'_> {
         if inventory.is_recorded {
             inventory.save(self.new)?;
         }
-        if !repaired.damaged.is_empty() || !repaired.lost.is_empty() || repaired.unknown_after.is_some() {
+        // Without its last writes, a store is still in a state that it once had.
+        if !repaired.damaged.is_empty() || !repaired.lost.is_empty() {
             let keep = dependents::keep(self.new.join(STORE), prefix(self.flags), encryption, repaired.clone());
             let kept = self.runtime.block_on(self.runtime.spawn(keep))?;
             lines.extend(kept.context("cannot look for the dependents of lost objects")?);
@@ -76,7 +79,7 @@ impl Repair<'_> {
         if let Some((own, other)) = inventory.cluster.as_ref().zip(id) {
             return Ok(Some(*own == other));
         }
-        let (own, none) = (keys::read(self.old), BTreeMap::new());
+        let (own, none) = (read_root_keys(self.old), BTreeMap::new());
         let compared = ROOT_KEYS.iter().filter_map(|key| {
             let (own, other) = (KeyPair::of(key, &own), KeyPair::of(key, saved.map_or(&none, |saved| &saved.files)));
             Some(inventory.expected(&own)? == other.private.fingerprint()?)

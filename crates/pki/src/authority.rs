@@ -20,7 +20,6 @@ use x509_parser::{asn1_rs::Tag, certificate::X509Certificate, extensions::Parsed
 
 use super::{
     pass::{DAY, Pass, Phase},
-    root_keys::is_altered,
     store::{Folder, PkiError},
 };
 
@@ -212,6 +211,27 @@ pub(super) fn has_signed(issuer: &[u8], certificate: &[u8]) -> bool {
             Err(x509_parser::error::X509Error::SignatureUnsupportedAlgorithm) => true,
             verified => verified.is_ok(),
         }
+}
+
+/// Returns whether a certificate has the form of a generated CA's, and does not bear its own signature.
+pub(super) fn is_altered(der: &[u8]) -> bool {
+    /// The length of a P-256 public key in PKIX.
+    const GENERATED_KEY: usize = 91;
+    /// The length of the shortest identifier of an ECDSA signature algorithm.
+    const ALGORITHM: usize = 11;
+    let Ok((_, certificate)) = parse_x509_certificate(der) else { return false };
+    let (issuer, subject) = (certificate.issuer().as_raw(), certificate.subject().as_raw());
+    // The damage may be in one of the names. A character of PEM spans two bytes.
+    let differences = issuer.iter().zip(subject).filter(|(one, other)| one != other).count();
+    let lacks_name = [certificate.issuer(), certificate.subject()].iter().any(|name| name.iter().next().is_none());
+    let is_self_issued = issuer.len() == subject.len() && differences <= 2 || lacks_name;
+    let mut extensions = certificate.extensions().iter().map(|extension| extension.parsed_extension());
+    let names_signer = extensions.any(|extension| matches!(extension, ParsedExtension::AuthorityKeyIdentifier(_)));
+    // The signature does not cover the second copy of its algorithm, which precedes its own three bytes of header.
+    let before_signature = &der[..der.len().saturating_sub(certificate.signature_value.data.len() + 3)];
+    let mut signed = certificate.tbs_certificate.as_ref().windows(ALGORITHM);
+    let is_signed = signed.any(|algorithm| before_signature.ends_with(algorithm)) && has_signed(der, der);
+    is_self_issued && !names_signer && certificate.public_key().raw.len() == GENERATED_KEY && !is_signed
 }
 
 /// Parses a certificate and its key.

@@ -1,9 +1,9 @@
 //! The generated keys that cannot be made again without harm, because clients hold what they have signed.
 
 use x509::pem::Pem;
-use x509_parser::{extensions::ParsedExtension, parse_x509_certificate};
+use x509_parser::parse_x509_certificate;
 
-use super::authority::has_signed;
+use super::authority::is_altered;
 
 /// A private key in the data directory, and the file with its public half.
 #[derive(Debug)]
@@ -73,19 +73,4 @@ impl RootKey {
         let (_, certificate) = parse_x509_certificate(&chain[0]).ok()?;
         (!is_altered(&chain[0])).then(|| reload::hash(certificate.public_key().raw))
     }
-}
-
-/// Returns whether a certificate has the form of a generated CA's, and does not bear its own signature.
-pub(super) fn is_altered(der: &[u8]) -> bool {
-    /// The length of a P-256 public key in PKIX.
-    const GENERATED_KEY: usize = 91;
-    let Ok((_, certificate)) = parse_x509_certificate(der) else { return false };
-    let (issuer, subject) = (certificate.issuer().as_raw(), certificate.subject().as_raw());
-    // The damage may be in one of the names. A character of PEM spans two bytes.
-    let is_self_issued =
-        issuer.len() == subject.len() && issuer.iter().zip(subject).filter(|(one, other)| one != other).count() <= 2;
-    let mut extensions = certificate.extensions().iter().map(|extension| extension.parsed_extension());
-    let names_signer = extensions.any(|extension| matches!(extension, ParsedExtension::AuthorityKeyIdentifier(_)));
-    let is_signed = || certificate.signature_algorithm == certificate.tbs_certificate.signature && has_signed(der, der);
-    is_self_issued && !names_signer && certificate.public_key().raw.len() == GENERATED_KEY && !is_signed()
 }

@@ -410,11 +410,12 @@ fn flipped_ca_is_detected() {
     let fingerprint = ca.private_fingerprint(&key, None);
     assert!(fingerprint.is_some() && fingerprint == ca.public_fingerprint(&pem));
     let der = Pem::parse(&pem).chain().expect("PEM").0[0].to_vec();
-    for at in 0..der.len() {
+    let is_missed = |at: &usize| {
         let mut flipped = der.clone();
-        flipped[at] ^= 8;
-        assert_ne!(ca.public_fingerprint(x509::pem::encode_certificate(&flipped).as_bytes()), fingerprint, "{at}");
-    }
+        flipped[*at] ^= 8;
+        ca.public_fingerprint(x509::pem::encode_certificate(&flipped).as_bytes()) == fingerprint
+    };
+    assert_eq!((0..der.len()).filter(is_missed).collect::<Vec<_>>(), [0_usize; 0]);
 }
 
 #[test]

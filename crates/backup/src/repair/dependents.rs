@@ -93,7 +93,7 @@ impl Census {
 impl Objects {
     async fn keep(&self, repaired: &Repaired) -> Result<Vec<String>> {
         let (mut census, mut lines) = (self.census().await?, Vec::new());
-        let are_keys_known = repaired.lost.is_empty() && repaired.unknown_after.is_none();
+        let are_keys_known = repaired.lost.is_empty();
         census.hit = are_keys_known.then(|| repaired.damaged.iter().map(|(key, _)| name_of(key).to_owned()).collect());
         for key in &census.dependents {
             let store = self.store_of(key);

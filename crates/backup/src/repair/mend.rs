@@ -20,12 +20,10 @@ use crate::{
     cannot,
     create::stopped_files,
     damage::{self, Difference},
-    files::{self, Files},
+    files::{self, Files, read_root_keys},
     inventory::Inventory,
-    keys::{self, KeyFile, KeyPair},
-    parent,
-    preflight::are_all_gone,
-    references,
+    keys::{KeyFile, KeyPair, are_all_gone},
+    parent, references,
 };
 
 /// Mends the files, and adds a line for each. Returns where the encryption configuration now is, if there is one.
@@ -40,7 +38,7 @@ pub(super) fn files(
     // Only a backup's record has flags that the command lacks.
     let further = record.iter().flat_map(Record::arguments).filter(|(flag, _)| !repair.flags.is_given(flag));
     let flags = repair.flags.with_arguments(further.chain(repair.flags.arguments()));
-    let pairs = KeyPair::needed(&flags, &keys::read(repair.old));
+    let pairs = KeyPair::needed(&flags, &read_root_keys(repair.old));
     for pair in &pairs {
         mender.key(pair, are_all_gone(&pairs, repair.old))?;
     }
