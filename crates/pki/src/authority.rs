@@ -28,8 +28,11 @@ const LIFETIME: i64 = 3650 * DAY;
 /// client certificate.
 const RENEW_BEFORE: i64 = 395 * DAY;
 
+const PUT_BACK: &str = "put the file back, or run `kube-apiserver repair` with --from-backup";
+
 /// File name of the service account signing key.
 pub(super) const SERVICE_ACCOUNT_KEY: &str = "sa.key";
+const SERVICE_ACCOUNT_PUBLIC_KEY: &str = "sa.pub";
 
 /// A CA in the data directory.
 pub(super) struct Authority {
@@ -58,8 +61,12 @@ impl Authority {
                 (pem, Some(key))
             }
         };
-        let (chain, _) = Pem::parse(pem.as_bytes()).chain().map_err(|error| wrong(error.into()))?;
-        let key = key.map(|key| pair(&pem, &key).map(|(_, key)| key)).transpose().map_err(wrong)?;
+        let (chain, _) = Pem::parse(pem.as_bytes()).chain().map_err(|error| wrong(anyhow!("{error}; {PUT_BACK}")))?;
+        if is_altered(&chain[0]) {
+            return Err(wrong(anyhow!("it is damaged: its signature does not match; {PUT_BACK}")));
+        }
+        let key = key.map(|key| pair(&pem, &key).map(|(_, key)| key)).transpose();
+        let key = key.map_err(|error| wrong(anyhow!("{error:#} ({}); {PUT_BACK}", files.key.display())))?;
         let path = files.certificate.display();
         let renewal = renewed(&chain, key.as_ref(), pass.now)
             .and_then(|pem| Ok(pem.map(|pem| folder.write(&names.0, &pem)).transpose()?));
@@ -206,6 +213,27 @@ pub(super) fn has_signed(issuer: &[u8], certificate: &[u8]) -> bool {
         }
 }
 
+/// Returns whether a certificate has the form of a generated CA's, and does not bear its own signature.
+pub(super) fn is_altered(der: &[u8]) -> bool {
+    /// The length of a P-256 public key in PKIX.
+    const GENERATED_KEY: usize = 91;
+    /// The length of the shortest identifier of an ECDSA signature algorithm.
+    const ALGORITHM: usize = 11;
+    let Ok((_, certificate)) = parse_x509_certificate(der) else { return false };
+    let (issuer, subject) = (certificate.issuer().as_raw(), certificate.subject().as_raw());
+    // The damage may be in one of the names. A character of PEM spans two bytes.
+    let differences = issuer.iter().zip(subject).filter(|(one, other)| one != other).count();
+    let lacks_name = [certificate.issuer(), certificate.subject()].iter().any(|name| name.iter().next().is_none());
+    let is_self_issued = issuer.len() == subject.len() && differences <= 2 || lacks_name;
+    let mut extensions = certificate.extensions().iter().map(|extension| extension.parsed_extension());
+    let names_signer = extensions.any(|extension| matches!(extension, ParsedExtension::AuthorityKeyIdentifier(_)));
+    // The signature does not cover the second copy of its algorithm, which precedes its own three bytes of header.
+    let before_signature = &der[..der.len().saturating_sub(certificate.signature_value.data.len() + 3)];
+    let mut signed = certificate.tbs_certificate.as_ref().windows(ALGORITHM);
+    let is_signed = signed.any(|algorithm| before_signature.ends_with(algorithm)) && has_signed(der, der);
+    is_self_issued && !names_signer && certificate.public_key().raw.len() == GENERATED_KEY && !is_signed
+}
+
 /// Parses a certificate and its key.
 pub(super) fn pair(certificate: &str, key: &str) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
     let (mut chain, leaf) = Pem::parse(certificate.as_bytes()).chain()?;
@@ -230,10 +258,21 @@ pub(super) fn store_service_account_key(folder: &Folder, pair: &KeyPair) -> Resu
     let _lock = folder.lock()?;
     // Another replica may have been faster.
     if folder.read(SERVICE_ACCOUNT_KEY)?.is_none() {
-        folder.write("sa.pub", &pair.public_key_pem())?;
-        folder.write(SERVICE_ACCOUNT_KEY, &pair.serialize_pem())?;
+        // In this order, a public key on its own proves that the private one was lost.
+        let (private, public) = (pair.serialize_pem(), pair.public_key_pem());
+        folder.write_all(&[(SERVICE_ACCOUNT_KEY, &private), (SERVICE_ACCOUNT_PUBLIC_KEY, &public)])?;
     }
     Ok(())
+}
+
+/// Derives a missing `sa.pub` from its key, if that is possible. Only other programs need the file.
+pub(super) fn ensure_service_account_public_key(folder: &Folder) {
+    if !folder.path(SERVICE_ACCOUNT_PUBLIC_KEY).exists()
+        && let Ok(Some(key)) = folder.read(SERVICE_ACCOUNT_KEY)
+        && let Ok(pair) = KeyPair::from_pem(&key)
+    {
+        let _ = folder.write(SERVICE_ACCOUNT_PUBLIC_KEY, &pair.public_key_pem());
+    }
 }
 
 /// Returns the common name of a file's first certificate (empty if it has none); `None` if there is no certificate.
