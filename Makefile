@@ -135,6 +135,15 @@ lifecycle-short: deps
 	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=12 --shares=2 \
 		--every-step
 
+# Loses a server under load and S3 faults, and compares its continuous backup with the acknowledged writes. SERVER names a
+# binary to use instead of a release build. ARGS=--help lists the options.
+.PHONY: survival
+survival: SEEDS = 1-100
+survival: JOBS = 16
+survival: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) $(ARGS)
+
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.
 cluster: deps dist

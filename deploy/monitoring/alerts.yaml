@@ -168,3 +168,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has made no backup for two intervals."
+      - alert: BackupLagging
+        expr: apiserver_backup_lag_seconds{job="apiserver"} > 90
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The continuous backup of {{ $labels.instance }} lacks the writes of the last minutes.

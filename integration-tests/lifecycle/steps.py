@@ -4,9 +4,10 @@ import re
 import shlex
 import shutil
 from collections.abc import Callable
+from datetime import UTC, datetime
 from random import Random
 
-from testbed import nesting
+from testbed import continuous, nesting
 from testbed.client import HOST, SNAPSHOT_PATH, Response, until
 
 from . import definitions, races
@@ -107,6 +108,32 @@ class Steps:
         self._snapshots.append((self._request("GET", SNAPSHOT_PATH).content, self._model.save()))
         self._write()
         return self._workload.random.choice(self._snapshots)
+
+    def _point_in_time(self) -> None:
+        """Restores a moment of a continuous backup that goes on over a restart."""
+        site = self._site
+        url = site.new_path("remote").as_uri()
+        interval = self._workload.random.choice(["20ms", "500ms"])
+        flags = {"backup-url": url, "backup-recipient": continuous.RECIPIENT, "backup-url-interval": interval}
+        for name, value in flags.items():
+            site.set_flag(name, value)
+        moments = []
+        for _ in range(2):
+            self._end()
+            site.start()
+            self._write()
+            moments.append((datetime.now(UTC).isoformat(), self._model.save()))
+        self._write()
+        is_uploaded = continuous.is_uploaded(lambda: self._api.get("/metrics", "text/plain").content, TIMEOUT)
+        require(is_uploaded, Check.COMMAND, "the continuous backup stays behind")
+        site.kill()
+        (at, saved), data = self._workload.random.choice(moments), site.new_path("data")
+        printed = site.run("restore", url, f"--identity={continuous.IDENTITY}", f"--at={at}", f"--data-dir={data}")
+        site.server.arguments[1:] = shlex.split(re.findall(r"^\s*kube-apiserver (--.*)$", printed, re.MULTILINE)[0])
+        for name in flags:
+            site.set_flag(name, None)
+        site.start()
+        self._model.restore(saved)
 
     def _live_restore(self) -> None:
         snapshot, saved = self._snapshot()

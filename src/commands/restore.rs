@@ -1,5 +1,8 @@
 //! The `restore` subcommand.
 
+#[cfg(feature = "continuous-backup")]
+mod remote;
+
 use std::{
     io::Write as _,
     path::{Path, PathBuf},
@@ -25,6 +28,8 @@ pub(super) const COMMAND: Command = Command {
     description: "Verifies FILE, then restores it into --data-dir, which must be empty or missing. The server must be \
         stopped. After a restore from a backup, old kubeconfigs and service account tokens still work; a snapshot has \
         no keys. Clients list again.\n\n\
+        FILE may also be a server's --backup-url. The command then restores its newest state, or the one --at a time, \
+        with the private key in --identity. It only reads from the URL, and needs space in $TMPDIR.\n\n\
         A failed restore changes nothing. If it is interrupted, run it again. When root runs it, the files go to the \
         owner of the data directory.",
     operands: &["FILE"],
@@ -36,6 +41,15 @@ pub(super) const COMMAND: Command = Command {
             "Restore into a directory that is not empty. The existing installation moves to replaced-TIME inside it.",
         ),
         Flag::new("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
+        Flag::new("identity", ValueKind::StringArray, "", "With a URL: file with an age private key. Repeatable."),
+        Flag::new("at", ValueKind::String, "", "With a URL: the time to restore, such as 2026-01-02T15:04:05Z."),
+        Flag::new("generation", ValueKind::String, "", "With a URL that has forks: the one to restore, from --list."),
+        Flag::new(
+            "list",
+            ValueKind::Bool,
+            "",
+            "With a URL: list its generations, their sizes and the times that can be restored. Needs no --identity.",
+        ),
     ],
     run,
 };
@@ -48,27 +62,41 @@ fn run(flags: &Parsed) -> Result<()> {
         "restore is for the embedded store. Restore without --etcd-servers and then run `kube-apiserver migrate`, or \
          use `etcdctl snapshot restore` for a snapshot of etcd"
     );
+    let name = file.to_string_lossy();
+    if name.contains("://") && !file.exists() {
+        #[cfg(feature = "continuous-backup")]
+        return remote::run(flags, &name, &data_dir);
+        #[cfg(not(feature = "continuous-backup"))]
+        bail!("a URL needs a build with the feature continuous-backup");
+    }
+    for flag in ["identity", "at", "generation", "list"] {
+        ensure!(!flags.is_given(flag), "--{flag} needs a URL, such as s3://BUCKET/PREFIX or file:///PATH");
+    }
+    restore_file(flags, file, &name, &data_dir)
+}
+
+/// Verifies and restores a file, which messages call by `name`.
+fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path) -> Result<()> {
     let mut progress = progress::phases();
     let verified = backup::verify(file, Some(flags), &mut progress);
-    let verified = verified.with_context(|| format!("cannot use {}", file.display()))?;
+    let verified = verified.with_context(|| format!("cannot use {name}"))?;
     let done = if verified.is_whole() { "Verified" } else { "Read" };
-    say(&format!("{done} {}: {}", file.display(), summary(&verified)));
+    say(&format!("{done} {name}: {}", summary(&verified)));
     if flags.bool("verify-only") {
         list_files(&verified);
         warn(&verified);
         let Keys::Wrong(why) = &verified.keys else { return Ok(()) };
-        bail!("{} does not restore the whole cluster: {why}", file.display());
+        bail!("{name} does not restore the whole cluster: {why}");
     }
     let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
-    let restored = backup::restore(file, &verified, &data_dir, existing, &mut progress);
-    let Restored { replaced, owner, record } =
-        restored.with_context(|| format!("cannot restore {}", file.display()))?;
+    let restored = backup::restore(file, &verified, data_dir, existing, &mut progress);
+    let Restored { replaced, owner, record } = restored.with_context(|| format!("cannot restore {name}"))?;
     say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
     if let Some(replaced) = replaced {
         say(&format!("What it replaced is in {}; delete that when you no longer need it.", replaced.display()));
     }
     if let Some((manifest, record)) = verified.manifest.as_ref().zip(record) {
-        let data_dir = std::path::absolute(&data_dir)?;
+        let data_dir = std::path::absolute(data_dir)?;
         for file in manifest.listing.all() {
             say(&format!("{} is now {}", file.path.display(), data_dir.join(&file.name).display()));
         }
@@ -77,7 +105,11 @@ fn run(flags: &Parsed) -> Result<()> {
     }
     warn(&verified);
     if let Keys::Wrong(why) = &verified.keys {
-        let _ = writeln!(std::io::stderr(), "Warning: {}; start the server with the original file", escaped(why));
+        warning(&format!("{why}; start the server with the original file"));
     }
     Ok(())
+}
+
+fn warning(text: &str) {
+    let _ = writeln!(std::io::stderr(), "Warning: {}", escaped(text));
 }

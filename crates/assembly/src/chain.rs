@@ -5,6 +5,7 @@ mod admission_chain;
 mod assembly;
 mod auditing;
 pub mod authorization;
+pub(crate) mod continuous;
 mod controllers;
 pub mod encryption;
 pub mod environment;
@@ -75,9 +76,9 @@ impl Assembled<'_> {
     /// Binds the port, and starts the background tasks.
     pub(crate) async fn prepare(self) -> Result<PreparedServer> {
         let Assembled { mut assembly, storage, front, pipeline_slot } = self;
-        let server = front.listener(assembly.listener()?).prepare().await?;
+        let mut server = front.listener(assembly.listener()?).prepare().await?;
         pipeline_slot.open(&server.pipeline);
-        assembly.connect(&server, &storage)?;
+        assembly.connect(&mut server, &storage)?;
         Ok(server)
     }
 

@@ -79,6 +79,7 @@ struct Files {
 
 impl Files {
     fn open(config: &Config, environment: &Environment) -> Result<Self> {
+        chain::continuous::validate(config, environment)?;
         let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
         let acquire =
             || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));

@@ -3,6 +3,8 @@
 //! The reader accepts only what the writer produces (regular files with known names, and zeros between them), so no
 //! archive can write outside the target, and no damaged byte goes unnoticed.
 
+pub(super) mod rewrite;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{DirBuilder, File},

@@ -13,6 +13,7 @@ mod restore;
 mod retention;
 mod schedule;
 mod socket;
+mod source;
 mod verify;
 
 use std::{
@@ -24,6 +25,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
+pub use archive::rewrite::replace_snapshot;
 use configuration::{
     config::{Backups, Config},
     record::{self, Record},
@@ -33,6 +35,7 @@ use generic_server::transport::{Lifecycle, Usage};
 pub use objects::{is_snapshot, objects};
 use pki::Pki;
 pub use restore::{Existing, Restored, refuse_interrupted_restore, restore};
+pub use source::{FilesDigest, Source};
 use storage::{
     embedded::{Embedded, Snapshot},
     encrypt::Encryption,
@@ -54,12 +57,23 @@ pub(crate) type Observer<'a> = &'a mut dyn FnMut(&'static str, u64) -> io::Resul
 /// Records the server's command line for the subcommands. With the embedded store, it also answers the `backup`
 /// subcommand, and once `ready` is canceled runs the schedule. All of it ends when shutdown is requested.
 pub fn start(
+    config: (&Config, Option<&Record>),
+    pki: &Pki,
+    store: (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
+    registry: &prometheus::Registry,
+    phases: (&CancellationToken, &Lifecycle),
+) -> Result<()> {
+    start_source(config, pki, store, registry, phases).map(drop)
+}
+
+/// Like [`start`]. With the embedded store, it returns the source of further backups.
+pub fn start_source(
     (config, record): (&Config, Option<&Record>),
     pki: &Pki,
     (store, encryption): (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
     registry: &prometheus::Registry,
     (ready, lifecycle): (&CancellationToken, &Lifecycle),
-) -> Result<()> {
+) -> Result<Option<Source>> {
     let (data_dir, stop) = (&config.data_dir, lifecycle.requested());
     let record = record.cloned().unwrap_or_else(|| Record::of_config(config));
     let record = record.with_encryption(&encryption.as_ref().map(|it| it.content()).unwrap_or_default());
@@ -69,7 +83,7 @@ pub fn start(
     {
         tracing::warn!(%error, "cannot record the flags in the data directory; pass them to each subcommand");
     }
-    let Some(store) = store else { return Ok(()) };
+    let Some(store) = store else { return Ok(None) };
     let signs_tokens = config.authentication.service_accounts.signing_endpoint.is_empty();
     let server = Arc::new(Server {
         store,
@@ -86,10 +100,10 @@ pub fn start(
     tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().wait_for_key(generating)));
     tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
     if let Some(backups) = Backups::of(&config.flags) {
-        let schedule = schedule::Schedule::new(server, backups, registry)?;
+        let schedule = schedule::Schedule::new(server.clone(), backups, registry)?;
         tokio::spawn(stop.clone().run_until_cancelled_owned(schedule.run(ready.clone(), lifecycle.usage().hold())));
     }
-    Ok(())
+    Ok(Some(Source(server)))
 }
 
 /// What a running server backs up.

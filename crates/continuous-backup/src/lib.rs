@@ -1,1 +1,18 @@
-//! Continuous backup to S3 or a directory.
+//! Continuous backup: an encrypted copy of the data directory in S3 or another directory, a few seconds old.
+//! docs/backup.md has the format, and README.md the reasons.
+//!
+//! This crate is a part of the binary, and not a supported interface.
+
+mod catalog;
+mod destination;
+mod encryption;
+mod names;
+mod position;
+mod restore;
+mod retention;
+mod segment;
+mod time;
+mod upload;
+
+pub use restore::{Fetched, Remote};
+pub use upload::Backup;

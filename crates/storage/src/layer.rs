@@ -20,6 +20,9 @@ pub trait Layer: Send + Sync + 'static {
     /// Returns the wrapped store.
     fn inner(&self) -> &dyn Store;
 
+    /// Runs when the store is about to close, and can still be read.
+    async fn before_close(&self) {}
+
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         self.inner().put(key, value, expect, ttl).await
     }
@@ -168,6 +171,7 @@ impl<L: Layer> Store for L {
     }
 
     async fn close(&self) {
+        self.before_close().await;
         self.inner().close().await;
     }
 }

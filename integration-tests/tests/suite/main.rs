@@ -15,6 +15,7 @@ mod clients;
 mod command_line;
 mod config_files;
 mod connections;
+mod continuous;
 mod controllers;
 mod conversion;
 mod crd_transitions;

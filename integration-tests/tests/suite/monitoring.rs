@@ -103,7 +103,14 @@ fn check(server: &Server, absent: &[&str]) -> Prometheus {
 fn embedded_store_is_monitored() {
     let mut server = Server::prepare();
     let backups = server.dir().join("backups");
-    server.set_arguments(&["--controllers=*", &format!("--backup-dir={}", backups.display()), "--backup-interval=2s"]);
+    let url = format!("--backup-url=file://{}/remote", server.dir().display());
+    server.set_arguments(&[
+        "--controllers=*",
+        &format!("--backup-dir={}", backups.display()),
+        "--backup-interval=2s",
+        &url,
+        &crate::continuous::recipient_flag(),
+    ]);
     server.run();
     let prometheus = check(&server, &["apiserver_etcd_member_up"]);
 

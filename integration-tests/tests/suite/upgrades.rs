@@ -149,6 +149,22 @@ fn compressed_backup_restores_whole() {
 }
 
 #[test]
+fn continuous_backup_restores_whole() {
+    let dir = unpack("continuous1");
+    let url = format!("file://{}/remote", dir.path().display());
+    for moment in expected(dir.path()).as_array().expect("moments") {
+        let mut server = prepare(&[]);
+        let mut command = Command::new(binary());
+        command.args(["restore", &url, "--identity", crate::continuous::IDENTITY, "--data-dir"]).arg(server.data());
+        let output = command.args(moment["at"].as_str().map(|time| format!("--at={time}"))).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(moment["ca"], fs::read_to_string(server.data().join("pki/ca.crt")).expect("read"));
+        server.run();
+        check(&server, &moment["objects"], true);
+    }
+}
+
+#[test]
 fn damaged_snapshot_without_trailer_is_refused() {
     let dir = unpack("format2");
     let whole = fs::read(dir.path().join("snapshot")).expect("read");

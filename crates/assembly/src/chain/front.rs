@@ -69,15 +69,21 @@ impl Assembly<'_> {
     }
 
     /// Starts what needs the finished server: calls to itself, and backups.
-    pub(super) fn connect(&self, server: &PreparedServer, storage: &Storage) -> Result<()> {
+    #[cfg_attr(not(feature = "continuous-backup"), allow(unused_variables, reason = "only it uses the source"))]
+    pub(super) fn connect(&self, server: &mut PreparedServer, storage: &Storage) -> Result<()> {
         remotes::open_loopback(&self.egress, &server.pipeline);
-        backup::start(
+        let source = backup::start_source(
             (self.config, self.environment.record.as_ref()),
             self.pki,
             (storage.stores.embedded.clone(), storage.backing.encryption.clone()),
             self.metrics.registry(),
             (&server.ready, self.lifecycle),
-        )
+        )?;
+        #[cfg(feature = "continuous-backup")]
+        if let Some((source, settings)) = source.zip(configuration::config::ContinuousBackup::of(&self.config.flags)) {
+            continuous_backup::Backup::new(settings, self.config)?.start(source, server)?;
+        }
+        Ok(())
     }
 }
 

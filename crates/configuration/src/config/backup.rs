@@ -1,4 +1,4 @@
-//! Configuration of scheduled backups.
+//! Configuration of scheduled and continuous backups.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use apimachinery::meta::GoDuration;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// The `--backup-…` flags.
+/// `--backup-dir` and its flags.
 pub struct Backups {
     /// The directory of the archives.
     pub dir: PathBuf,
@@ -34,7 +34,54 @@ impl Backups {
     }
 }
 
+/// `--backup-url` and its flags.
+#[non_exhaustive]
+pub struct ContinuousBackup {
+    /// The destination, as it was given.
+    pub url: String,
+    /// The public keys, as they were given.
+    pub recipients: Vec<String>,
+    /// The time between two uploads.
+    pub interval: Duration,
+    /// The time for which a moment can be restored.
+    pub retention: Duration,
+}
+
+impl ContinuousBackup {
+    /// Reads the settings from [`Config::flags`](super::Config::flags), or returns `None` if there is no destination.
+    pub fn of(flags: &BTreeMap<&'static str, String>) -> Option<Self> {
+        let duration = |flag: &str| Some(GoDuration::parse(flags.get(flag)?).ok()?.positive());
+        let recipients = flags.get("backup-recipient")?.split(['[', ',', ']']).filter(|key| !key.is_empty());
+        Some(ContinuousBackup {
+            url: flags.get("backup-url").filter(|url| !url.is_empty())?.clone(),
+            recipients: recipients.map(str::to_owned).collect(),
+            interval: duration("backup-url-interval")?,
+            retention: duration("backup-url-retention")?,
+        })
+    }
+}
+
 pub(super) fn validate(flags: &Parsed, findings: &mut Findings) {
+    validate_schedule(flags, findings);
+    let interval = flags.duration("backup-url-interval").positive();
+    if !(Duration::from_millis(10)..=Duration::from_secs(60)).contains(&interval) {
+        findings.error("--backup-url-interval must be between 10ms and 1m");
+    }
+    if flags.duration("backup-url-retention").positive() < Duration::from_secs(1) {
+        findings.error("--backup-url-retention must be at least 1s");
+    }
+    // An empty `--backup-url=` at the end of a command line turns it off, as a drill needs.
+    for flag in ["backup-recipient", "backup-url-interval", "backup-url-retention"] {
+        if flags.is_given(flag) && !flags.is_given("backup-url") {
+            findings.error(format!("--{flag} must be set with --backup-url"));
+        }
+    }
+    if !flags.text("backup-url").is_empty() && !flags.list("etcd-servers").is_empty() {
+        findings.error("--backup-url is for the embedded store; with --etcd-servers, use `etcdctl snapshot save`");
+    }
+}
+
+fn validate_schedule(flags: &Parsed, findings: &mut Findings) {
     if flags.duration("backup-interval").positive() < Duration::from_secs(1) {
         findings.error("--backup-interval must be at least 1s");
     }

@@ -29,7 +29,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 pub use admission::Admission;
 pub use authentication::{Authentication, RequestHeader, ServiceAccounts, TokenWebhook};
 pub use authorization::Authorization;
-pub use backup::Backups;
+pub use backup::{Backups, ContinuousBackup};
 pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub use early_log::collect as collect_warnings;

@@ -12,7 +12,7 @@ use std::{
 use crate::Revision;
 
 /// Marks a stored write time in microseconds. Without it, the time is in ms, as earlier versions wrote it.
-const IN_MICROS: u64 = 1 << 62;
+pub(crate) const IN_MICROS: u64 = 1 << 62;
 /// The number of backward steps of the wall clock that are remembered.
 const MAX_STEPS: usize = 1024;
 

@@ -36,6 +36,7 @@ mod replay;
 mod request;
 mod restore;
 mod salvage;
+mod shipping;
 mod skew;
 mod snapshot;
 mod times;
@@ -80,7 +81,11 @@ pub use self::{
     multi_key::LogPart,
     repair::{LostWrites, Outcome, Repaired, repair},
     restore::{Restored, restore_into},
-    snapshot::{Fork, Salvaged, Snapshot, holds_store, salvage_snapshot, scan_snapshot, start_from, verify},
+    shipping::LogEntry,
+    snapshot::{
+        Fork, Log, LogVisitor, Salvaged, Snapshot, holds_store, roll_back, roll_forward, salvage_snapshot,
+        scan_snapshot, start_from, verify,
+    },
     times::{Difference, Differences},
     transfer::Import,
 };

@@ -6,6 +6,7 @@
 //! snapshots of earlier releases. The oldest have no trailer ([`super::legacy_snapshot`]).
 
 mod export;
+mod point_in_time;
 mod saved;
 mod start;
 mod stream;
@@ -25,14 +26,15 @@ use self::{
     export::Export,
     trailer::{Form, Trailer, UNSUMMED},
 };
+pub use self::{
+    point_in_time::{Log, LogVisitor, roll_back, roll_forward},
+    saved::{Salvaged, salvage_snapshot, scan_snapshot, verify},
+    start::{holds_store, start_from},
+};
 pub(crate) use self::{
     saved::{Content, Saved},
     start::check_prefix,
     tables::{Row, Tables},
-};
-pub use self::{
-    saved::{Salvaged, salvage_snapshot, scan_snapshot, verify},
-    start::{holds_store, start_from},
 };
 use super::{
     Embedded, Shared, blocking,

@@ -88,7 +88,7 @@ impl<'a> Records<'a> {
     }
 
     /// Returns the revision and write time of the first record at or after a revision.
-    fn first(&self, from: Revision) -> Result<Option<(Revision, u64)>, Error> {
+    pub(super) fn first(&self, from: Revision) -> Result<Option<(Revision, u64)>, Error> {
         let mut found = None;
         self.each(from, |revision, record| {
             found = Some((revision, record.written));
@@ -107,7 +107,7 @@ impl Shared {
     }
 
     /// Returns the time of a revision whose record says `written`, in microseconds.
-    fn time(&self, revision: Revision, written: u64) -> u64 {
+    pub(super) fn time(&self, revision: Revision, written: u64) -> u64 {
         self.clock.limit(revision, self.corrections.time(revision, written_micros(written)))
     }
 

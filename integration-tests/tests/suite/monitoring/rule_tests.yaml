@@ -312,6 +312,17 @@ tests:
 
   - interval: 1m
     input_series:
+      - *up
+      - {series: 'apiserver_backup_lag_seconds{job="apiserver", instance="bad"}', values: 0+60x30}
+      - {series: 'apiserver_backup_lag_seconds{job="apiserver", instance="good"}', values: 3 63 123 3x27}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="BackupLagging", instance="bad"}', value: 1}]
+
+  - interval: 1m
+    input_series:
       - {series: 'up{job="other"}', values: 0x30}
     promql_expr_test:
       - {expr: *firing, eval_time: 4m}

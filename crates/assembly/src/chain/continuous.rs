@@ -1,0 +1,25 @@
+//! `--backup-url`, which a build without the feature `continuous-backup` refuses.
+
+use anyhow::Result;
+use configuration::config::{Config, ContinuousBackup};
+
+use super::Environment;
+
+/// Checks the destination's URL, its credentials and the recipients. A dry run also tries the destination.
+#[cfg(feature = "continuous-backup")]
+pub(crate) fn validate(config: &Config, environment: &Environment) -> Result<()> {
+    use anyhow::Context as _;
+    let Some(settings) = ContinuousBackup::of(&config.flags) else { return Ok(()) };
+    let Some(backup) = environment.step(continuous_backup::Backup::new(settings, config))? else { return Ok(()) };
+    environment.probe(|| match backup.directory() {
+        Some(dir) => super::environment::writable_with_space(dir, true).context("--backup-url"),
+        None => backup.probe().context("--backup-url"),
+    })
+}
+
+/// Refuses the flag.
+#[cfg(not(feature = "continuous-backup"))]
+pub(crate) fn validate(config: &Config, environment: &Environment) -> Result<()> {
+    let refusal = |_| Err(anyhow::anyhow!("--backup-url needs a build with the feature continuous-backup"));
+    environment.step(ContinuousBackup::of(&config.flags).map_or(Ok(()), refusal)).map(drop)
+}

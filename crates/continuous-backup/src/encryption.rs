@@ -1,0 +1,79 @@
+//! Encryption with age: to public keys on the server, and with a private key in a restore.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, Read, Write},
+    path::Path,
+};
+
+use age::{Decryptor, Encryptor, x25519};
+use anyhow::{Context as _, Result, anyhow, ensure};
+
+/// The bytes that are read of an identity file.
+const MAX_IDENTITY_FILE: u64 = 1 << 20;
+
+/// At least one public key.
+pub(crate) struct Recipients(Vec<x25519::Recipient>);
+
+impl Recipients {
+    /// Errors quote no key, since it may be a private one.
+    pub(crate) fn parse(keys: &[String]) -> Result<Self> {
+        const ADVICE: &str = "pass what `age-keygen -y FILE` prints";
+        ensure!(
+            !keys.is_empty(),
+            "--backup-url needs --backup-recipient, because a backup holds private keys; {ADVICE}"
+        );
+        let parse = |(place, key): (u32, &String)| {
+            key.parse().map_err(|_| anyhow!("--backup-recipient: value {place} is not an X25519 public key; {ADVICE}"))
+        };
+        (1..).zip(keys).map(parse).collect::<Result<_>>().map(Recipients)
+    }
+
+    pub(crate) fn encrypt_to(&self, plain: &mut dyn Read, out: &mut dyn Write) -> Result<()> {
+        let encryptor = Encryptor::with_recipients(self.0.iter().map(|key| key as &dyn age::Recipient))?;
+        let mut writer = encryptor.wrap_output(out)?;
+        io::copy(plain, &mut writer)?;
+        Ok(writer.finish()?.flush()?)
+    }
+
+    pub(crate) fn encrypt(&self, mut plain: &[u8]) -> Result<Vec<u8>> {
+        let mut out = Vec::new();
+        self.encrypt_to(&mut plain, &mut out).map(|()| out)
+    }
+}
+
+/// At least one private key.
+pub(crate) struct Identities(Vec<x25519::Identity>);
+
+impl Identities {
+    /// Reads files as `age-keygen` writes them.
+    pub(crate) fn read(files: &[String]) -> Result<Self> {
+        let mut keys = Vec::new();
+        for file in files {
+            read_file(file.as_ref(), &mut keys).with_context(|| format!("--identity: {file}"))?;
+        }
+        ensure!(!keys.is_empty(), "pass --identity=FILE, with the private key of a --backup-recipient");
+        Ok(Identities(keys))
+    }
+
+    pub(crate) fn decrypt(&self, encrypted: &mut dyn BufRead, out: &mut dyn Write) -> Result<()> {
+        let keys = self.0.iter().map(|key| key as &dyn age::Identity);
+        let mut reader = Decryptor::new_buffered(encrypted)?.decrypt(keys).map_err(|error| match error {
+            age::DecryptError::NoMatchingKeys => anyhow!("--identity has the key of none of its recipients"),
+            error => error.into(),
+        })?;
+        io::copy(&mut reader, out)?;
+        Ok(out.flush()?)
+    }
+}
+
+fn read_file(path: &Path, keys: &mut Vec<x25519::Identity>) -> Result<()> {
+    let mut text = String::new();
+    File::open(path)?.take(MAX_IDENTITY_FILE).read_to_string(&mut text)?;
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        if !line.is_empty() && !line.starts_with('#') {
+            keys.push(line.parse().map_err(|_| anyhow!("line {number} is not a key of the form AGE-SECRET-KEY-1..."))?);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,219 @@
+//! The names of a destination's objects. They hold all that a server, which cannot decrypt, needs to know.
+
+use std::fmt;
+
+use anyhow::{Result, anyhow};
+use aws_lc_rs::digest::{Context, SHA256};
+use storage::Revision;
+
+use crate::time::Time;
+
+/// The format that this version writes, and the newest that it reads. Format N is in the directory `vN`.
+pub(crate) const FORMAT: u32 = 1;
+
+/// Returns the format that a name belongs to.
+pub(crate) fn format_of(name: &str) -> Option<u32> {
+    name.split_once('/')?.0.strip_prefix('v')?.parse().ok()
+}
+
+pub(crate) fn random() -> Result<u32> {
+    let mut bytes = [0; 4];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| anyhow!("cannot generate random numbers"))?;
+    Ok(u32::from_le_bytes(bytes))
+}
+
+/// One run of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct GenerationId {
+    /// Random, and new in a new or restored store.
+    pub(crate) store: u32,
+    /// One more than the parent's.
+    pub(crate) number: u32,
+    /// Random, so that copies of one data directory differ.
+    pub(crate) nonce: u32,
+}
+
+impl GenerationId {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let [store, number, nonce] = text.split('-').collect::<Vec<_>>()[..] else { return None };
+        let hex = |text| u32::from_str_radix(text, 16).ok();
+        Some(GenerationId { store: hex(store)?, number: number.parse().ok()?, nonce: hex(nonce)? })
+    }
+
+    pub(crate) fn directory(self) -> String {
+        format!("v{FORMAT}/{:08x}/{self}", self.store)
+    }
+}
+
+impl fmt::Display for GenerationId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}-{:06}-{:08x}", self.store, self.number, self.nonce)
+    }
+}
+
+/// A base with the segments that follow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChainId {
+    pub(crate) generation: GenerationId,
+    pub(crate) number: u32,
+}
+
+impl ChainId {
+    pub(crate) fn directory(self) -> String {
+        format!("{}/{:06}", self.generation.directory(), self.number)
+    }
+}
+
+/// Says that the state at a time was that of a revision, apart from the server's heartbeats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment {
+    pub(crate) revision: Revision,
+    pub(crate) time: Time,
+}
+
+impl Moment {
+    fn parse(time: &str, revision: &str) -> Option<Self> {
+        Some(Moment { revision: revision.parse().ok()?, time: Time::parse(time).ok()? })
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_{}", self.time.compact(), self.revision)
+    }
+}
+
+/// The generation that another continues, and the last moment that both have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Parent {
+    pub(crate) generation: GenerationId,
+    pub(crate) moment: Moment,
+}
+
+impl Parent {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let [generation, time, revision] = text.split('_').collect::<Vec<_>>()[..] else { return None };
+        Some(Parent { generation: GenerationId::parse(generation)?, moment: Moment::parse(time, revision)? })
+    }
+}
+
+impl fmt::Display for Parent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_{}", self.generation, self.moment)
+    }
+}
+
+/// The SHA-256 of an object, as it is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Hash([u8; 32]);
+
+impl Hash {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        let mut sum = Context::new(&SHA256);
+        sum.update(bytes);
+        Self::finish(sum)
+    }
+
+    pub(crate) fn finish(sum: Context) -> Self {
+        Hash(sum.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut hash = Hash::default();
+        for (at, byte) in hash.0.iter_mut().enumerate() {
+            *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
+        }
+        Some(hash)
+    }
+}
+
+impl fmt::Display for Hash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// A whole backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Base {
+    /// When the history in its snapshot begins.
+    pub(crate) since: Time,
+    pub(crate) moment: Moment,
+    /// The number of objects that the server could not read.
+    pub(crate) unreadable: u64,
+    /// Identifies the set of its generated CA keys and signing keys.
+    pub(crate) keys: u32,
+    pub(crate) hash: Hash,
+}
+
+/// The writes since the previous object of a chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Segment {
+    /// Its place in the chain, from 1.
+    pub(crate) number: u32,
+    /// Its last revision, and the time up to which the chain is complete with it.
+    pub(crate) moment: Moment,
+    pub(crate) hash: Hash,
+}
+
+/// The name of an object, below the destination's prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Name {
+    Parent(GenerationId, Parent),
+    Base(ChainId, Base),
+    Segment(ChainId, Segment),
+    /// Announces that a chain will be deleted.
+    Expired(ChainId, Time),
+}
+
+impl Name {
+    /// Accepts only what `Display` writes.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let name = match text.split('/').collect::<Vec<_>>()[..] {
+            [_, _, generation, file] => {
+                let parent = Parent::parse(file.strip_prefix("parent_")?.strip_suffix(".age")?)?;
+                let generation = GenerationId::parse(generation)?;
+                // This rules out cycles.
+                (parent.generation.number < generation.number).then_some(Name::Parent(generation, parent))?
+            }
+            [_, _, generation, number, file] => {
+                let chain = ChainId { generation: GenerationId::parse(generation)?, number: number.parse().ok()? };
+                Self::in_chain(chain, file.strip_suffix(".age")?)?
+            }
+            _ => return None,
+        };
+        (name.to_string() == text).then_some(name)
+    }
+
+    fn in_chain(chain: ChainId, file: &str) -> Option<Self> {
+        Some(match file.split('_').collect::<Vec<_>>()[..] {
+            ["base", since, time, revision, unreadable, keys, hash] => {
+                let (since, moment) = (Time::parse(since).ok()?, Moment::parse(time, revision)?);
+                let (unreadable, hash) = (unreadable.parse().ok()?, Hash::parse(hash)?);
+                Name::Base(chain, Base { since, moment, unreadable, keys: u32::from_str_radix(keys, 16).ok()?, hash })
+            }
+            ["segment", number, time, revision, hash] => {
+                let (number, moment) = (number.parse().ok()?, Moment::parse(time, revision)?);
+                Name::Segment(chain, Segment { number, moment, hash: Hash::parse(hash)? })
+            }
+            ["expired", time] => Name::Expired(chain, Time::parse(time).ok()?),
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Name::Parent(generation, parent) => write!(f, "{}/parent_{parent}.age", generation.directory()),
+            Name::Base(chain, Base { since, moment, unreadable, keys, hash }) => {
+                let (directory, since) = (chain.directory(), since.compact());
+                write!(f, "{directory}/base_{since}_{moment}_{unreadable}_{keys:08x}_{hash}.tar.age")
+            }
+            Name::Segment(chain, Segment { number, moment, hash }) => {
+                write!(f, "{}/segment_{number:06}_{moment}_{hash}.zst.age", chain.directory())
+            }
+            Name::Expired(chain, time) => write!(f, "{}/expired_{}.age", chain.directory(), time.compact()),
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Takes, encrypts and uploads a base.
+
+use std::{
+    io::{Read as _, Seek as _},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use aws_lc_rs::digest::{Context, SHA256};
+
+use super::{chain::OpenChain, generation::Generation};
+use crate::{
+    names::{Base, ChainId, Hash, Moment, Name},
+    time::Time,
+};
+
+/// Begins a chain, and returns once its base has been read back. `taken` gets the chain before the upload, so that its
+/// segments need not wait: the log could be compacted meanwhile.
+pub(super) fn upload(generation: &Generation, id: ChainId, taken: &dyn Fn(OpenChain)) -> Result<()> {
+    let Generation { backup, source, .. } = generation;
+    persist(generation, &mut || generation.link())?;
+    let (started, now) = (Instant::now(), Time::now());
+    let (mut plain, verified, files) = source.backup().context("cannot take a base")?;
+    let revision = verified.revision;
+    let time = source.store().first_write_time(revision..=revision)?.map_or(now, |last| now.max(Time(last)));
+    let since = source.store().first_write_time(0..=revision)?.map_or(time, |first| time.min(Time(first)));
+
+    let mut file = tempfile::tempfile_in(&backup.data_dir).context("cannot create a file in --data-dir")?;
+    backup.recipients.encrypt_to(&mut plain, &mut file).context("cannot encrypt the base")?;
+    drop(plain);
+    let (size, mut sum, mut piece) = (file.metadata()?.len(), Context::new(&SHA256), vec![0; 64 << 10]);
+    file.rewind()?;
+    while let length @ 1.. = file.read(&mut piece)? {
+        sum.update(&piece[..length]);
+    }
+    let (moment, unreadable) = (Moment { revision, time }, verified.findings.unreadable);
+    let base = Base { since, moment, unreadable, keys: verified.root_keys_id(), hash: Hash::finish(sum) };
+    generation.note(moment, Duration::ZERO);
+    taken(OpenChain::new(id, (base, size), files, started));
+
+    let name = Name::Base(id, base).to_string();
+    persist(generation, &mut || {
+        file.rewind()?;
+        backup.destination.upload(&name, &mut file, size, base.hash)
+    })?;
+    generation.metrics.bytes.inc_by(size);
+    for warning in verified.warnings() {
+        tracing::warn!(warning, "continuous backup needs attention");
+    }
+    Ok(())
+}
+
+/// Repeats an upload until it succeeds or the server has stopped.
+fn persist(generation: &Generation, upload: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+    loop {
+        ensure!(!generation.canceled.is_cancelled(), "the server has stopped");
+        let Err(error) = upload() else { return Ok(()) };
+        generation.report(&error);
+        thread::sleep(generation.backup.settings.interval);
+    }
+}

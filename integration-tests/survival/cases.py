@@ -1,0 +1,122 @@
+"""What only a real bucket shows, each on a machine of its own."""
+
+import base64
+import os
+import re
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from testbed.client import SNAPSHOT_PATH, until
+
+from . import bucket
+from .bucket import KEY_ID, SECRET, Proxy
+from .machine import MAPS, TIMEOUT, Machine
+
+OFTEN = "--backup-url-interval=100ms"
+
+
+def idle_server_is_silent(machine: Machine) -> None:
+    """It renews its lease, and compacts its log, without a request. The next write needs no base."""
+
+    def leases() -> object:
+        return machine.request("GET", "/apis/coordination.k8s.io/v1/leases").body["items"]
+
+    def is_silent() -> bool:
+        before, requests = leases(), len(machine.proxy.requests)
+        assert until(lambda: leases() != before, TIMEOUT, 0.5), "no lease is renewed"
+        machine.wait_for_upload()
+        return len(machine.proxy.requests) == requests
+
+    machine.start(OFTEN, "--etcd-compaction-interval=3s")
+    machine.wait_for_upload()
+    time.sleep(2)
+    # On a busy machine, the first period may still have the work of the start.
+    assert is_silent() or is_silent(), machine.proxy.requests[-4:]
+    bases = bucket.objects(machine.prefix, "base_")
+    machine.write()
+    machine.wait_for_upload()
+    assert bucket.objects(machine.prefix, "base_") == bases
+
+
+def credentials_stay_secret(machine: Machine) -> None:
+    """`check` tries them, a server starts and writes with wrong ones, and their file can be replaced."""
+    file = machine.directory / "credentials"
+    machine.environment |= {
+        "AWS_ACCESS_KEY_ID": "",
+        "AWS_SECRET_ACCESS_KEY": "",
+        "AWS_SHARED_CREDENTIALS_FILE": str(file),
+    }
+    right = f"[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}"
+    file.write_text(right + "0")
+    passes, report = machine.run("check", *machine.flags)
+    assert not passes, report
+    assert re.search("--backup-url.*403", report), report
+    machine.start(OFTEN, "-v=10")
+    machine.write()
+    assert until(lambda: machine.metric("upload_failures_total"), TIMEOUT, 0.3)
+    file.write_text(right)
+    machine.wait_for_upload()
+    passes, later = machine.run("check", "--data-dir=data")
+    assert passes, later
+    assert not bucket.objects(machine.prefix, "check")
+    files = [(machine.directory / name).read_text() for name in ("server.log", "data/flags.json")]
+    for text in [report, machine.request("GET", "/flagz").content.decode(), *files]:
+        assert not re.search(f"{KEY_ID}|{SECRET}", text), text
+
+
+def retention_spares_a_running_restore(machine: Machine) -> None:
+    """A chain expires between the listing and the download. It is deleted only after its grace period."""
+
+    def write_until(text: str, *, exists: bool) -> None:
+        deadline = time.monotonic() + TIMEOUT
+        while bool(bucket.objects(machine.prefix, text)) != exists:
+            assert time.monotonic() < deadline, text
+            machine.write()
+            time.sleep(0.6)
+
+    machine.start(OFTEN, "--backup-url-retention=1s")
+    machine.write()
+    machine.wait_for_upload()
+    slow, expired = Proxy(), threading.Event()
+    slow.fault = lambda request: None if "base_" not in request or expired.wait(TIMEOUT) else "error"
+    with ThreadPoolExecutor() as pool:
+        restoring = pool.submit(lambda: machine.restore("--verify-only", AWS_ENDPOINT_URL=slow.url))
+        assert until(lambda: "base_" in str(slow.requests), TIMEOUT)
+        chain = re.findall(r"(v1/\S+)/base_", slow.requests[-1])[0]
+        write_until(f"{chain}/expired_", exists=True)
+        expired.set()
+        assert restoring.result()[0], restoring.result()[1]
+    assert all(request.startswith("GET") for request in slow.requests), "a restore needs no permission to write"
+    bucket.request("PUT", f"/{machine.prefix}/{chain}/expired_20010101T000000.000000Z.age")
+    write_until(chain, exists=False)
+
+
+def large_commit_is_whole_or_absent(machine: Machine) -> None:
+    """A live restore bypasses the journal and spans segments. Its base is uploaded in parts."""
+    machine.start("--backup-url=")
+    for _ in range(12):
+        machine.write(base64.b64encode(os.urandom(750_000)).decode())
+    values, snapshot = machine.values(), machine.request("GET", SNAPSHOT_PATH).content
+    machine.request("DELETE", MAPS)
+    machine.server.end()
+    machine.start(OFTEN)
+    machine.wait_for_upload()
+    assert any("partNumber=2" in request for request in machine.proxy.requests)
+    machine.request("PUT", SNAPSHOT_PATH, snapshot)
+    machine.wait_for_upload()
+    machine.lose()
+    machine.start_restored(machine.restore())
+    assert machine.values() == values
+    machine.lose()
+    segments = bucket.objects(machine.prefix, "segment_")
+    first = next(key for key in segments if len(bucket.request("GET", f"/{key}")[1]) > 1 << 20)
+    for key in segments[segments.index(first) + 1 :]:
+        bucket.request("DELETE", f"/{key}")
+    machine.start_restored(machine.restore())
+    assert not machine.values()
+
+
+QUICK = [idle_server_is_silent, credentials_stay_secret, retention_spares_a_running_restore]
+# A debug build encrypts slowly.
+SLOW = [large_commit_is_whole_or_absent]
