@@ -20,6 +20,7 @@ from .workload import WRITERS, Workload
 
 ANY_STORE = ["stop", "kill", "kill-writing", "schema-race", "rotate-key", "compact"]
 EMBEDDED_ONLY = ["backup", "live-restore", "from-snapshot", "fork", "damage-files", "lose-files", "repair", "to-etcd"]
+EMBEDDED_ONLY += ["point-in-time"]
 ETCD_ONLY = ["to-embedded"]
 STEPS = ANY_STORE + EMBEDDED_ONLY + ETCD_ONLY
 RELOADS = re.compile(

@@ -32,7 +32,7 @@ use std::{
 use anyhow::{Result, anyhow};
 pub use archive::rewrite::replace_snapshot;
 use configuration::{
-    config::{Backups, Config},
+    config::{Backups, Config, ContinuousBackup},
     record::{self, Record},
 };
 pub use create::{backup, refuse_damaged_files};
@@ -110,7 +110,9 @@ pub fn start_source(
     server.update_inventory(None);
     let prefix = format!("{}/", config.storage.prefix.trim_end_matches('/'));
     tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().identify(prefix, ready.clone())));
-    tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().wait_for_key(generating)));
+    // The last upload of a short first run needs the key too.
+    let give_up = ContinuousBackup::of(&config.flags).map_or_else(|| stop.clone(), |_| CancellationToken::new());
+    tokio::spawn(give_up.run_until_cancelled_owned(server.clone().wait_for_key(generating)));
     tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
     if let Some(backups) = Backups::of(&config.flags) {
         let schedule = schedule::Schedule::new(server.clone(), backups, registry)?;

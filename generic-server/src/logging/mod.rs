@@ -44,11 +44,12 @@ pub struct Logging {
 }
 
 /// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
-const CRATES: [&str; 24] = [
+const CRATES: [&str; 25] = [
     "kube_apiserver",
     "assembly",
     "backup",
     "configuration",
+    "continuous_backup",
     "pki",
     "generic_server",
     "audit",

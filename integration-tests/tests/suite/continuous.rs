@@ -135,7 +135,8 @@ fn lost_machine_comes_back_and_goes_on_uploading() {
     let mut new = remote.restore(&[]);
     // Only the shutdown uploads.
     remote.configure(&mut new, &["--backup-url-interval=1m"]);
-    new.run_until(|line| line.contains("uploaded a base"));
+    new.run();
+    new.in_the_end("a base", || new.log().contains("uploaded a base"));
     assert_eq!(new.request("GET", MAPS, None).json()["items"], before["items"]);
     assert_eq!(new.ask(token.as_str().unwrap(), "GET", "/api", None).status, 200);
     create(&new, "second");

@@ -30,7 +30,7 @@ pub(super) fn settings(flags: &Parsed, features: &GateState, findings: &mut Find
 /// Lets a path below `kube_apiserver` select the binary's modules that are in other crates.
 fn with_aliases((module, level): (String, i64)) -> Vec<(String, i64)> {
     let mut paths = match module.replace('-', "_").strip_prefix("kube_apiserver") {
-        Some("") => ["assembly", "backup", "configuration", "pki"].map(String::from).to_vec(),
+        Some("") => ["assembly", "backup", "configuration", "continuous_backup", "pki"].map(String::from).to_vec(),
         Some(rest) if rest.starts_with("::backup") || rest.starts_with("::pki") => vec![rest[2..].to_owned()],
         Some(rest) => vec![format!("assembly{rest}"), format!("configuration{rest}")],
         None => Vec::new(),

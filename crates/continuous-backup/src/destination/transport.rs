@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::{Method, Response};
+use http::{Method, Response, Uri};
 use http_body_util::BodyExt as _;
 use object_store::{
     ClientOptions,
     client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
 };
-use outbound::{HttpsClient, root_cause};
+use outbound::HttpsClient;
 use tokio::time::timeout;
 
 use super::PART;
@@ -38,12 +38,13 @@ impl HttpService for Transport {
         let sending = Duration::from_secs(request.body().content_length() as u64 / SLOWEST);
         let timed_out = |_| HttpError::new_boxed(HttpErrorKind::Timeout, "the request timed out".into());
         let (head, body) = request.into_parts();
+        let url = head.uri.clone();
         let request = http::Request::from_parts(head, outbound::full(body.collect().await?.to_bytes()));
         let response = timeout(silence + sending, self.0.request(request)).await.map_err(timed_out)?;
-        let (head, mut body) = response.map_err(|error| failed(&error))?.into_parts();
+        let (head, mut body) = response.map_err(|error| failed(&error, &url))?.into_parts();
         let mut content = Vec::new();
         while let Some(frame) = timeout(silence, body.frame()).await.map_err(timed_out)? {
-            content.extend_from_slice(&frame.map_err(|error| failed(&error))?.into_data().unwrap_or_default());
+            content.extend_from_slice(&frame.map_err(|error| failed(&error, &url))?.into_data().unwrap_or_default());
             if content.len() > MAX_RESPONSE {
                 return Err(HttpError::new_boxed(HttpErrorKind::Decode, "the response is too large".into()));
             }
@@ -56,8 +57,9 @@ impl HttpService for Transport {
 }
 
 /// Every request may be repeated, since a name always has the same content.
-fn failed(error: &(dyn std::error::Error + 'static)) -> HttpError {
-    HttpError::new_boxed(HttpErrorKind::Request, root_cause(error).into())
+fn failed(error: &(dyn std::error::Error + 'static), url: &Uri) -> HttpError {
+    let (host, address) = (url.host().unwrap_or_default(), url.authority().map_or("", |it| it.as_str()));
+    HttpError::new_boxed(HttpErrorKind::Request, outbound::transport(error, host, address).into())
 }
 
 /// Returns the part of an error that may be logged. The rest can quote the access key ID and the session token.

@@ -15,6 +15,9 @@ use crate::{
     time::Time,
 };
 
+/// The most intervals between two attempts, each of which may send the whole base.
+const MAX_BACKOFF: u32 = 6;
+
 /// Begins a chain, and returns once its base has been read back. `taken` gets the chain before the upload, so that its
 /// segments need not wait: the log could be compacted meanwhile.
 pub(super) fn upload(generation: &Generation, id: ChainId, taken: &dyn Fn(OpenChain)) -> Result<()> {
@@ -53,10 +56,12 @@ pub(super) fn upload(generation: &Generation, id: ChainId, taken: &dyn Fn(OpenCh
 
 /// Repeats an upload until it succeeds or the server has stopped.
 fn persist(generation: &Generation, upload: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+    let mut intervals = 1;
     loop {
         ensure!(!generation.canceled.is_cancelled(), "the server has stopped");
         let Err(error) = upload() else { return Ok(()) };
         generation.report(&error);
-        thread::sleep(generation.backup.settings.interval);
+        thread::sleep(generation.backup.settings.interval * intervals);
+        intervals = (intervals * 2).min(MAX_BACKOFF);
     }
 }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use backup::FilesDigest;
 use storage::{Error, Revision, embedded::LogEntry};
 
@@ -146,7 +146,7 @@ impl OpenChain {
         let size: u64 = listed.objects().map(|(_, size)| size).sum();
         if listed.unbroken_end() != Some(self.moment) || size != self.base.1 + self.size || !listed.expired.is_empty() {
             self.ended = Some("the destination lost objects");
-            anyhow::bail!("{} has lost objects; taking a new base", self.id.directory());
+            bail!("{} has lost objects; taking a new base", self.id.directory());
         }
         Ok(())
     }
