@@ -71,6 +71,8 @@ def run(machine: Machine, seed: int) -> str:
         rare = ["--backup-url-interval=300ms", "--backup-url-retention=6s", "--etcd-compaction-interval=2s"]
         machine.flags += [flag for flag in rare if random.random() < 0.7]
     machine.start()
+    # The first base waits for the signing key, which takes long to generate on a busy machine.
+    machine.wait_for_upload()
     machine.request("POST", ACCOUNTS, {"metadata": {"name": "robot"}})
     token = machine.request("POST", f"{ACCOUNTS}/robot/token", {"spec": {}}).body["status"]["token"]
     kubeconfig = (machine.directory / "data/admin.kubeconfig").read_text()
