@@ -132,7 +132,7 @@ lifecycle: deps
 lifecycle-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/lifecycle/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=12 --shares=2 \
+	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=15 --shares=2 \
 		--every-step
 
 # Loses a server under load and S3 faults, and compares its continuous backup with the acknowledged writes. SERVER names a
