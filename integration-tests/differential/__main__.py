@@ -12,6 +12,7 @@ from testbed import TESTS
 from testbed.isolation import interrupt, on_interruption, run_isolated
 from testbed.seeds import seed_list
 
+from .judgment import judge_again
 from .plan import FAMILIES
 from .reach import Reach
 from .run import Run
@@ -47,6 +48,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--only", default="", help="shrink and report only the signatures that match this regular expression")
     add("--out", type=Path, help="write scenarios and reach to this directory, and print only the signatures")
     add("--replay", type=Path, nargs="+", help="run these scenario files, and print both servers' answers")
+    add("--record", type=Path, help="append the pairs of answers that differ to this file")
+    add("--judge", type=Path, nargs="+", help="judge these recordings by today's tables, without servers")
     add("--merge", type=Path, nargs="+", help="print what these reach.json files miss together, and their totals")
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
@@ -54,7 +57,7 @@ def parse_arguments() -> argparse.Namespace:
     arguments.families = arguments.families or FAMILIES[bool(arguments.groups or arguments.kinds) :]
     if unknown := set(arguments.families) - set(FAMILIES):
         parser.error(f"no such family: {', '.join(unknown)}")
-    if not (arguments.server or arguments.go_against_go or arguments.merge):
+    if not (arguments.server or arguments.go_against_go or arguments.merge or arguments.judge):
         parser.error("name a server")
     return arguments
 
@@ -81,6 +84,10 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)
+    if arguments.judge:
+        return 0 if judge_again(arguments.judge) else 1
     if arguments.merge:
         reach = Reach()
         for file in arguments.merge:
@@ -93,8 +100,6 @@ def main() -> int:
     if not arguments.isolated:
         return run_isolated("differential", [f"--go={arguments.go}"])
     on_interruption(interrupt)
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)
     return 0 if compare(arguments, Path(tempfile.mkdtemp())) else 1
 
 

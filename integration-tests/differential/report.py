@@ -5,17 +5,16 @@ from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from testbed.accepted import Accepted
-
 from .findings import Finding, Findings
 from .reach import Reach
+from .tables import Tables
 
 
 @dataclass
 class Report:
     """The results of a run. `only` selects the signatures."""
 
-    accepted: Accepted
+    accepted: Tables
     only: str
     findings: Findings = field(default_factory=Findings)
     reach: Reach = field(default_factory=Reach)
@@ -37,7 +36,7 @@ class Report:
             "reach.json": self.reach.json(),
             "missing.txt": "".join(f"{line}\n" for line in self.reach.missing()),
             "unused.txt": "".join(f"{line}\n" for line in self._unused()),
-            "totals.txt": f"{self.reach.summary()}\n{self.totals()}\n",
+            "totals.txt": f"{self.reach.summary()}\n{self.accepted.summary()}\n{self.totals()}\n",
             "unstable.http": "".join(f"{it.scenario()}\n" for it in self.selected(unstable=True)),
         }
         for finding in self.selected():
@@ -60,7 +59,7 @@ class Report:
         for finding in self.selected(unstable=True):
             print(f"{finding.groups.total():>6} did not repeat: {finding.signature}")
         print(self.reach.summary())
-        print(f"{len(self._unused())} of {len(self.accepted.lines)} lines of accepted differences were not used.")
+        print(self.accepted.summary())
         print(self.totals())
 
     def _unused(self) -> list[str]:

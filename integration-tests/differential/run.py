@@ -9,15 +9,13 @@ import time
 import traceback
 from collections.abc import Iterable
 
-from testbed import TESTS
-from testbed.accepted import Accepted
-
 from . import plan, shapes
 from .case import Case, Ended, Stalled
 from .material import Material, Resource
 from .report import Report
 from .servers import ATTEMPTS, Servers
 from .session import Pair, Session
+from .tables import Tables
 from .values import Values
 from .webhook import LABEL, Webhook
 
@@ -30,7 +28,8 @@ class Run:
 
     def __init__(self, arguments: argparse.Namespace, servers: Servers, webhook: Webhook, setting: str) -> None:
         self._arguments, self._servers = arguments, servers
-        self._pair = Pair((servers.ours, servers.go), webhook, Accepted.load(TESTS / "differential/accepted"), setting)
+        self._pair = Pair((servers.ours, servers.go), webhook, Tables.load(), setting)
+        self._pair.recording = arguments.record
         self._material, self._report = Material(), Report(self._pair.accepted, arguments.only)
         self._values = Values(self._material.values)
         self._findings, self._reach, self._counts = self._report.findings, self._report.reach, self._report.counts

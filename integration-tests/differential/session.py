@@ -1,27 +1,28 @@
 """Runs the steps of one case on both servers, compares the answers, and removes what the case made."""
 
+import functools
 import itertools
 import json
 import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from urllib.parse import quote
 
-from testbed.accepted import Accepted, applies_to
 from testbed.difference import Difference
 
 from . import comparison, schemas
 from .answers import Answer, Variables
-from .comparison import differences
+from .judgment import Answers
 from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
 from .steps import APPLY, JSON, MERGE, WEBHOOK_PATCH, Step
+from .tables import Tables, kind_of
 from .webhook import Webhook
 from .wire import Reply
 
 WAIT = 5
-VERSION = "body.metadata.resourceVersion"
 # What a stored object may hold that changes the Go server's answer to a later request.
 HOLDS = {
     "a huge amount": r'"-?\d{19,}"',
@@ -47,10 +48,12 @@ class Exchange:
 class Pair:
     """What all cases share."""
 
-    def __init__(self, servers: tuple[Server, Server], webhook: Webhook, accepted: Accepted, setting: str) -> None:
+    def __init__(self, servers: tuple[Server, Server], webhook: Webhook, accepted: Tables, setting: str) -> None:
         self.servers, self.webhook, self.accepted = servers, webhook, accepted
         # Such as `go=1.34 emulated=1.34 profile=default`, for the tables of accepted differences.
         self.setting = setting
+        # The file that receives the answers that differ.
+        self.recording: Path | None = None
         self.names = (f"n{number:07}" for number in itertools.count())
         self._namespaces: dict[str, str] = {}
 
@@ -165,29 +168,19 @@ class Session:
             mark = schemas.marks(stored) + " (after an apply)" * was_applied + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
-    def _judge(self, exchange: Exchange) -> None:
+    def _judge(self, exchange: Exchange) -> Answers:
         ours, go, step = exchange.ours, exchange.go, exchange.step
-        applies = applies_to(lambda: self._context(exchange), comparison.causes(ours), comparison.causes(go))
-        ends = False
-        for difference in differences(ours, go):
-            line = self._pair.accepted.find(_with_new_version(difference, step), applies)
+        answers = Answers(kind_of(step.path), step.number, functools.cache(lambda: self._context(exchange)), ours, go)
+        judged = answers.judge(self._pair.accepted)
+        if judged and self._pair.recording:
+            answers.append_to(self._pair.recording)
+        for difference, line in judged:
             if line is None:
                 exchange.unexplained.append(difference)
-            ends |= bool(line and line.ends_case)
             changes_state = line.ends_case if line else difference.place.startswith("body")
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
-        if ends:
-            # Where the objects differ, a write may change only one.
-            exchange.unexplained = [it for it in exchange.unexplained if it.place != VERSION]
-
-
-def _with_new_version(difference: Difference, step: Step) -> Difference:
-    """Calls the version that this step first returned `$new`, so that a table can say which server wrote."""
-    if difference.place != VERSION:
-        return difference
-    ours, go = (re.sub(rf"^\$rv{step.number}x*$", "$new", it) for it in (difference.ours, difference.go))
-    return replace(difference, ours=ours, go=go)
+        return answers
 
 
 def _await(server: Server, step: Step, request: bytes) -> Reply:

@@ -5,7 +5,6 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 from .difference import ABSENT, Difference
 
@@ -33,17 +32,29 @@ class Line:
 def parse(name: str, text: str) -> list[Line]:
     """Parses a table."""
     lines = []
-    for number, row in enumerate(text.splitlines(), 1):
-        if row and not row.startswith("#"):
-            columns = row.split("\t")
-            if len(columns) not in (6, 7) or columns[4] not in ("end", "continue", "mask") or not columns[5]:
-                raise ValueError(f"{name}:{number}: expected request, place, ours, Go, what follows, and a reason")
-            special = {"*": ".*", "-": f"^{re.escape(ABSENT)}$"}
-            request, place, ours, go = (re.compile(special.get(it, it), re.DOTALL) for it in columns[:4])
-            then, reason = columns[4:6]
-            origin, beside = f"{name}:{number}", re.compile(columns[6], re.DOTALL) if columns[6:] else None
-            lines.append(Line(origin, request, place, ours, go, then == "end", then == "mask", reason, beside))
+    for origin, columns in rows(name, text):
+        try:
+            lines.append(parse_line(origin, columns))
+        except ValueError as error:
+            raise ValueError(f"{origin}: {error}") from error
     return lines
+
+
+def rows(name: str, text: str) -> list[tuple[str, list[str]]]:
+    """Returns the origin and the columns of each line that is no comment."""
+    numbered = enumerate(text.splitlines(), 1)
+    return [(f"{name}:{number}", row.split("\t")) for number, row in numbered if row and not row.startswith("#")]
+
+
+def parse_line(origin: str, columns: list[str]) -> Line:
+    """Parses one line."""
+    if len(columns) not in (6, 7) or columns[4] not in ("end", "continue", "mask") or not columns[5]:
+        raise ValueError("expected request, place, ours, Go, what follows, and a reason")
+    special = {"*": ".*", "-": f"^{re.escape(ABSENT)}$"}
+    request, place, ours, go = (re.compile(special.get(it, it), re.DOTALL) for it in columns[:4])
+    then, reason = columns[4:6]
+    beside = re.compile(columns[6], re.DOTALL) if columns[6:] else None
+    return Line(origin, request, place, ours, go, then == "end", then == "mask", reason, beside)
 
 
 def applies_to(
@@ -69,11 +80,6 @@ class Accepted:
     def __init__(self, lines: list[Line]) -> None:
         self.lines = lines
         self.uses = Counter[str]()
-
-    @classmethod
-    def load(cls, directory: Path) -> "Accepted":
-        """Reads every table in a directory."""
-        return cls([line for file in sorted(directory.glob("*.tsv")) for line in parse(file.name, file.read_text())])
 
     def find(self, difference: Difference, applies: Callable[[Line], bool]) -> Line | None:
         """Returns the first line that covers a difference, or the last of the masks that cover it together."""

@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -60,6 +61,8 @@ def walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
     if isinstance(ours, dict) and isinstance(go, dict):
         for name in sorted(ours.keys() | go.keys()):
             yield from walk(f"{place}.{name}", ours.get(name, ...), go.get(name, ...))
+    elif place.endswith(".managedFields") and (found := _other_owners(place, ours, go)):
+        yield from found
     elif isinstance(ours, list) and isinstance(go, list) and len(ours) == len(go):
         if place.endswith(".managedFields"):
             # Servers sort the entries by their time.
@@ -73,6 +76,41 @@ def walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
             yield from walk(f"{place}[]", *pair)
     elif not (isinstance(ours, str) and isinstance(go, str) and _is_equivalent(place, ours, go)):
         yield Difference(place, _text(ours), _text(go))
+
+
+def _other_owners(place: str, ours: Any, go: Any) -> list[Difference]:
+    """Compares managedFields field by field. Returns nothing if the owners are equal, or an entry is malformed."""
+    sides = [_by_owner(entries) for entries in (ours, go)]
+    if not all(sides):
+        return []
+    owners = defaultdict[tuple[str, ...], tuple[set[str], set[str]]](lambda: (set(), set()))
+    for side, entries in enumerate(sides):
+        for owner, entry in entries.items():
+            for path in _leaves(entry.get("fieldsV1")):
+                owners[path][side].add(owner)
+    found = []
+    for path, (in_ours, in_go) in sorted(owners.items()):
+        if in_ours != in_go:
+            field = "".join(f".{key[2:]}" if key.startswith("f:") else "[]" for key in path)
+            texts = (", ".join(sorted(only)) or ABSENT for only in (in_ours - in_go, in_go - in_ours))
+            found.append(Difference(f"{place}:{field}", *texts))
+    for owner in sorted(sides[0].keys() & sides[1].keys()) if found else ():
+        found += walk(f"{place}[]", *(entries[owner] | {"fieldsV1": None} for entries in sides))
+    return found
+
+
+def _by_owner(entries: Any) -> dict[str, Any]:
+    if not isinstance(entries, list) or not all(isinstance(it, dict) for it in entries):
+        return {}
+    names = ("operation", "manager", "apiVersion", "subresource")
+    found = {" ".join(str(entry[name]) for name in names if name in entry): entry for entry in entries}
+    return found if len(found) == len(entries) else {}
+
+
+def _leaves(fields: Any) -> list[tuple[str, ...]]:
+    if not fields or not isinstance(fields, dict):
+        return [()]
+    return [path if key == "." else (key, *path) for key, below in fields.items() for path in _leaves(below)]
 
 
 def _manager(entry: Any) -> str:

@@ -4,14 +4,14 @@ import json
 import time
 import unittest
 
-from differential import edits, scenarios
+from differential import edits, scenarios, tables
 from differential.answers import Answer, Variables
 from differential.comparison import differences
 from differential.session import Exchange, Pair, Session
 from differential.shrinking import shrink
 from differential.steps import AGAIN, MERGE, RAW, Step
 from differential.wire import Reply
-from testbed import TESTS, accepted, protobuf
+from testbed import accepted, protobuf
 from testbed.difference import ABSENT, Difference
 
 
@@ -38,10 +38,14 @@ def versioned(version, **members):
     return Answer(200, {"metadata": {"resourceVersion": version}, **members})
 
 
-def unexplained(table, ours, go):
+def row(place, ours, go, then="end", *beside, kinds="pods"):
+    return "\t".join([kinds, "*", place, ours, go, then, "version", "newer", *beside])
+
+
+def unexplained(table, ours, go, path="/api/v1/namespaces/a/pods/b/status"):
     """Returns the places that a table leaves unexplained in the answers to step 2."""
-    pair = Pair((), None, accepted.Accepted(accepted.parse("t", table)), "")
-    exchange = Exchange(Step(2, "PUT", "/a"), ours, go)
+    pair = Pair((), None, tables.Tables({"t": table}), "go=1.34")
+    exchange = Exchange(Step(2, "PUT", path), ours, go)
     Session(pair, "title", "purpose")._judge(exchange)
     return [difference.place for difference in exchange.unexplained]
 
@@ -115,28 +119,62 @@ class Tables(unittest.TestCase):
         self.assertTrue(table.find(Difference("cause", "a1b1", "a1"), accepted.applies_to(str)))
 
     def test_line_says_who_wrote(self):
-        line = "*\tbody.metadata.resourceVersion\t^\\$rv\t^\\$new\tend\tnewer"
+        line = row("body.metadata.resourceVersion", r"^\$rv", r"^\$new")
         self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2")), [])
         self.assertEqual(unexplained(line, versioned("$rv2"), versioned("$rv1")), ["body.metadata.resourceVersion"])
 
     def test_changed_object_explains_its_version(self):
         for then, expected in [("end", []), ("continue", ["body.metadata.resourceVersion"])]:
-            line = f"*\tbody.a\t*\t*\t{then}\tnewer"
+            line = row("body.a", "-", "^1$", then)
             self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2", a=1)), expected)
 
     def test_line_needs_another_cause(self):
-        line, many, item = "*\tcause\t-\t^a.0\tcontinue\tnewer\tToo many", ("a", "Too many"), ("a.0", "x")
+        line, many, item = row("cause", "-", "^a.0", "continue", "Too many"), ("a", "Too many"), ("a.0", "x")
         self.assertEqual(unexplained(line, invalid(many), invalid(many, item)), [])
         self.assertEqual(unexplained(line, invalid(("a", "y")), invalid(("a", "y"), item)), ["cause"])
 
     def test_line_needs_a_go_cause(self):
-        line, many, item = "*\tcause\t*\t*\tcontinue\tnewer\tGo: a: Too many", ("a", "Too many"), ("a.0", "x")
-        self.assertEqual(unexplained(line, invalid(item), invalid(many)), [])
-        self.assertEqual(unexplained(line, invalid(many, item), invalid(item)), ["cause"])
+        line, many, item = row("cause", "^a.0", "-", "continue", "Go: a: Too many"), ("a", "Too many"), ("a.0", "x")
+        self.assertEqual(unexplained(line, invalid(many, item), invalid(many)), [])
+        self.assertEqual(unexplained(line, invalid(("a", "y"), item), invalid(("a", "y"))), ["cause"])
 
-    def test_reason_is_required(self):
-        self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
-        self.assertTrue(accepted.Accepted.load(TESTS / "differential/accepted").lines)
+    def test_line_keeps_to_its_kinds(self):
+        line, ours, go = row("body.a", "-", "^1$", kinds="namespaces custom"), Answer(200, {}), Answer(200, {"a": 1})
+        paths = ["/api/v1/namespaces/a/status", "/apis/a.b/v1/namespaces/a/things?a", "/api/v1/namespaces/a/pods"]
+        self.assertEqual([unexplained(line, ours, go, path) for path in paths], [[], [], ["body.a"]])
+
+    def test_verdict_needs_an_ending_line(self):
+        for then, expected in [("end", []), ("continue", ["cause"])]:
+            self.assertEqual(unexplained(row("cause", "-", "^a: x", then), Answer(200), invalid(("a", "x"))), expected)
+
+    def test_line_says_whose_generation_rose(self):
+        line, go = row("body.metadata.generation", "^N$", r"^N\+1$"), Answer(200, {"metadata": {"generation": 3}})
+        found = [unexplained(line, Answer(200, {"metadata": {"generation": it}}), go) for it in (1, 2, 4)]
+        self.assertEqual(list(map(len, found)), [1, 0, 1])
+
+    def test_owners_are_compared_by_field(self):
+        def owned(**fields):
+            entries = [{"manager": name, "operation": "Update", "fieldsV1": it} for name, it in fields.items()]
+            return Answer(200, {"managedFields": entries})
+
+        found = differences(owned(m={"f:a": {}, "f:b": {}}), owned(m={"f:a": {}, "f:c": {"k:{}": {}}}, n={"f:b": {}}))
+        moved = Difference("body.managedFields:.b", "Update m", "Update n")
+        self.assertEqual(found, [moved, Difference("body.managedFields:.c[]", ABSENT, "Update m")])
+
+    def test_wide_lines_are_refused(self):
+        for line, reason in [
+            *((row(place, "^a", "^b"), "any field") for place in ("*", r"body\..*", "body.metadata.managedFields.*")),
+            *((row("cause", "^a", text), "any text") for text in ("*", ".", r"^(?!5\d\d)", r"^\[", "a|")),
+            (row("cause", ".+", "a", "mask"), "any text"),
+            (row("cause", "x|absent", "y|absent"), "which server"),
+            (row("cause", "^a", "^b", kinds="*"), "no such kind"),
+            (row("body.metadata.generation", "^N$", "^N.1$", kinds="@built-in"), "list its kinds"),
+            (row("cause", "^a", "^b").removesuffix("newer"), "a reason"),
+        ]:
+            self.assertRaisesRegex(ValueError, f"t:1: .*{reason}", tables.Tables, {"t": line})
+
+    def test_project_tables_load(self):
+        self.assertTrue(tables.Tables.load().lines)
 
 
 class Shrinking(unittest.TestCase):
