@@ -152,7 +152,7 @@ differential: deps
 differential-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/differential/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=3000
+	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=3000 --mutate=0.1
 
 # Runs only the scenarios of `make differential`, against the debug build.
 compare: deps

@@ -48,6 +48,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--only", default="", help="shrink and report only the signatures that match this regular expression")
     add("--out", type=Path, help="write scenarios and reach to this directory, and print only the signatures")
     add("--replay", type=Path, nargs="+", help="run these scenario files, and print both servers' answers")
+    add("--mutate", type=float, default=0, help="test this tool by spoiling this share of our responses, such as 0.1")
     add("--record", type=Path, help="append the pairs of answers that differ to this file")
     add("--judge", type=Path, nargs="+", help="judge these recordings by today's tables, without servers")
     add("--merge", type=Path, nargs="+", help="print what these reach.json files miss together, and their totals")

@@ -77,7 +77,7 @@ class Variables:
 
     def read(self, reply: Reply, review: bytes, step: int) -> Answer:
         """Returns the comparable form of a response."""
-        body = _parse(self._abstract(_as_json(reply), step))
+        body = _parse(self._abstract(as_json(reply), step))
         warnings = sorted(self._abstract(warning, step) for warning in reply.warnings)
         received = None
         if review:
@@ -138,7 +138,8 @@ def _now(text: str, now: str) -> str:
     return "$now" if _STARTED <= text.replace(" ", "T", 1) <= now else text
 
 
-def _as_json(reply: Reply) -> str:
+def as_json(reply: Reply) -> str:
+    """Returns a response's body as text, with protobuf and YAML translated to JSON."""
     try:
         if reply.media_type == PROTOBUF:
             return json.dumps(protobuf.decode_body(reply.content))

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from .findings import Finding, Findings
+from .mutations import Mutations
 from .reach import Reach
 from .tables import Tables
 
@@ -15,6 +16,7 @@ class Report:
     """The results of a run. `only` selects the signatures."""
 
     accepted: Tables
+    mutations: Mutations
     only: str
     findings: Findings = field(default_factory=Findings)
     reach: Reach = field(default_factory=Reach)
@@ -36,7 +38,8 @@ class Report:
             "reach.json": self.reach.json(),
             "missing.txt": "".join(f"{line}\n" for line in self.reach.missing()),
             "unused.txt": "".join(f"{line}\n" for line in self._unused()),
-            "totals.txt": f"{self.reach.summary()}\n{self.accepted.summary()}\n{self.totals()}\n",
+            "unreported.txt": "".join(f"{line}\n" for line in self.mutations.misses),
+            "totals.txt": f"{self._summary()}\n",
             "unstable.http": "".join(f"{it.scenario()}\n" for it in self.selected(unstable=True)),
         }
         for finding in self.selected():
@@ -58,9 +61,10 @@ class Report:
             )
         for finding in self.selected(unstable=True):
             print(f"{finding.groups.total():>6} did not repeat: {finding.signature}")
-        print(self.reach.summary())
-        print(self.accepted.summary())
-        print(self.totals())
+        print(self._summary())
+
+    def _summary(self) -> str:
+        return "\n".join([self.reach.summary(), self.accepted.summary(), *self.mutations.summary(), self.totals()])
 
     def _unused(self) -> list[str]:
         return [f"{line.origin}: {line.reason}" for line in self.accepted.lines if not self.accepted.uses[line.origin]]

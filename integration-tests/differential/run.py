@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from . import plan, shapes
 from .case import Case, Ended, Stalled
 from .material import Material, Resource
+from .mutations import Mutations
 from .report import Report
 from .servers import ATTEMPTS, Servers
 from .session import Pair, Session
@@ -29,8 +30,8 @@ class Run:
     def __init__(self, arguments: argparse.Namespace, servers: Servers, webhook: Webhook, setting: str) -> None:
         self._arguments, self._servers = arguments, servers
         self._pair = Pair((servers.ours, servers.go), webhook, Tables.load(), setting)
-        self._pair.recording = arguments.record
-        self._material, self._report = Material(), Report(self._pair.accepted, arguments.only)
+        self._pair.recording, self._pair.mutations = arguments.record, Mutations(arguments.mutate)
+        self._material, self._report = Material(), Report(self._pair.accepted, self._pair.mutations, arguments.only)
         self._values = Values(self._material.values)
         self._findings, self._reach, self._counts = self._report.findings, self._report.reach, self._report.counts
         self._next_round, self._next_progress = arguments.restart_after, time.monotonic() + PROGRESS_SECONDS
@@ -60,7 +61,7 @@ class Run:
             if self._arguments.out:
                 self._report.save(self._arguments.out)
             self._report.show(in_full=not self._arguments.out)
-        return not self._report.selected() and not self._counts["errors"]
+        return not self._report.selected() and not self._counts["errors"] and self._report.mutations.passes
 
     def _run_seeds(self) -> None:
         arguments, resources = self._arguments, self._resources()
@@ -169,6 +170,7 @@ class Run:
 
     def _confirm_and_shrink(self) -> None:
         """Repeats the findings, the smallest first, and then shrinks them, the most frequent first."""
+        self._pair.recording, self._pair.mutations = None, Mutations(0)
         seconds = self._arguments.shrink_seconds
         deadline = time.monotonic() + seconds
         for finding in sorted(self._report.selected(), key=lambda it: it.size):

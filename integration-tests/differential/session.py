@@ -1,10 +1,12 @@
 """Runs the steps of one case on both servers, compares the answers, and removes what the case made."""
 
+import copy
 import functools
 import itertools
 import json
 import re
 import time
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -15,6 +17,7 @@ from testbed.difference import Difference
 from . import comparison, schemas
 from .answers import Answer, Variables
 from .judgment import Answers
+from .mutations import Mutations
 from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
 from .steps import APPLY, JSON, MERGE, WEBHOOK_PATCH, Step
@@ -54,6 +57,7 @@ class Pair:
         self.setting = setting
         # The file that receives the answers that differ.
         self.recording: Path | None = None
+        self.mutations = Mutations(0)
         self.names = (f"n{number:07}" for number in itertools.count())
         self._namespaces: dict[str, str] = {}
 
@@ -134,9 +138,20 @@ class Session:
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
         # If only one server takes an update of the setup, what follows would differ for no reason of its own.
         if not step.is_setup or (step.method in ("PUT", "PATCH") and exchange.ours.ok != exchange.go.ok):
-            self._judge(exchange)
+            answers = self._judge(exchange)
+            if not exchange.unexplained:
+                is_reported = functools.partial(self._is_reported, answers)
+                self._pair.mutations.test(self.title, replies[0], is_reported, differs=exchange.ours != exchange.go)
         self.exchanges.append(exchange)
         return exchange
+
+    def _is_reported(self, answers: Answers, reply: Reply) -> bool:
+        """Returns whether it would have been a finding if our server had sent this reply instead."""
+        ours = copy.deepcopy(self._variables[0]).read(reply, b"", answers.step_number)
+        ours = replace(ours, media_type=answers.ours.media_type, review=answers.ours.review)
+        tables = copy.copy(self._pair.accepted)
+        tables.uses = Counter()
+        return any(line is None for _, line in replace(answers, ours=ours).judge(tables))
 
     def _read(self, side: int, step: Step, reply: Reply) -> Answer:
         server, variables = self._pair.servers[side], self._variables[side]
