@@ -77,7 +77,9 @@ def judge_again(files: list[Path]) -> bool:
     tables, examples = Tables.load(), dict[str, str]()
     for answers in (it for file in files for it in recorded(file)):
         if first := next((it for it, line in answers.judge(tables) if not line), None):
-            text = f"{answers.request()[:1000]}\n  {first.place}\n  ours: {first.ours[:700]}\n  Go:   {first.go[:700]}\n"
+            text = (
+                f"{answers.request()[:1000]}\n  {first.place}\n  ours: {first.ours[:700]}\n  Go:   {first.go[:700]}\n"
+            )
             examples[first.signature] = min(text, examples.get(first.signature, text), key=len)
     print(*examples.values(), tables.summary(), f"{len(examples)} signatures.", sep="\n")
     return not examples

@@ -79,11 +79,8 @@ SCALARS: dict[str, list[Any]] = {
     "boolean": [True, False],
 }
 MARKS = {
-    "branches on a fraction": r'("not": |"(all|any|one)Of": \[(\{[^{}]*\}, )*)\{"multipleOf": 0\.',
-    "has a set of numbers": r'"items": \{"type": "number"\}[^{}]*"x-kubernetes-list-type": "set"',
     "defaults an object": r'"default": \{"',
     "compares unknown fields": r'preserve-unknown-fields": true, [^{}]*\[\{"rule": "self == oldSelf"',
-    "has an atomic map of any scalar": r'"additionalProperties": \{[^{}]*(format|int-or-string).*map-type": "atomic"',
     "has a set": r'"x-kubernetes-list-type": "set"',
     "has a set of objects": r'"x-kubernetes-map-type": "atomic"\}, [^{}]*"x-kubernetes-list-type": "set"',
     "has a map list": r'"x-kubernetes-list-type": "map"',
@@ -191,6 +188,14 @@ def marks(stored: list[Any]) -> str:
         objects = json.dumps([it for it in stored if isinstance(it, dict) and it.get("kind") == "Thing"])
         found += ["has changed"] + ["repeats an item"] * bool(re.search(r"\[([^][{},]+), \1\]", objects))
     return "".join(f" ({mark})" for mark in found)
+
+
+def empties_metadata(applied: Any, stored: list[Any]) -> bool:
+    """Returns whether the last of these responses lacks metadata that its apply sent, or that the one before it had."""
+    *earlier, last = (
+        set(it.get("metadata") or ()) if isinstance(it, dict) else set() for it in [applied, *stored[-2:]]
+    )
+    return any(names - last for names in earlier)
 
 
 def loosened(rng: random.Random, node: Json) -> Json:

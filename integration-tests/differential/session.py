@@ -179,8 +179,13 @@ class Session:
         last = json.dumps(stored[-1:])
         mark = "".join(f" (holds {name})" for name, pattern in HOLDS.items() if re.search(pattern, last)) + mark
         if "/things" in exchange.step.path:
-            was_applied = any(it.step.headers.get("Content-Type") == APPLY for it in writes[-1:])
-            mark = schemas.marks(stored) + " (after an apply)" * was_applied + mark
+            applied = [it.step.body for it in writes[-1:] if it.step.headers.get("Content-Type") == APPLY]
+            mark = (
+                " (after an apply of empty metadata)" * any(schemas.empties_metadata(it, stored) for it in applied)
+                + mark
+            )
+            mark = " (excused)" * any("refuses this by mistake" in it for it in exchange.ours.warnings) + mark
+            mark = schemas.marks(stored) + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
     def _judge(self, exchange: Exchange) -> Answers:
