@@ -83,4 +83,5 @@ def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Differenc
             only_go[other] -= 1
         yield Difference(place, text, other)
     for text in only_go.elements():
-        yield Difference(f"repeated {place}" if in_go[text] > only_go[text] else place, ABSENT, text)
+        given = in_go[text] - only_go[text]
+        yield Difference(f"repeated {place}", f"{given} of {in_go[text]}", text) if given else Difference(place, ABSENT, text)

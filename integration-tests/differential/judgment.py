@@ -33,7 +33,7 @@ class Answers:
 
     def judge(self, tables: Tables) -> list[tuple[Difference, Line | None]]:
         """Returns each difference, with the line that covers it."""
-        is_about_request = applies_to(self.request, causes(self.ours), causes(self.go))
+        is_about_request = applies_to(self.request, causes(self.ours) + self.ours.warnings, causes(self.go))
 
         def applies(line: Line) -> bool:
             scope = tables.scopes[line.origin]

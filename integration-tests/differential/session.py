@@ -172,7 +172,7 @@ class Session:
     def _context(self, exchange: Exchange) -> str:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
-        mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
+        mark = " (repeats a key)" * exchange.step.repeats_key()
         writes = [it for it in self.exchanges if it.step.is_stored and it.go.ok]
         stored = [it.go.body for it in writes]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark

@@ -68,27 +68,14 @@ class Step:
 
     def repeats_key(self) -> bool:
         """Returns whether the body is JSON in which an object has a key twice."""
-        return bool(self._repeated())
+        repeats = []
 
-    def repeats_list(self) -> bool:
-        """Returns whether a repeated key has two lists in one place, and the first shows through the second in Go."""
-        return any(_shows_through(*pair, in_list=False) for pair in self._repeated())
-
-    def _repeated(self) -> list[tuple[Any, Any]]:
-        """Returns the earlier and the later value of each repeated key."""
-        repeated = []
-
-        def collect(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-            members: dict[str, Any] = {}
-            for key, value in pairs:
-                if key in members:
-                    repeated.append((members[key], value))
-                members[key] = value
-            return members
+        def collect(pairs: list[tuple[str, Any]]) -> None:
+            repeats.append(len(dict(pairs)) < len(pairs))
 
         with contextlib.suppress(ValueError, RecursionError):
             json.loads(self.body_text(), object_pairs_hook=collect)
-        return repeated
+        return any(repeats)
 
     def encode(self, body: str, fill: Callable[[str], str]) -> bytes:
         """Returns the request for one server. Raises `ValueError` if the body has no protobuf form."""
@@ -108,15 +95,6 @@ class Step:
         if body := self.body_text():
             lines += [body] if body[0] in "{[" else ["|", body]
         return "\n".join(lines)
-
-
-def _shows_through(first: Any, second: Any, *, in_list: bool) -> bool:
-    """Go decodes a list into the items that are there, which keep what the new ones lack."""
-    if isinstance(first, list) and isinstance(second, list):
-        return any(_shows_through(*pair, in_list=True) for pair in zip(first, second, strict=False))
-    if isinstance(first, dict) and isinstance(second, dict):
-        return any(_shows_through(it, second.get(key), in_list=in_list) for key, it in first.items())
-    return in_list and first is not None and second is None
 
 
 @functools.lru_cache(1)

@@ -37,7 +37,7 @@ class Variations:
             near = self._site(self._absent if is_absent else self._present, near)
             ways = ABSENT if is_absent else PRESENT
             value = self._vary(value, near, self._rng.choices(list(ways), list(ways.values()))[0])
-        # Of several decoding errors, the Go server reports the first in the text, and ours the first by key.
+        # Of several decoding errors in a patch, the Go server reports the first in the text, and ours the first by key.
         return value if count == 1 else _in_key_order(value, self._base)
 
     def place(self) -> Site:
@@ -92,8 +92,7 @@ class Variations:
             return value
         match self._rng.randrange(4):
             case 0:
-                # The Go server would decode a second list into the items of the first.
-                other = current if "[{" in str(current) else self._values.likely(self._rng, site)
+                other = self._values.likely(self._rng, site)
                 return put(value, (*parent, key + AGAIN), self._rng.choice([current, other]))
             case 1:
                 return put(put(value, site.path, NOTHING), (*parent, key[:1].swapcase() + key[1:]), current)

@@ -7,6 +7,7 @@ import unittest
 from differential import edits, scenarios, tables
 from differential.answers import Answer, Variables
 from differential.comparison import differences
+from differential.mutations import Mutations
 from differential.session import Exchange, Pair, Session
 from differential.shrinking import shrink
 from differential.steps import AGAIN, MERGE, RAW, Step
@@ -177,6 +178,18 @@ class Tables(unittest.TestCase):
         self.assertTrue(tables.Tables.load().lines)
 
 
+class Spoiling(unittest.TestCase):
+    def test_unreported_mutation_fails_the_run(self):
+        body = {"metadata": {"generation": 1, "managedFields": [1]}, "details": {"causes": [1]}}
+        reply = Reply(200, "application/json", ["w"], json.dumps(body, separators=(",", ":")).encode())
+        sharp, blind = Mutations(1), Mutations(1)
+        sharp.test("t", reply, lambda it: it != reply, differs=False)
+        blind.test("t", reply, lambda it: it != reply and bool(it.warnings), differs=False)
+        self.assertEqual(sharp.summary()[0], "Reported 6 of 6 mutations (100.0%): all.")
+        self.assertEqual((sharp.passes, blind.passes, blind.misses), (True, False, ["t: dropped warning: w"]))
+        self.assertFalse(Mutations(1).passes)
+
+
 class Shrinking(unittest.TestCase):
     def test_keeps_only_the_cause(self):
         def shows(steps):
@@ -206,12 +219,6 @@ class Formats(unittest.TestCase):
     def test_repeated_key_is_noticed(self):
         bodies = [{"a": {"b": 1, "b" + AGAIN: 2}}, {"a": {"a": 1}, "b": {"a": 1}}, None]
         self.assertEqual([Step(1, "POST", "/", body).repeats_key() for body in bodies], [True, False, False])
-
-    def test_merged_list_is_noticed(self):
-        first = {"b": [{"c": 1, "d": 1}], "e": 1}
-        seconds = [{"b": [{"c": 1}]}, {"b": [None]}, {"b": [{"c": 2, "d": 2}]}, {"b": []}, {}]
-        found = [Step(1, "POST", "/", {"a": first, "a" + AGAIN: second}).repeats_list() for second in seconds]
-        self.assertEqual(found, [True, True, False, False, False])
 
     def test_node_port_in_a_message(self):
         body = {"nodePort": 31000, "message": 'map[nodePort:31000] {"nodePort":31000}'}
