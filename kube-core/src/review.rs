@@ -19,8 +19,9 @@ use generic_server::{
     response::Response,
 };
 use registry::{
+    AFTER_ADMISSION,
     admission::{Admission, Attributes, Operation, OperationOptions, Reinvocation},
-    field_manager,
+    field_manager, note_repeated_owners,
     options::{WriteKind, WriteOptions},
     resource::Resource,
     wipe_system_fields,
@@ -97,9 +98,11 @@ impl<J: Judge> Reviews<J> {
             review.object.remove_at(&["metadata", "namespace"]);
         }
         wipe_system_fields(&mut review.object);
+        note_repeated_owners(&mut review.object, "", &mut review.warnings);
         field_manager::track_virtual(&self.row, review.options, &mut review.object);
         self.judge.complete(&mut review.object);
         review.mutate().await?;
+        note_repeated_owners(&mut review.object, AFTER_ADMISSION, &mut review.warnings);
         self.judge.judge(review).await
     }
 }

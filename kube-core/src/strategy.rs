@@ -43,6 +43,10 @@ pub(crate) struct Rules {
     pub(crate) keeps_status: bool,
     /// Whether objects hold credentials.
     pub(crate) is_confidential: bool,
+    /// Whether an update advances the generation for a field that is then dropped because its gate is off.
+    pub(crate) counts_dropped_fields: bool,
+    /// Whether a status update validates the changes of the metadata again.
+    pub(crate) revalidates_metadata_with_status: bool,
     /// Applies defaults that depend on other members.
     pub(crate) defaults: fn(&mut Value),
     /// Completes a stored object. Receives the primary family of service addresses.
@@ -97,6 +101,8 @@ impl Rules {
         traits: KindTraits::PLAIN,
         keeps_status: false,
         is_confidential: false,
+        counts_dropped_fields: false,
+        revalidates_metadata_with_status: true,
         defaults: |_| {},
         on_read: |_, _| {},
         features: &[],
@@ -366,6 +372,10 @@ impl Strategy for KindStrategy {
         self.rules.is_confidential
     }
 
+    fn revalidates_metadata_with_status(&self) -> bool {
+        self.rules.revalidates_metadata_with_status
+    }
+
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {
         if self.rules.traits.has_status && !self.rules.keeps_status {
             let map = object.make_object();
@@ -417,7 +427,11 @@ impl Strategy for KindStrategy {
         if self.rules.traits.has_status {
             restore(new, old, &["status"]);
         }
+        let sent = self.rules.counts_dropped_fields.then(|| new.clone());
         self.drop_disabled(cx, new, Some(old));
+        if sent.is_some_and(|sent| !sent.semantic_eq(new)) {
+            new.set(&["metadata", "generation"], apimachinery::meta::Meta::of(old).generation().saturating_add(1));
+        }
         (self.rules.update)(cx, new, old);
     }
 

@@ -11,10 +11,9 @@ use apimachinery::{
         status::Status,
     },
     patch::{PatchError, apply::apply_plain, json_patch},
-    schema::{Schema, Shape, builtin},
+    schema::{Origin, Schema, Shape, builtin},
 };
 use cel::{NotJson, Value as CelValue, json_of};
-use generic_server::handlers::conform;
 use registry::{decode, resource::Resource};
 
 use crate::{
@@ -48,7 +47,7 @@ pub(crate) fn patched(
     let Some(patched) = patched else { return Ok(object.clone()) };
     let mut problems = Vec::new();
     let internal = |status: Status| Failure::Status(Box::new(status));
-    let conformed = conformed(row, kind, patched, &mut problems).map_err(internal)?;
+    let conformed = conformed(row, kind, patched, Origin::Unknown, &mut problems).map_err(internal)?;
     // Built-in types are decoded strictly; unknown fields of custom resources are pruned.
     if (row.built_in || kind.kind != row.kind) && !problems.is_empty() {
         return Err(internal(Status::internal_error(format!("strict decoding error: {}", problems.join(", ")))));
@@ -61,6 +60,7 @@ pub(crate) fn conformed(
     row: &Resource,
     kind: &GroupVersionKind,
     mut patched: Value,
+    origin: Origin<'_>,
     problems: &mut Vec<String>,
 ) -> Result<Value, Status> {
     if let Some(options) = connect_options::conform(kind, &patched, problems) {
@@ -74,7 +74,8 @@ pub(crate) fn conformed(
     if patched.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         patched.remove_at(&["metadata", "managedFields"]);
     }
-    conform(row, kind.as_ref(), patched, problems).map_err(Status::internal_error)
+    decode::check_convertible(row, kind.as_ref(), &patched)?;
+    decode::conform_from(row, kind.as_ref(), patched, origin, problems).map_err(Status::internal_error)
 }
 
 /// Refuses a mutation that changes the object's kind or apiVersion. A built-in type gets back those that were removed.

@@ -1,6 +1,7 @@
 //! Decodes request bodies as a row's type, checks for unknown fields, and applies defaults.
 
 mod cbor;
+mod conforming;
 mod other_version;
 mod type_meta;
 
@@ -13,17 +14,16 @@ use apimachinery::{
         GroupVersion, GvkRef, field_error::FieldError, go_text, go_text::no_type_in, gvk::GroupKind, status::Status,
     },
     schema,
-    schema::{DecodeError, builtin, builtin::Scheme},
-    value::{Size, TooLarge},
+    schema::{DecodeError, Origin, Schema, builtin, builtin::Scheme},
+    value::TooLarge,
 };
 use bytes::Bytes;
 pub use cbor::type_of as cbor_type;
+pub(crate) use conforming::conform_applied;
+pub use conforming::{check_convertible, conform, conform_from, defaulted, refusal};
 pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
-use crate::{
-    options::FieldValidation,
-    resource::{Converter, Resource},
-};
+use crate::{options::FieldValidation, resource::Resource};
 
 /// Upstream's message for a Scale that the scheme of custom resources cannot decode.
 pub const NO_SCALE: &str =
@@ -66,8 +66,15 @@ pub fn decode_with_warnings(
     expected.report_other_version(&value, matches!(media, Media::Json).then_some(&**bytes), validation, warnings)?;
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
-    let mut value =
-        conform_text(row, kind, value, text, &mut problems).map_err(|e| refusal(e, |e| expected.unhandled(e)))?;
+    let repeats_key = !problems.is_empty();
+    let conformed = conform_from(row, kind, value, text.map_or(Origin::Unknown, Origin::Text), &mut problems);
+    let checked = match text {
+        Some(text) if conformed.as_ref().map_or_else(|e| !e.is_too_large(), |_| repeats_key) => {
+            expected.check_text(text)
+        }
+        _ => Ok(()),
+    };
+    let mut value = checked.and(conformed).map_err(|e| refusal(e, |e| expected.unhandled(e)))?;
     if let Some(text) = text {
         schema::raw::keep_text(&mut value, text);
     }
@@ -110,6 +117,12 @@ impl Expected<'_> {
         ))
     }
 
+    /// Returns the error that Go finds first in the JSON of a built-in type.
+    fn check_text(&self, text: &[u8]) -> Result<(), DecodeError> {
+        let shape = go_type(self.row, self.gvk).filter(|_| self.row.built_in);
+        shape.map_or(Ok(()), |shape| schema::check_text(shape, text))
+    }
+
     /// Returns the document, its strict decoding errors, and whether its deepest parts were truncated. In a built-in
     /// type those may yet prove to be unknown fields, which are dropped.
     fn parse(
@@ -122,12 +135,14 @@ impl Expected<'_> {
         let strict = validation != FieldValidation::Ignore;
         // Kind detection ignores invalid numbers elsewhere.
         let json_error = |e: json::JsonError| match e {
+            json::JsonError::NumberRange(_) if let Err(first) = self.check_text(bytes) => self.unhandled(first),
             json::JsonError::NumberRange(_) => self.unhandled(e),
             e => self.unrecognized(&format!("couldn't get version/kind; json parse error: {e}"), bytes),
         };
         match media {
             Media::Json if self.row.built_in => {
-                json::decode_shallow_as(bytes, go_type(self.row, self.gvk)).map_err(json_error)
+                let shape = go_type(self.row, self.gvk).map(|shape| shape as &dyn json::Typed);
+                json::decode_shallow_as(bytes, shape).map_err(json_error)
             }
             Media::Json if strict => {
                 let (value, repeated) = json::decode_strict(bytes).map_err(json_error)?;
@@ -208,6 +223,14 @@ impl Expected<'_> {
             }
             Some(("", version)) => version.to_owned(), // an empty group means the core group
             Some((group, "")) if group == self.gvk.group => expected.clone(),
+            Some((_, "")) if self.row.built_in => {
+                let (found, text) =
+                    (if kind.is_empty() { self.gvk.kind } else { &kind }, String::from_utf8_lossy(bytes));
+                return Err(Status::bad_request(format!(
+                    "{found} in version \"\" cannot be handled as a {}: Object 'apiVersion' is missing in '{text}'",
+                    self.gvk.kind
+                )));
+            }
             _ => api_version,
         };
         // A Scale is a built-in type, whatever its parent resource.
@@ -324,98 +347,6 @@ pub fn package_of(group: &str) -> &str {
     }
 }
 
-/// Like [`conform`], for the result of an apply. Silently prunes fields outside a custom resource's schema, since the
-/// apply has already reported undeclared fields.
-pub(crate) fn conform_applied(
-    row: &Resource,
-    kind: GvkRef<'_>,
-    mut value: Value,
-    problems: &mut Vec<String>,
-) -> Result<Value, DecodeError> {
-    if row.built_in || kind.kind != row.kind {
-        return conform(row, kind, value, problems);
-    }
-    schema::read_applied(&row.schema, &mut value)?;
-    Ok(value)
-}
-
-/// Coerces a document to the row's type. Unknown fields are dropped and recorded in `problems`.
-///
-/// # Errors
-/// The document does not match the type, the kind rejects it, or its zero values and defaults exceed [`Size::LIMIT`].
-pub fn conform(
-    row: &Resource,
-    kind: GvkRef<'_>,
-    value: Value,
-    problems: &mut Vec<String>,
-) -> Result<Value, DecodeError> {
-    conform_text(row, kind, value, None, problems)
-}
-
-/// Like [`conform`], for a document parsed from this JSON text.
-fn conform_text(
-    row: &Resource,
-    kind: GvkRef<'_>,
-    value: Value,
-    text: Option<&[u8]>,
-    problems: &mut Vec<String>,
-) -> Result<Value, DecodeError> {
-    let own = kind.kind == row.kind;
-    let builtin;
-    let shape = if own {
-        &*row.schema
-    } else {
-        builtin = builtin::schema_of(kind);
-        builtin.ok_or_else(|| DecodeError(format!("no kind {:?} is registered", kind.kind)))?
-    };
-    if !row.built_in && own {
-        let mut value = value;
-        let unknown = schema::read_sent(shape, &mut value)?;
-        // Upstream does not escape the paths of a custom resource.
-        problems.extend(unknown.iter().map(|path| format!("unknown field \"{path}\"")));
-        return Ok(value);
-    }
-    let mut value = value;
-    // An empty list clears all managers, as [{}] does, but decoding would drop it.
-    if value.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
-        value.set(&["metadata", "managedFields"], vec![Value::object()]);
-    }
-    let (mut value, unknown) = schema::decode_text(shape, value, text)?;
-    problems.extend(unknown.iter().map(|path| unknown_field(path)));
-    schema::try_apply_defaults(shape, &mut value)?;
-    if own {
-        value = default_in_storage_version(row, value);
-        if let Some(why) = (row.strategy.traits().refuse_document)(&value) {
-            return Err(DecodeError(why));
-        }
-    }
-    Size::of(&value)?;
-    Ok(value)
-}
-
-/// Converts an error of [`conform`] for the client: 413 for a document over the size limit, or else as `other` does.
-pub fn refusal(error: DecodeError, other: impl FnOnce(DecodeError) -> Status) -> Status {
-    if error.is_too_large() { Status::request_entity_too_large(error) } else { other(error) }
-}
-
-/// Applies defaults to an object of the row's type.
-pub fn defaulted(row: &Resource, mut value: Value) -> Value {
-    schema::apply_defaults(&row.schema, &mut value);
-    default_in_storage_version(row, value)
-}
-
-/// Applies computed defaults in the storage version, which every object passes through.
-fn default_in_storage_version(row: &Resource, value: Value) -> Value {
-    let Some(Converter::Rule(conversion)) = &row.conversion else {
-        let mut value = value;
-        row.strategy.default(&mut value);
-        return value;
-    };
-    let mut stored = conversion.to_storage(value);
-    row.strategy.default(&mut stored);
-    conversion.from_storage(stored)
-}
-
 /// Returns the strict decoding errors of a built-in type's document, in source order.
 fn in_order_of_text(bytes: &[u8], row: &Resource, kind: GvkRef<'_>) -> Vec<String> {
     let findings = go_type(row, kind).and_then(|shape| json::strict_findings(bytes, shape).ok());
@@ -423,9 +354,8 @@ fn in_order_of_text(bytes: &[u8], row: &Resource, kind: GvkRef<'_>) -> Vec<Strin
 }
 
 /// Returns the type of a built-in kind's document: the row's own, or that of a subresource.
-fn go_type<'r>(row: &'r Resource, kind: GvkRef<'_>) -> Option<&'r dyn json::Typed> {
-    let shape = if kind.kind == row.kind { &*row.schema } else { builtin::schema_of(kind)? };
-    Some(shape)
+fn go_type<'r>(row: &'r Resource, kind: GvkRef<'_>) -> Option<&'r Schema> {
+    if kind.kind == row.kind { Some(&*row.schema) } else { builtin::schema_of(kind) }
 }
 
 fn unknown_field(path: &str) -> String {

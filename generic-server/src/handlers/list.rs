@@ -34,9 +34,13 @@ pub fn set_uncached(is_uncached: impl Fn(&Resource) -> bool + Send + Sync + 'sta
 /// Serves the request.
 #[boxed::future]
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
-    let view = View::of_request(&target.request, &target.entry)?;
+    let view = match View::of_request(&target.request, &target.entry) {
+        Err(unacceptable) if unacceptable.code == 406 => return Err(unacceptable),
+        view => view,
+    };
     let features = &target.registry.settings().features;
     let options = ListOptions::read(&target.request, &target.entry.row, false, features)?;
+    let view = view?; // a table's options are reported after the list's
     let collection = collection::of(&target.registry);
     let audit = &target.request.audit;
     let span = span::of_cache("cacher.GetList", &target.request, || target.registry.group_resource());

@@ -12,7 +12,7 @@ use apimachinery::{
     },
     patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
     request::RequestInfo,
-    schema::{Schema, builtin::Scheme},
+    schema::{Origin, Schema, builtin::Scheme},
     value::Size,
 };
 use async_trait::async_trait;
@@ -127,6 +127,7 @@ pub(super) async fn unless_missing(registry: &Registry, info: &RequestInfo, malf
 pub(super) struct Document {
     kind: PatchType,
     patch: Value,
+    text: Bytes,
     /// Strict decoding errors in the patch itself: duplicate members, and unknown ones in operations.
     oddities: Vec<String>,
     validation: FieldValidation,
@@ -156,7 +157,7 @@ impl Document {
             PatchType::Merge | PatchType::Strategic | PatchType::Apply(_) => {}
         }
         let replaced = text::replaced_in_json(bytes).map(|warning| warning.to_string());
-        Ok(Document { kind, patch, oddities, validation, replaced })
+        Ok(Document { kind, patch, text: bytes.clone(), oddities, validation, replaced })
     }
 
     /// Applies the patch to an object of this type. The result is not yet decoded.
@@ -183,7 +184,14 @@ impl Document {
     ) -> Result<Value, Status> {
         warnings.extend(self.replaced.clone());
         let mut problems = self.oddities.clone();
-        let object = registry::decode::conform(row, kind, patched.clone(), &mut problems)
+        let origin = match self.kind {
+            PatchType::Strategic => {
+                registry::decode::check_convertible(row, kind, &patched)?;
+                Origin::StrategicPatch
+            }
+            _ => Origin::Patch(&self.text),
+        };
+        let object = registry::decode::conform_from(row, kind, patched.clone(), origin, &mut problems)
             .map_err(|why| refusal(why, |why| self.invalid(&patched, why.to_string())))?;
         if self.kind == PatchType::Strategic {
             problems[self.oddities.len()..].sort(); // upstream's order, which decides what is truncated

@@ -21,7 +21,7 @@ use async_trait::async_trait;
 use registry::{
     Change, Write,
     decode::{check_name, check_namespace},
-    field_manager,
+    field_manager::Configuration,
     options::{FieldValidation, WriteKind},
     resource::{Resource, SubresourceKind},
 };
@@ -164,7 +164,7 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
     };
     let options = target.request.write_options(write_kind)?;
     let change = if let Some(patch) = patch {
-        read_patch(target, patch, options.field_validation, warnings).await?
+        read_patch(target, patch, options.field_validation).await?
     } else {
         let row = &target.entry.row;
         let scale = body::read_object(&mut target.request, row, SCALE, options.field_validation, warnings).await?;
@@ -194,15 +194,10 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
 enum NewScale {
     Whole(Value),
     Patched(Document),
-    Applied(Value),
+    Applied(Configuration),
 }
 
-async fn read_patch(
-    target: &mut Target,
-    kind: PatchType,
-    validation: FieldValidation,
-    warnings: &mut Vec<String>,
-) -> Result<NewScale, Status> {
+async fn read_patch(target: &mut Target, kind: PatchType, validation: FieldValidation) -> Result<NewScale, Status> {
     let bytes = body::read_body(&mut target.request).await?;
     body::record_patch(&target.request, &bytes, kind);
     let Some(media) = kind.applied() else {
@@ -211,9 +206,7 @@ async fn read_patch(
             Err(malformed) => Err(unless_missing(&target.registry, &target.request.info, malformed).await),
         };
     };
-    let (config, found) = field_manager::read_applied_with_warnings(&bytes, media, validation)?;
-    warnings.extend(found);
-    Ok(NewScale::Applied(config))
+    Configuration::read(&bytes, media).map(NewScale::Applied)
 }
 
 /// Omits the replicas field if it is zero.
@@ -249,13 +242,19 @@ impl Change for SetReplicas<'_> {
         }
         self.fields.show(current, &mut before);
         let mut scale = match &self.change {
-            NewScale::Applied(config) => self.decoded(self.fields.apply(&before, config)?, warnings)?,
+            NewScale::Applied(config) => {
+                let merged = self.fields.apply(&before, config.object(warnings))?;
+                config.report_duplicates(self.fields.options.field_validation, warnings)?;
+                self.decoded(merged, warnings)?
+            }
             NewScale::Whole(scale) => self.tracked(&before, scale.clone()),
             NewScale::Patched(patch) => self.tracked(&before, self.patched(&before, patch, warnings)?),
         };
         check_namespace(&scale, self.namespace, self.row.namespaced)?;
         check_name(&scale, self.name)?;
-        if self.row.built_in {
+        // The uid in a PUT is a precondition, for which the registry refuses it first.
+        let is_of_another = self.replaces() && !["", Meta::of(current).uid()].contains(&Meta::of(&scale).uid());
+        if self.row.built_in && !is_of_another {
             scale.set(&["metadata", "namespace"], self.namespace);
             let at = Path::ROOT.field("metadata");
             let mut errors = validate_object_meta(Meta::of(&scale), true, names::name_is_dns_subdomain, &at);

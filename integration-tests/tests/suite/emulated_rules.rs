@@ -1,4 +1,4 @@
-//! CEL functions and schema formats under an emulated version.
+//! CEL functions, schema formats and gated fields under an emulated version.
 
 use integration_tests::Server;
 use serde_json::{Value, json};
@@ -68,4 +68,23 @@ fn only_stored_expressions_use_newer_functions() {
             assert!(reply.status == 422 && reply.text().contains("undeclared reference"), "{call}: {}", reply.text());
         }
     }
+}
+
+#[test]
+fn device_rules_follow_gates_and_versions() {
+    let mut server = Server::prepare();
+    server.set_arguments(&["--emulated-version=1.34", "--runtime-config=resource.k8s.io/v1beta1=true"]);
+    server.run();
+    let pool = json!({"name": "p", "resourceSliceCount": 1});
+    let spec = json!({"driver": "a.b", "allNodes": true, "pool": pool, "devices": [{"name": "d"}]});
+    let slices = "/apis/resource.k8s.io/v1/resourceslices";
+    let mut slice = server.made(slices, json!({"metadata": {"name": "a"}, "spec": spec}));
+    slice["spec"]["devices"][0]["taints"] = json!([{"key": "a", "effect": "NoSchedule"}]);
+    let updated = server.request("PUT", &format!("{slices}/a"), Some(&slice)).json();
+    assert_eq!(updated["spec"]["devices"], spec["devices"]);
+    assert_eq!(updated["metadata"]["generation"], 2, "a dropped field counts as a change");
+
+    let claim = json!({"metadata": {"name": "a"}, "spec": {"devices": {"requests": [{"name": "r", "count": 2}]}}});
+    let reply = server.request("POST", "/apis/resource.k8s.io/v1beta1/namespaces/default/resourceclaims", Some(&claim));
+    assert!(reply.text().contains("exactly.allocationMode"), "no class, so no default: {}", reply.text());
 }

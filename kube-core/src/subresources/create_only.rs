@@ -59,6 +59,7 @@ impl CreateOnlyRequest {
     /// Clears server-managed fields, since a posted object is new.
     pub(crate) fn wipe(&mut self) {
         wipe_system_fields(&mut self.document);
+        registry::note_repeated_owners(&mut self.document, "", &mut self.warnings);
     }
 
     /// Checks the object's namespace, sets it from the request, and records the managed fields.

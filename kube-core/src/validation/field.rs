@@ -58,6 +58,11 @@ impl<'a> Field<'a> {
         Field { value, path: self.path }
     }
 
+    /// Returns a time as Go prints it: the zero time is null.
+    pub(crate) fn printed_time(self) -> Self {
+        if apimachinery::schema::is_zero_time(self.value) { Field::new(None, self.path) } else { self }
+    }
+
     /// Visits each list item in order.
     pub(crate) fn each(&self, mut rule: impl FnMut(Field<'_>)) {
         for (i, item) in self.items().iter().enumerate() {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch};
+use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch, schema::Origin};
 use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
@@ -127,7 +127,8 @@ fn changed(
     let patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
     // Unknown fields are dropped, as they are from client input.
-    let patched = conformed(row, &target.matched.kind, patched, &mut Vec::new()).map_err(broken)?;
+    let patched =
+        conformed(row, &target.matched.kind, patched, Origin::Patch(&answer.patch), &mut Vec::new()).map_err(broken)?;
     annotations::patched(place, found.subject.a, target.hook, &patch);
     Ok(Some(patched))
 }

@@ -305,8 +305,8 @@ impl<'a, 's> Parser<'a, 's> {
     }
 }
 
-/// Resolves duplicate members: the last wins, except that trailing objects are merged. All duplicates of a name are
-/// merged at once to avoid quadratic time on hostile input.
+/// Resolves duplicate members: the last wins, except that trailing objects or lists are merged. All duplicates of a
+/// name are merged at once to avoid quadratic time on hostile input.
 fn merged(mut members: Vec<(Str, Value)>, container: Option<Container<'_>>) -> Map {
     let fields = match container {
         Some(Container::Each(_) | Container::Other) => return Map::from_entries(members),
@@ -316,23 +316,39 @@ fn merged(mut members: Vec<(Str, Value)>, container: Option<Container<'_>>) -> M
     members.sort_by(|a, b| a.0.cmp(&b.0)); // stable: duplicate names keep their order
     let mut entries: Vec<(Str, Value)> = Vec::with_capacity(members.len());
     let mut rest = members.into_iter().peekable();
-    while let Some((name, mut value)) = rest.next() {
-        let mut joined: Vec<(Str, Value)> = Vec::new();
-        while let Some((_, later)) = rest.next_if(|(n, _)| *n == name) {
-            match (std::mem::replace(&mut value, later), &value) {
-                (Value::Object(earlier), Value::Object(_)) => joined.extend(earlier.into_entries()),
-                _ => joined.clear(),
-            }
-        }
+    while let Some((name, first)) = rest.next() {
+        let later = std::iter::from_fn(|| rest.next_if(|(n, _)| *n == name)).map(|(_, value)| value);
+        let values = std::iter::once(first).chain(later).collect();
         let inner = fields.map(|fields| fields.field(&name).map_or(Container::Other, Typed::container));
-        if let (Value::Object(last), false) = (&mut value, joined.is_empty() || matches!(inner, Some(Container::Other)))
-        {
-            joined.extend(std::mem::take(last).into_entries());
-            *last = merged(joined, inner);
-        }
-        entries.push((name, value));
+        entries.push((name, overlaid(values, inner)));
     }
     Map::from_sorted(entries)
+}
+
+/// Returns what remains if Go decodes these values into one place, one after the other. It decodes a list into the items
+/// that are there, which keep what the new ones lack.
+fn overlaid(mut values: Vec<Value>, container: Option<Container<'_>>) -> Value {
+    let carries_on = |earlier: &Value| match (earlier, values.last()) {
+        (Value::Object(_), Some(Value::Object(_))) => true,
+        (Value::Array(items), Some(Value::Array(_))) => !items.is_empty(),
+        _ => false,
+    };
+    let start = values.iter().rposition(|value| !carries_on(value)).map_or(0, |reset| reset + 1);
+    match (&values[start..], container) {
+        (objects @ [_, .., Value::Object(_)], None | Some(Container::Object(_) | Container::Each(_))) => {
+            Value::Object(merged(objects.iter().filter_map(Value::as_object).flatten().cloned().collect(), container))
+        }
+        (lists @ [_, .., Value::Array(last)], Some(Container::Each(of))) => {
+            let mut by_index: Vec<Vec<Value>> = vec![Vec::new(); last.len()];
+            for list in lists.iter().filter_map(Value::as_array) {
+                for (place, item) in by_index.iter_mut().zip(list).filter(|(_, item)| !item.is_null()) {
+                    place.push(item.clone());
+                }
+            }
+            by_index.into_iter().map(|items| overlaid(items, Some(of.container()))).collect()
+        }
+        _ => values.pop().unwrap_or_default(),
+    }
 }
 
 #[cfg(test)]

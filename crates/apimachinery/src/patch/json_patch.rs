@@ -174,7 +174,7 @@ impl Work {
 
     /// Returns the value at a path; none if an object member is absent, or an error if the parent is.
     fn read(&self, path: &str) -> Result<Option<&Value>, PatchError> {
-        let missing = || PatchError::Unprocessable(format!("{MISSING_PATH}{path:?}"));
+        let missing = || PatchError::Unprocessable(format!("{MISSING_PATH}\"{path}\""));
         let (parents, key) = split(path).ok_or_else(missing)?;
         let mut at = &self.doc;
         for part in parents {
@@ -185,7 +185,7 @@ impl Work {
 
     /// Returns a path's mutable parent container, its last segment, and the target's depth.
     fn parent<'p>(&mut self, path: &'p str) -> Result<(&mut Value, Str, usize), PatchError> {
-        let missing = || PatchError::Unprocessable(format!("{MISSING_PATH}{path:?}"));
+        let missing = || PatchError::Unprocessable(format!("{MISSING_PATH}\"{path}\""));
         let (parents, key): (_, &'p str) = split(path).ok_or_else(missing)?;
         let mut at = &mut self.doc;
         let mut depth = 1;
@@ -220,7 +220,7 @@ impl Work {
                 budget.charge(members.len())?;
                 members.insert(key, value);
             }
-            _ => return refuse(format!("{MISSING_PATH}{path:?}")),
+            _ => return refuse(format!("{MISSING_PATH}\"{path}\"")),
         }
         self.budget = budget;
         Ok(())
@@ -242,7 +242,7 @@ impl Work {
                     None => return refuse(format!("Unable to remove nonexistent key: {key}: missing value")),
                 }
             }
-            _ => return refuse(format!("{MISSING_PATH}{path:?}")),
+            _ => return refuse(format!("{MISSING_PATH}\"{path}\"")),
         };
         self.budget = budget;
         Ok(removed)
@@ -271,7 +271,7 @@ impl Work {
                 budget.charge(members.len())?;
                 members.insert(key, value);
             }
-            _ => return refuse(format!("{MISSING_PATH}{path:?}")),
+            _ => return refuse(format!("{MISSING_PATH}\"{path}\"")),
         }
         self.budget = budget;
         Ok(())

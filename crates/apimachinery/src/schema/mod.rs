@@ -23,7 +23,10 @@ pub(crate) use builtin::named_go_type;
 pub use clamp::clamp;
 pub use custom::{prune_converted, read_applied, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
-pub use decode::{DecodeError, decode, decode_text, normalize_empty, omit_empty, packed_base64};
+pub use decode::{
+    DecodeError, Origin, check_text, decode, decode_from, decode_text, is_zero_time, normalize_empty, omit_empty,
+    packed_base64,
+};
 pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
 pub use embedded::{coerce_embedded, validate_embedded};
 pub use lazy::LazySchema;

@@ -121,6 +121,32 @@ pub fn carry_over(new: &mut Value, old: &Value) {
     }
 }
 
+/// Returns the path of an immutable field whose value an update of the object or of its status keeps, but not its text.
+/// A patch counts as compacting the text, as upstream's does.
+pub fn other_notation(new: &Value, old: &Value, subresource: &str, is_patch: bool) -> Option<String> {
+    let mut immutable =
+        fields_in(old).filter(|field| !field.is_mutable && (field.path[0] == "status") == (subresource == "status"));
+    let field = immutable.find(|field| is_rewritten_at(new, old, field.path, is_patch))?;
+    Some(field.path.join(".").replace(".[]", EACH))
+}
+
+fn is_rewritten_at(new: &Value, old: &Value, path: &[&str], is_patch: bool) -> bool {
+    match path.split_first() {
+        None => {
+            let sent = |value: &Value| value.as_object().and_then(Map::sent_text).map(str::to_owned);
+            let text = sent(new).filter(|_| !is_patch).unwrap_or_else(|| json::encode_text(new));
+            new == old && sent(old).is_some_and(|stored| stored != text)
+        }
+        Some((&EACH, below)) => {
+            let mut pairs = new.as_array().unwrap_or_default().iter().zip(old.as_array().unwrap_or_default());
+            pairs.any(|(new, old)| is_rewritten_at(new, old, below, is_patch))
+        }
+        Some((name, below)) => {
+            new.get(name).zip(old.get(name)).is_some_and(|(new, old)| is_rewritten_at(new, old, below, is_patch))
+        }
+    }
+}
+
 fn carry_at(new: &mut Value, old: &Value, path: &[&str], field: &RawField) -> Option<()> {
     match path.split_first() {
         None => {

@@ -9,7 +9,7 @@ use apimachinery::{
     schema::builtin,
 };
 
-use super::{Expected, TypeMetaError, conform_text, refusal};
+use super::{Expected, TypeMetaError, conform, refusal};
 use crate::options::FieldValidation;
 
 /// Returns the apiVersion and kind that a document declares.
@@ -31,7 +31,7 @@ impl Expected<'_> {
         if own && !self.row.built_in {
             let value = self.check_kind(self.parse_cbor(bytes)?, bytes, Media::Cbor, validation)?;
             // Fields outside the definition are pruned silently here.
-            let value = conform_text(self.row, self.gvk, value, None, &mut Vec::new());
+            let value = conform(self.row, self.gvk, value, &mut Vec::new());
             return Ok((value.map_err(|why| refusal(why, |why| self.unhandled(why)))?, Vec::new()));
         }
         let (api_version, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why.to_string(), bytes))?;
@@ -48,7 +48,7 @@ impl Expected<'_> {
             value.set(&[key], checked.get(key).cloned().unwrap_or_default());
         }
         let problems = unknown.iter().map(ToString::to_string).collect();
-        let value = conform_text(self.row, self.gvk, value, None, &mut Vec::new());
+        let value = conform(self.row, self.gvk, value, &mut Vec::new());
         Ok((value.map_err(|why| refusal(why, |why| self.unhandled(why)))?, problems))
     }
 

@@ -17,6 +17,13 @@ pub trait Conversion: Send + Sync {
     /// Converts from the served version to the storage one, including apiVersion.
     fn to_storage(&self, object: Value) -> Value;
 
+    /// Applies the computed defaults to an object of the served version, given those of the storage version.
+    fn with_defaults(&self, object: Value, default: &dyn Fn(&mut Value)) -> Value {
+        let mut stored = self.to_storage(object);
+        default(&mut stored);
+        self.from_storage(stored)
+    }
+
     /// Returns whether the two versions differ only in name.
     fn renames(&self) -> bool {
         false

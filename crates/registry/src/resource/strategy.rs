@@ -122,6 +122,11 @@ pub trait Strategy: Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether a status update repeats the checks of [`KindTraits::metadata_revalidation`] on the changes.
+    fn revalidates_metadata_with_status(&self) -> bool {
+        true
+    }
+
     /// Returns warnings about a valid object. `old` is set for updates.
     fn warnings(&self, _new: &Value, _old: Option<&Value>) -> Vec<String> {
         Vec::new()

@@ -69,7 +69,10 @@ impl Registry {
         self.check_size(&object)?;
         metadata::note_repeated_owners(&mut object, "", write.warnings);
         self.place(write, &mut object);
-        metadata::wipe_system_fields(&mut object);
+        match change {
+            Some(_) => metadata::wipe_deletion(&mut object),
+            None => metadata::wipe_system_fields(&mut object),
+        }
         if !change.is_some_and(Change::tracks_fields) {
             field_manager::track(write, self, None, &mut object).await;
         }
@@ -85,7 +88,7 @@ impl Registry {
             metadata::asked_version(&object).map_err(Status::unknown_error)?;
             // Differs: upstream stores a renamed object under the name in the path.
             check_name(&object, &name)?;
-            metadata::wipe_system_fields(&mut object);
+            metadata::wipe_deletion(&mut object);
         }
         self.keep_in_place(write, &mut object)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
@@ -188,7 +191,7 @@ impl Registry {
             if change.is_none() && matches!(metadata::asked_version(&object), Ok(1..)) {
                 return Err(Status::unknown_error("resourceVersion should not be set on objects to be created"));
             }
-            metadata::metadata_mut(&mut object).remove("resourceVersion");
+            metadata::metadata_mut(&mut object).retain(|key, _| !matches!(key, "resourceVersion" | "selfLink"));
         }
         let key = self.key(write.namespace, &name);
         if self.row.built_in {

@@ -187,6 +187,7 @@ pub fn read_applied(
 
 /// Parses an apply configuration, and returns it with the warnings for the client: about duplicate keys, and about what
 /// upstream's decoder loses silently.
+#[deprecated(note = "use `Configuration`")]
 pub fn read_applied_with_warnings(
     bytes: &Bytes,
     media: Media,
@@ -214,6 +215,9 @@ fn parse_applied(
         |e: yaml::YamlError| Status::bad_request(format!("error decoding YAML: error converting YAML to JSON: {e}"));
     let decoded = yaml::decode_fully(bytes).map_err(bad)?;
     warnings.extend(decoded.warnings.iter().map(ToString::to_string));
+    if bytes.starts_with(b"{") && has_character_beyond_yaml(bytes) {
+        warnings.push(BEYOND_YAML.to_owned());
+    }
     let (config, repeated) = (decoded.value, decoded.duplicates.filter(|_| strict));
     let config = match config {
         Value::Object(_) => config,
@@ -237,8 +241,56 @@ fn parse_applied(
     Ok((config, repeated))
 }
 
+const BEYOND_YAML: &str = "the Go kube-apiserver refuses this apply, because it reads JSON as YAML 1.1; escape the \
+                           characters from U+007F to U+009F, and do not escape those beyond U+FFFF";
+
+/// Returns whether JSON has a control character or an escaped surrogate, neither of which upstream's YAML parser takes.
+fn has_character_beyond_yaml(mut json: &[u8]) -> bool {
+    while let Some(at) = json.iter().position(|byte| matches!(byte, 0x7f | 0xc2 | b'\\')) {
+        json = match &json[at..] {
+            [0x7f, ..] | [0xc2, 0x80..=0x84 | 0x86..=0x9f, ..] | [b'\\', b'u', b'd' | b'D', b'8'.., ..] => return true,
+            other => other.get(2..).unwrap_or_default(),
+        };
+    }
+    false
+}
+
 fn refuse_repeated(report: &str) -> Status {
     Status::bad_request(format!("error strict decoding YAML: error converting YAML to JSON: {report}"))
+}
+
+/// An applied configuration, as it was read.
+pub struct Configuration {
+    object: Value,
+    /// The warnings from reading the document.
+    warnings: Vec<String>,
+    /// The report of duplicate keys. It counts only once the merge has succeeded.
+    repeated: Option<String>,
+}
+
+impl Configuration {
+    /// Parses a request's body.
+    pub fn read(bytes: &Bytes, media: Media) -> Result<Self, Status> {
+        let mut warnings = Vec::new();
+        let (object, repeated) = parse_applied(bytes, media, FieldValidation::Warn, &mut warnings)?;
+        Ok(Configuration { object, warnings, repeated })
+    }
+
+    /// Returns the object to merge, and adds the warnings from reading it.
+    pub fn object(&self, warnings: &mut Vec<String>) -> &Value {
+        warnings.extend_from_slice(&self.warnings);
+        &self.object
+    }
+
+    /// Warns about duplicate keys, or refuses them. Call it after the merge.
+    pub fn report_duplicates(&self, validation: FieldValidation, warnings: &mut Vec<String>) -> Result<(), Status> {
+        match (&self.repeated, validation) {
+            (Some(report), FieldValidation::Strict) => return Err(refuse_repeated(report)),
+            (Some(report), FieldValidation::Warn) => warnings.extend(decode::repeated_keys(report)),
+            _ => {}
+        }
+        Ok(())
+    }
 }
 
 /// A server-side apply.
@@ -249,11 +301,7 @@ pub struct Apply<'a> {
     name: &'a str,
     subresource: &'a str,
     options: &'a WriteOptions,
-    config: Value,
-    /// The warnings from reading the document.
-    warnings: Vec<String>,
-    /// The report of duplicate keys. It counts only once the merge has succeeded.
-    repeated: Option<String>,
+    config: Configuration,
 }
 
 impl<'a> Apply<'a> {
@@ -265,21 +313,21 @@ impl<'a> Apply<'a> {
         (bytes, media): (&Bytes, Media),
         options: &'a WriteOptions,
     ) -> Result<Self, Status> {
-        let mut warnings = Vec::new();
-        let (config, repeated) = parse_applied(bytes, media, FieldValidation::Warn, &mut warnings)?;
+        let config = Configuration::read(bytes, media)?;
         // Merging copies the configuration several times, and puts the defaults of list keys into field sets.
-        Size::of(&config).map_err(Status::request_entity_too_large)?;
+        Size::of(&config.object).map_err(Status::request_entity_too_large)?;
         if !row.built_in {
-            schema::try_apply_defaults(&row.schema, &mut config.clone()).map_err(Status::request_entity_too_large)?;
+            schema::try_apply_defaults(&row.schema, &mut config.object.clone())
+                .map_err(Status::request_entity_too_large)?;
         }
-        Ok(Apply { row, registry, namespace, name, subresource, options, config, warnings, repeated })
+        Ok(Apply { row, registry, namespace, name, subresource, options, config })
     }
 
-    async fn merged(&self, current: Option<&Value>) -> Result<Value, Status> {
+    async fn merged(&self, current: Option<&Value>, config: &Value) -> Result<Value, Status> {
         let manager = &self.options.field_manager;
         let merge = |siblings: &Siblings<'_>| {
             with_write(self.row, siblings, manager, self.subresource, |write| {
-                apply::apply(current, &self.config, &self.row.schema, write, self.options.force)
+                apply::apply(current, config, &self.row.schema, write, self.options.force)
             })
         };
         with_answers(self.registry, merge).await.map_err(refuse)
@@ -304,14 +352,10 @@ impl Change for Apply<'_> {
         if current.is_none() && !self.subresource.is_empty() {
             return Ok(None);
         }
-        warnings.extend_from_slice(&self.warnings);
-        let object = self.merged(current).await?;
-        match (&self.repeated, self.options.field_validation) {
-            (Some(report), FieldValidation::Strict) => return Err(refuse_repeated(report)),
-            (Some(report), FieldValidation::Warn) => warnings.extend(decode::repeated_keys(report)),
-            _ => {}
-        }
-        let uid = self.config.str_at(&["metadata", "uid"]).unwrap_or("");
+        let config = self.config.object(warnings);
+        let object = self.merged(current, config).await?;
+        self.config.report_duplicates(self.options.field_validation, warnings)?;
+        let uid = config.str_at(&["metadata", "uid"]).unwrap_or("");
         if current.is_none() && !uid.is_empty() {
             let resource = GroupResource::new(self.row.group.clone(), self.row.plural.clone());
             let why =

@@ -34,10 +34,16 @@ pub fn wipe_system_fields(object: &mut Value) {
     }
 }
 
+/// Clears the deletion of an object that an update creates. Differs: v1.36 creates it as terminating.
+pub(super) fn wipe_deletion(object: &mut Value) {
+    let metadata = metadata_mut(object);
+    metadata.remove("deletionTimestamp");
+    metadata.remove("deletionGracePeriodSeconds");
+}
+
 /// Sets the fields of a new object that not even admission may choose.
 pub(super) fn fill_system_fields(object: &mut Value) {
     let metadata = metadata_mut(object);
-    metadata.remove("selfLink");
     metadata.insert("creationTimestamp", now());
     metadata.insert("uid", new_uid());
 }
@@ -46,7 +52,6 @@ pub(super) fn fill_system_fields(object: &mut Value) {
 pub(super) fn carry_over(new: &mut Value, old: &Value) {
     apimachinery::schema::raw::carry_over(new, old);
     let metadata = metadata_mut(new);
-    metadata.remove("selfLink");
     for key in ["uid", "deletionGracePeriodSeconds"] {
         if let (None, Some(value)) = (metadata.get(key), old.at(&["metadata", key])) {
             metadata.insert(key, value.clone());
@@ -118,10 +123,10 @@ pub(super) fn unchanged(new: &Value, old: &Value) -> bool {
 }
 
 /// The phrase in the warning for duplicate owners found after admission or introduced by a patch.
-pub(super) const AFTER_ADMISSION: &str = " after mutating admission happens";
+pub const AFTER_ADMISSION: &str = " after mutating admission happens";
 
 /// Deduplicates owner references, keeping the first. A warning names the duplicates and says `when` they were found.
-pub(super) fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mut Vec<String>) {
+pub fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mut Vec<String>) {
     let Some(owners @ [_, _, ..]) = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array) else {
         return;
     };

@@ -42,7 +42,7 @@ pub use delete::Deleted;
 pub use internal_writes::Place;
 pub use lister::{Lister, read_error};
 pub use listers::{ByResource, Listers, Registries};
-pub use metadata::wipe_system_fields;
+pub use metadata::{AFTER_ADMISSION, note_repeated_owners, wipe_system_fields};
 pub use metrics::register_storage_operations;
 pub use reserve::{Reservation, Reserve};
 pub use rewrite::Preconditions;

@@ -166,6 +166,12 @@ impl Registry {
             true => (self.in_stored_version(write.row, new).await?, &current.value),
             false => (new, &old_versioned),
         };
+        if let Some(field) = schema::raw::other_notation(&new, old, write.subresource, !change.replaces()) {
+            write.warnings.push(format!(
+                "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the \
+                 spacing or the order of keys in an immutable field"
+            ));
+        }
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
         let attempt = self.update_reserved(write, update, (new, old), mutated.as_ref(), current, &mut held).await;
@@ -283,6 +289,10 @@ impl Registry {
     fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value, comparable: &Value) -> Value {
         const MANAGERS: &[&str] = &["metadata", "managedFields"];
         let mut to_store = new.clone();
+        // Upstream leaves this to the store, which a dry run does not reach.
+        if !write.options.dry_run {
+            to_store.remove_at(&["metadata", "selfLink"]);
+        }
         if self.row.built_in {
             schema::normalize_empty(&self.row.schema, &mut to_store);
         }
@@ -328,6 +338,7 @@ impl Registry {
         let strategy = &self.row.strategy;
         let look = match strategy.traits().metadata_revalidation {
             look if cx.subresource.is_empty() => look,
+            _ if !strategy.revalidates_metadata_with_status() => MetadataRevalidation::Nothing,
             MetadataRevalidation::Nothing | MetadataRevalidation::Whole => MetadataRevalidation::Nothing,
             _ => MetadataRevalidation::Changes,
         };

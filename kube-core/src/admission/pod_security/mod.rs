@@ -191,7 +191,7 @@ impl PodSecurity {
         };
         let same_errors = errors.iter().map(ToString::to_string).eq(known_errors.iter().map(ToString::to_string));
         if !errors.is_empty() && !same_errors {
-            return Err(Status::invalid(&GroupKind::new("", "Namespace"), name, errors));
+            return Err(Status::invalid(&GroupKind::new("", "Namespace"), a.name, errors));
         }
         let (new, old) = (policy.enforce, before.enforce);
         let relaxed = new.version == old.version && new.level <= old.level;

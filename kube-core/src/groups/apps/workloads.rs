@@ -29,7 +29,7 @@ pub(super) const DEPLOYMENTS: Rules = WORKLOAD
     .defaults(deployment)
     .features(&[image_volumes::OF_CONTROLLERS])
     .refuse(|deployment| {
-        let why = not_an_int64(deployment.str_at(&ROLLBACK_TO)?)?;
+        let why = not_an_int64(deployment.str_at(&ROLLBACK_TO).filter(|text| !text.is_empty())?)?;
         let (name, text) = (ROLLBACK_TO[2], deployment.str_at(&ROLLBACK_TO)?);
         Some(format!("failed to parse annotation[{name}]={text} as int64: {why}"))
     })

@@ -28,7 +28,7 @@ pub(super) const JOBS: Rules = Rules {
 .warn(|features, job, old| spec_warnings(features, job, old, &["spec"]));
 
 /// The rules for cron jobs.
-pub(super) const CRON_JOBS: Rules = Rules::WORKLOAD
+pub(super) const CRON_JOBS: Rules = Rules { revalidates_metadata_with_status: false, ..Rules::WORKLOAD }
     .defaults(cron_job)
     .features(&[pods::image_volumes::OF_CRON_JOBS])
     .validate(validation::cron_job)

@@ -123,7 +123,9 @@ fn completion(update: &Update<'_>, errors: &mut Errors) {
     let (started, completed) = (status.at("startTime"), status.at("completionTime"));
     if update.changes_completion() || update.changes("completionTime") {
         if completed.is_set() && !now.complete {
-            completed.invalid("cannot set completionTime when there is no Complete=True condition", errors);
+            completed
+                .printed_time()
+                .invalid("cannot set completionTime when there is no Complete=True condition", errors);
         }
         if !completed.is_set() && now.complete {
             completed.required("completionTime is required for Complete jobs", errors);
@@ -132,7 +134,7 @@ fn completion(update: &Update<'_>, errors: &mut Errors) {
     let times_change = update.changes("startTime") || update.changes("completionTime");
     // Both use the same format, so string order matches time order.
     if times_change && started.is_set() && completed.is_set() && completed.text() < started.text() {
-        completed.invalid("must be equal to or after `startTime`", errors);
+        completed.printed_time().invalid("must be equal to or after `startTime`", errors);
     }
     if (failed_changes || update.changes("failedIndexes")) && now.failed && !now.failing {
         update.conditions("cannot set Failed=True condition without the FailureTarget=true condition", errors);
@@ -255,12 +257,12 @@ fn transitions(update: &Update<'_>, errors: &mut Errors) {
     }
     let completed = status.at("completionTime");
     if completed.is_set() && old.at("completionTime").is_set() {
-        completed.immutable(&old.at("completionTime"), errors);
+        completed.printed_time().immutable(&old.at("completionTime"), errors);
     }
     let started = status.at("startTime");
     let resumes = is_true(old, "Suspended") && has(status, "Suspended", "False");
     if old.at("startTime").is_set() && update.changes("startTime") && !resumes && !spec.at("suspend").is_true() {
-        started.invalid("field is immutable for unsuspended job once set", errors);
+        started.printed_time().invalid("field is immutable for unsuspended job once set", errors);
     }
 }
 

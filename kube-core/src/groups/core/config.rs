@@ -106,7 +106,8 @@ fn stays_immutable(new: &Field<'_>, old: &Field<'_>, content: &[&str], errors: &
         new.at("immutable").forbidden(WHY, errors);
     }
     for member in content {
-        if !new.at(member).same(&old.at(member)) {
+        // As upstream, an empty map differs from the absent one that it is stored as.
+        if new.at(member).value() != old.at(member).value() {
             new.at(member).forbidden(WHY, errors);
         }
     }

@@ -29,7 +29,11 @@ pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     })
     .status_update(|_, new, _| labels(new))
     .validate_status(check_status)
-    .warn(warnings);
+    .warn(|features, new, old| match old {
+        // As upstream, an update warns about the template that it replaces.
+        Some(old) => warnings(features, old, Some(new)),
+        None => warnings(features, new, None),
+    });
 
 /// The rules for pod templates.
 pub(super) const POD_TEMPLATES: Rules = Rules::COUNTED

@@ -358,8 +358,10 @@ fn is_same_affinity(new: &Value, old: &Value) -> bool {
             let now = terms.next().and_then(|term| term.get("matchExpressions")).and_then(Value::as_array);
             let mut keys = now.unwrap_or_default().iter().map(|requirement| requirement.str_at(&["key"]));
             each(term, "matchExpressions", |requirement| {
-                let change = requirement.str_at(&["key"]).zip(keys.next().flatten());
-                if let Some((_, successor)) = GRADUATED.into_iter().find(|pair| Some(*pair) == change) {
+                // As upstream, the successor of any other key is the empty one, which has its own error.
+                let graduated = GRADUATED.into_iter().find(|(beta, _)| requirement.str_at(&["key"]) == Some(*beta));
+                let successor = graduated.map_or("", |(_, successor)| successor);
+                if keys.next().flatten() == Some(successor) {
                     requirement.set(&["key"], successor);
                 }
             });

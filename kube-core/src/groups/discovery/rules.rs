@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Rules for endpoint slices.
-pub(super) const RULES: Rules = Rules::PLAIN
+pub(super) const RULES: Rules = Rules { counts_dropped_fields: true, ..Rules::PLAIN }
     .counts(&["addressType", "endpoints", "ports", "metadata.labels"])
     .defaults(|slice: &mut Value| {
         each(slice, "ports", |port| {

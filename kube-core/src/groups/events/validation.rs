@@ -148,7 +148,7 @@ pub(super) fn event_update(cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors
         series(new, errors);
     }
     for member in FIXED {
-        let value = new.at(member);
+        let value = if member.contains("Time") { new.at(member).printed_time() } else { new.at(member) };
         if value.same(&old.at(member)) && (*member != "related" || value.is_set() == old.at(member).is_set()) {
             continue;
         }

@@ -59,6 +59,22 @@ impl Conversion for V1Beta1 {
         });
         object
     }
+
+    /// A request without a class gets no mode and no count.
+    fn with_defaults(&self, mut object: Value, default: &dyn Fn(&mut Value)) -> Value {
+        let mut sent = Vec::new();
+        each_request(&mut object, |request| sent.push(request.clone()));
+        let mut stored = self.to_storage(object);
+        default(&mut stored);
+        let (mut object, mut sent) = (self.from_storage(stored), sent.into_iter());
+        each_request(&mut object, |request| {
+            let has_class = request.get("deviceClassName").is_some_and(|class| class.as_str() != Some(""));
+            if let Some(sent) = sent.next().filter(|_| !has_class) {
+                request.retain(|name, _| !matches!(name, "allocationMode" | "count") || sent.contains_key(name));
+            }
+        });
+        object
+    }
 }
 
 /// Returns whether a request member has its unset value. `adminAccess` distinguishes false from unset.

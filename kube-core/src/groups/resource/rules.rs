@@ -41,7 +41,7 @@ pub(super) const TEMPLATES: Rules = Rules::PLAIN
     .validate_update(validation::template_update);
 
 /// Rules for resource slices.
-pub(super) const SLICES: Rules = Rules::COUNTED
+pub(super) const SLICES: Rules = Rules { counts_dropped_fields: true, ..Rules::COUNTED }
     .returns_deleted()
     .defaults(slice)
     .create(drop_empty_gated)

@@ -133,7 +133,11 @@ fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<Fie
     immutable("namespace", new.namespace().into(), old.namespace().into());
     immutable("uid", new.uid().into(), old.uid().into());
     immutable("creationTimestamp", new.creation_timestamp().into(), old.creation_timestamp().into());
-    immutable("deletionTimestamp", new.deletion_timestamp().into(), old.deletion_timestamp().into());
+    match (new.deletion_timestamp(), old.deletion_timestamp()) {
+        // The zero time is a change, although Go prints it as null.
+        (Some(zero @ "0001-01-01T00:00:00Z"), None) => immutable("deletionTimestamp", Value::Null, zero.into()),
+        (new, old) => immutable("deletionTimestamp", new.into(), old.into()),
+    }
     let grace = |meta: Meta<'_>| meta.deletion_grace_period_seconds().into();
     immutable("deletionGracePeriodSeconds", grace(new), grace(old));
     errors

@@ -124,7 +124,9 @@ impl<'s> Type<'s> {
             Shape::Integer(_) | Shape::Number => Atom::Scalar(Scalar::Numeric),
             Shape::Boolean => Atom::Scalar(Scalar::Boolean),
             Shape::String(_) | Shape::IntOrString | Shape::Quantity => Atom::Scalar(Scalar::Any),
-            _ if whole => map(None, Some(Type::plain(Kind::Deduced))),
+            _ if whole || matches!(schema.shape, Shape::Ref(id) if builtin::type_name(id) == "FieldsV1") => {
+                map(None, Some(Type::plain(Kind::Deduced)))
+            }
             Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_) => {
                 if self.preserve || is_open_object(schema) {
                     by_value(value, Kind::Deduced, false)

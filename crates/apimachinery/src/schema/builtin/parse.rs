@@ -11,8 +11,8 @@ use crate::{
     },
 };
 
-/// The lists and maps, as (group, type, member), where empty differs from absent in every version: rules test their
-/// presence, or messages show them as sent.
+/// The lists, maps and times, as (group, type, member), where empty or zero differs from absent in every version: rules
+/// test their presence, or messages show them as sent.
 const TELL_EMPTY: &[(&str, &str, &str)] = &[
     ("autoscaling", "HPAScalingRules", "policies"),
     ("networking", "IngressSpec", "rules"),
@@ -24,6 +24,16 @@ const TELL_EMPTY: &[(&str, &str, &str)] = &[
     ("core", "EphemeralContainer", "restartPolicyRules"),
     ("core", "ResourceRequirements", "claims"),
     ("core", "ResourceQuotaSpec", "scopes"),
+    ("core", "ConfigMap", "data"),
+    ("core", "ConfigMap", "binaryData"),
+    ("core", "Secret", "data"),
+    ("core", "VolumeResourceRequirements", "requests"),
+    ("core", "Event", "eventTime"),
+    ("events", "Event", "eventTime"),
+    ("events", "Event", "deprecatedFirstTimestamp"),
+    ("events", "Event", "deprecatedLastTimestamp"),
+    ("batch", "JobStatus", "startTime"),
+    ("batch", "JobStatus", "completionTime"),
     ("storage", "StorageClass", "parameters"),
     ("batch", "PodFailurePolicyRule", "onPodConditions"),
     ("resource", "DeviceClaim", "constraints"),

@@ -1,8 +1,8 @@
-//! Normalizes empty lists and maps as storage would: protobuf does not distinguish them from absent ones.
+//! Normalizes empty lists, empty maps and zero times as storage would, which does not tell them from absent ones.
 
 use crate::{
     Value,
-    schema::{Field, Schema, Shape, decode::json_schema, stored::is_normalized},
+    schema::{Field, Schema, Shape, StringFormat, decode::json_schema, stored::is_normalized},
 };
 
 /// Removes empty list and map fields of a built-in type, or sets them to `null` where Go always writes the field.
@@ -14,6 +14,11 @@ pub fn normalize_empty(schema: &Schema, value: &mut Value) {
 /// Removes the empty lists and maps that Go omits when encoding the type, even where validation rules inspect them.
 pub fn omit_empty(schema: &Schema, value: &mut Value) {
     OMIT.walk(schema, value);
+}
+
+/// Returns whether a decoded time is Go's zero time, which Go writes as `null`.
+pub fn is_zero_time(value: &Value) -> bool {
+    matches!(value.as_str(), Some("0001-01-01T00:00:00Z" | "0001-01-01T00:00:00.000000Z"))
 }
 
 const NORMALIZE: EmptyMembers = EmptyMembers { written: true };
@@ -30,12 +35,13 @@ fn is_empty(schema: &Schema, value: &Value) -> bool {
     match (&schema.resolve().shape, value) {
         (Shape::List(_), Value::Array(items)) => items.is_empty(),
         (Shape::Map(_), Value::Object(members)) => members.is_empty(),
+        (Shape::String(StringFormat::Time | StringFormat::MicroTime), time) => is_zero_time(time),
         _ => false,
     }
 }
 
-fn is_container(value: &Value) -> bool {
-    matches!(value, Value::Array(_) | Value::Object(_))
+fn may_change(value: &Value) -> bool {
+    matches!(value, Value::Array(_) | Value::Object(_)) || is_zero_time(value)
 }
 
 /// Returns whether list items or map values of this schema may need visiting.
@@ -51,14 +57,14 @@ impl EmptyMembers {
     }
 
     fn changes(self, field: &Field, value: &Value) -> bool {
-        (self.written || !field.keep) && is_empty(&field.schema, value)
+        (self.written || !field.keep || is_zero_time(value)) && is_empty(&field.schema, value)
     }
 
     fn has_empty(self, schema: &Schema, value: &Value) -> bool {
         match (&schema.resolve().shape, value) {
             _ if is_normalized(schema.resolve(), value) => false,
             (Shape::Object(object), Value::Object(members)) => {
-                members.iter().filter(|(_, v)| is_container(v)).any(|(name, v)| {
+                members.iter().filter(|(_, v)| may_change(v)).any(|(name, v)| {
                     object.field(name).is_some_and(|f| self.changes(f, v) || self.has_empty(&f.schema, v))
                 })
             }
@@ -78,7 +84,7 @@ impl EmptyMembers {
         match (&schema.resolve().shape, value) {
             (Shape::Object(object), Value::Object(members)) => {
                 members.retain(|name, v| !object.field(name).is_some_and(|f| !f.keep && self.changes(f, v)));
-                for (name, v) in members.iter_mut().filter(|(_, v)| is_container(v)) {
+                for (name, v) in members.iter_mut().filter(|(_, v)| may_change(v)) {
                     let Some(field) = object.field(name) else { continue };
                     match self.changes(field, v) {
                         true => *v = Value::Null,

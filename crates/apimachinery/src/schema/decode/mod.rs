@@ -3,18 +3,22 @@
 
 mod empty;
 mod place;
+mod source;
 mod time;
 
-use std::sync::Arc;
+use std::{cell::OnceCell, collections::HashMap, sync::Arc};
 
-pub use self::empty::{normalize_empty, omit_empty};
 pub(crate) use self::place::go_type;
 use self::place::{Place, Step};
+pub use self::{
+    empty::{is_zero_time, normalize_empty, omit_empty},
+    source::{Origin, check_text},
+};
 use super::{Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, stored::is_normalized};
 use crate::{
     Map, Str, Value,
     json::scan,
-    meta::{Quantity, TimeForm},
+    meta::{Quantity, TimeForm, Timestamp},
     value::{Size, TooLarge, order},
 };
 
@@ -46,7 +50,8 @@ impl From<TooLarge> for DecodeError {
 /// Decodes a document against a schema. Also returns the paths of unknown fields (`spec.containers[0].port`) in tree
 /// order, at most 100 like upstream.
 ///
-/// Keeps empty lists and maps where Go would serialize them as empty; [`normalize_empty`] gives their stored form.
+/// Keeps empty lists, empty maps and zero times where Go serializes them, or tells them from absent ones;
+/// [`normalize_empty`] gives their stored form.
 pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
     decode_text(schema, value, None)
 }
@@ -54,7 +59,12 @@ pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), Dec
 /// Like [`decode`], given the source JSON. Numeric quantities keep their original notation (`1e3`), and errors show
 /// numbers as written.
 pub fn decode_text(schema: &Schema, value: Value, text: Option<&[u8]>) -> Result<(Value, Vec<String>), DecodeError> {
-    let mut decoder = Decoder { unknown: Vec::new(), wrong: None, depth: 0, size: Size::default(), text };
+    decode_from(schema, value, text.map_or(Origin::Unknown, Origin::Text))
+}
+
+/// Like [`decode_text`], for a document of any origin.
+pub fn decode_from(schema: &Schema, value: Value, origin: Origin<'_>) -> Result<(Value, Vec<String>), DecodeError> {
+    let mut decoder = Decoder::new(origin);
     let value = decoder.value(schema, value, &Place::ROOT)?;
     match decoder.wrong {
         Some(error) => Err(error),
@@ -69,11 +79,19 @@ struct Decoder<'t> {
     depth: usize,
     /// The size of the lists and structs so far, which zero values multiply.
     size: Size,
-    /// The source of the whole document, if available.
-    text: Option<&'t [u8]>,
+    origin: Origin<'t>,
+    /// The numbers of a patch, once one is needed.
+    notations: OnceCell<HashMap<u64, &'t [u8]>>,
+    /// The text of the number that is being decoded, if the caller has it at hand.
+    literal: Option<&'t [u8]>,
 }
 
-impl Decoder<'_> {
+impl<'t> Decoder<'t> {
+    fn new(origin: Origin<'t>) -> Self {
+        let (size, notations) = (Size::default(), OnceCell::new());
+        Decoder { unknown: Vec::new(), wrong: None, depth: 0, size, origin, notations, literal: None }
+    }
+
     /// Decodes `value` as a list item, a map value or the root; `null` becomes the type's zero value.
     fn value(&mut self, schema: &Schema, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
         let schema = schema.resolve();
@@ -106,7 +124,7 @@ impl Decoder<'_> {
             (Shape::IntOrString, Value::Int(i)) if fits(IntFormat::Int32, i) => Ok(Value::Int(i)),
             (Shape::IntOrString, Value::Null) => Ok(Value::Int(0)),
             (Shape::IntOrString, value) => Err(DecodeError(self.type_error(schema, &value, place))),
-            (Shape::Quantity, value @ Value::Float(_)) => quantity(self.as_written(place).unwrap_or(value)),
+            (Shape::Quantity, Value::Float(f)) => quantity(self.as_written(f, place).unwrap_or(Value::Float(f))),
             (Shape::Quantity, value) => quantity(value),
             (Shape::SchemaOr(form), value) => self.schema_or(*form, value, place),
             (_, value) => {
@@ -117,8 +135,14 @@ impl Decoder<'_> {
     }
 
     /// Returns a number as written in the source.
-    fn as_written(&self, place: &Place<'_>) -> Option<Value> {
-        let written = scan::at(self.text?, &place.steps())?;
+    fn as_written(&self, number: f64, place: &Place<'_>) -> Option<Value> {
+        let written = match self.origin {
+            Origin::Text(text) => scan::at(text, &place.steps())?,
+            Origin::Patch(text) => {
+                *self.notations.get_or_init(|| source::float_notations(text)).get(&number.to_bits())?
+            }
+            Origin::Unknown | Origin::StrategicPatch => self.literal?,
+        };
         Some(Value::from(std::str::from_utf8(written).ok()?))
     }
 
@@ -132,7 +156,7 @@ impl Decoder<'_> {
     fn type_error(&self, schema: &Schema, value: &Value, place: &Place<'_>) -> String {
         let of_integer = matches!(schema.shape, Shape::Integer(_) | Shape::IntOrString);
         let written = match value {
-            Value::Float(_) if of_integer => self.as_written(place),
+            Value::Float(f) if of_integer => self.as_written(*f, place),
             _ => None,
         };
         match written.as_ref().and_then(Value::as_str) {
@@ -188,7 +212,8 @@ impl Decoder<'_> {
     fn unknown_member(&mut self, name: &str, object: &Object, place: &Place<'_>) {
         // Each further path could repeat the same huge key.
         if self.unknown.len() < MAX_UNKNOWN && self.unknown.last().is_none_or(|path| path.len() <= 4 << 10) {
-            self.unknown.push(place.child(Step::Field(name, object)).path());
+            let has_keys = !matches!(self.origin, Origin::StrategicPatch);
+            self.unknown.push(place.child(Step::Field(name, object)).path(has_keys));
         }
     }
 
@@ -220,7 +245,7 @@ impl Decoder<'_> {
         let empty = match (&schema.shape, &value) {
             // A short form that decodes to nothing is dropped when stored.
             (Shape::SchemaOr(_), value) => value.is_null(),
-            _ if field.keep || field.tells_empty => false,
+            _ if field.keep => false,
             (Shape::List(_) | Shape::Map(_), Value::Array(items)) => items.is_empty(),
             (Shape::List(_) | Shape::Map(_), Value::Object(members)) => members.is_empty(),
             (Shape::String(StringFormat::Byte), Value::String(text)) => text.is_empty(),
@@ -231,7 +256,7 @@ impl Decoder<'_> {
             (_, Value::Float(f)) => *f == 0.0,
             _ => false,
         };
-        Ok(if empty { None } else { Some(value) })
+        Ok(if empty && (value.is_null() || !place.tells_empty()) { None } else { Some(value) })
     }
 
     fn map(&mut self, values: &Schema, members: Map, place: &Place<'_>) -> Result<Value, DecodeError> {
@@ -294,7 +319,10 @@ impl Decoder<'_> {
         match value {
             Value::Null => Ok(Value::Null),
             Value::String(text) if time::is_normal(&text, form) => Ok(Value::String(text)),
-            Value::String(text) => time::normalise(&text, form).map(Value::from).map_err(DecodeError),
+            Value::String(text) => {
+                let time = time::normalise(&text, form).map_err(DecodeError)?;
+                Ok(time.or_else(|| place.tells_empty().then(|| Timestamp::ZERO.text(form))).into())
+            }
             other => Err(DecodeError(self.type_error(schema, &other, place))),
         }
     }

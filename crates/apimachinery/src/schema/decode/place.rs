@@ -43,9 +43,10 @@ impl<'a> Place<'a> {
     }
 
     /// Returns the path as strict decoding reports it: `spec.containers[0].port`.
-    pub(super) fn path(&self) -> String {
-        let mut out = self.parent.map_or_else(String::new, Place::path);
+    pub(super) fn path(&self, has_keys: bool) -> String {
+        let mut out = self.parent.map_or_else(String::new, |parent| parent.path(has_keys));
         match self.step {
+            Step::Key(_) if !has_keys => {}
             Step::Root => {}
             Step::Field(name, _) | Step::Key(name) => {
                 if !out.is_empty() {
@@ -56,6 +57,25 @@ impl<'a> Place<'a> {
             Step::Index(i) => write!(out, "[{i}]").expect("writing to a string"),
         }
         out
+    }
+
+    /// Returns whether rules tell an empty list, an empty map or the zero time in this field from an absent one. For
+    /// metadata, that depends on what holds it.
+    pub(super) fn tells_empty(&self) -> bool {
+        let Step::Field(name, object) = self.step else { return false };
+        let Some(Place { step: Step::Field("metadata", holder), parent: Some(above) }) = self.parent else {
+            return object.field(name).is_some_and(|field| field.tells_empty);
+        };
+        match holder.definition.map(builtin::type_name) {
+            Some("PersistentVolumeClaimTemplate" | "ResourceClaimTemplateSpec") => {
+                matches!(
+                    name,
+                    "creationTimestamp" | "deletionTimestamp" | "finalizers" | "managedFields" | "ownerReferences"
+                )
+            }
+            Some(_) => name == "deletionTimestamp" && above.parent.is_none(),
+            None => false,
+        }
     }
 
     /// Returns the innermost struct and the field names leading to the value:

@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, options::DeleteOptions};
 
-use super::conditions;
+use super::{conditions, warnings};
 use crate::subresources::create_only::{CreateOnlyRequest, done};
 
 /// The option for deleting corrupt objects. An eviction must be able to read its pod.
@@ -63,11 +63,30 @@ impl Eviction {
         let namespace = &posted.request.info.namespace;
         let options = match delete_options(posted, self.pods.settings()) {
             Ok(options) => options,
-            // The options only matter to the deletion, so a missing pod is reported first.
-            Err(invalid) => return Err(self.pods.get_value(namespace, &name).await.err().unwrap_or(invalid)),
+            // The options only matter to the deletion, so what comes before it is reported first.
+            Err(invalid) => {
+                let trial = trial_options(&posted.document);
+                return Err(self.evict(namespace, &name, &trial).await.err().unwrap_or(invalid));
+            }
         };
-        self.evict(namespace, &name, &options).await
+        let pod = self.evict(namespace, &name, &options).await?;
+        if !options.dry_run {
+            // The condition was a status update.
+            posted.warnings.extend(warnings::status_addresses(&pod));
+        }
+        Ok(())
     }
+}
+
+/// Returns the options for a dry run of what upstream does before it validates the real ones.
+fn trial_options(eviction: &Value) -> DeleteOptions {
+    let marks_pod = eviction.at(&["deleteOptions", "dryRun"]).is_none();
+    let precondition = |name: &str| {
+        let text = eviction.str_at(&["deleteOptions", "preconditions", name]);
+        text.filter(|text| marks_pod && !text.is_empty()).map(Str::from)
+    };
+    let (uid, resource_version) = (precondition("uid"), precondition("resourceVersion"));
+    DeleteOptions { uid, resource_version, dry_run: true, ..DeleteOptions::default() }
 }
 
 /// Propagates the request's dry run to delete options that do not specify one.
@@ -100,17 +119,18 @@ fn delete_options(posted: &CreateOnlyRequest, settings: &RegistrySettings) -> Re
 
 /// The result of an attempt, which is retried if an object has changed.
 enum Attempt {
-    Done,
+    Done(Value),
     Again(Status),
 }
 
 impl Eviction {
-    async fn evict(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<(), Status> {
+    /// Evicts a pod, and returns it as it was.
+    async fn evict(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<Value, Status> {
         let pinned = options.resource_version.is_some();
         let mut last = None;
         for _ in 0..MAX_ATTEMPTS {
             match self.evict_once(namespace, name, options).await? {
-                Attempt::Done => return Ok(()),
+                Attempt::Done(pod) => return Ok(pod),
                 Attempt::Again(status) if pinned => return Err(status),
                 Attempt::Again(status) => last = Some(status),
             }
@@ -125,7 +145,7 @@ impl Eviction {
             // A pending pod that starts in the meantime becomes subject to its budget.
             let options = if is_over(&pod) { options.clone() } else { pinned_to(&pod, options) };
             return match self.remove(namespace, name, &options).await {
-                Ok(_) => Ok(Attempt::Done),
+                Ok(_) => Ok(Attempt::Done(pod)),
                 Err(status) if status.is_conflict() && options.uid.is_none() => Ok(Attempt::Again(status)),
                 Err(status) => Err(status),
             };
@@ -142,20 +162,20 @@ impl Eviction {
         };
         let Some(budget) = budget else {
             self.remove(namespace, name, options).await?;
-            return Ok(Attempt::Done);
+            return Ok(Attempt::Done(pod));
         };
         let budget_name = Str::from(Meta::of(budget).name());
         if is_ready(&pod) || !spares_unready(budget) {
             self.disrupt(namespace, &budget_name, name, options.dry_run).await?;
             self.remove(namespace, name, options).await?;
-            return Ok(Attempt::Done);
+            return Ok(Attempt::Done(pod));
         }
         // The pod does not count as healthy, unless it becomes ready meanwhile.
         match self.remove(namespace, name, &pinned_to(&pod, options)).await {
             Err(status) if status.is_conflict() && options.resource_version.is_none() => {
                 Err(still_processed(&budget_name))
             }
-            done => done.map(|_| Attempt::Done),
+            done => done.map(|_| Attempt::Done(pod)),
         }
     }
 
