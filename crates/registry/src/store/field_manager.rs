@@ -248,7 +248,9 @@ const BEYOND_YAML: &str = "the Go kube-apiserver refuses this apply, because it 
 fn has_character_beyond_yaml(mut json: &[u8]) -> bool {
     while let Some(at) = json.iter().position(|byte| matches!(byte, 0x7f | 0xc2 | b'\\')) {
         json = match &json[at..] {
-            [0x7f, ..] | [0xc2, 0x80..=0x84 | 0x86..=0x9f, ..] | [b'\\', b'u', b'd' | b'D', b'8'.., ..] => return true,
+            [0x7f, ..] | [0xc2, 0x80..=0x84 | 0x86..=0x9f, ..] | [b'\\', b'u', b'd' | b'D', b'8'..=b'f', ..] => {
+                return true;
+            }
             other => other.get(2..).unwrap_or_default(),
         };
     }
