@@ -46,7 +46,10 @@ def _without_causes(body: Any, *, keep_message: bool) -> Any:
     if not isinstance(body, dict):
         return body
     details = {name: value for name, value in (body.get("details") or {}).items() if name != "causes"}
-    return body | {"details": details} | ({} if keep_message else {"message": ""})
+    if not keep_message and "message" in body:
+        subject, is_invalid, _ = str(body["message"]).partition("is invalid: ")
+        body = body | {"message": subject if is_invalid else ""}
+    return body | {"details": details}
 
 
 def outcome(answer: Answer) -> str:

@@ -122,6 +122,14 @@ impl Conversion for Through {
         };
         renamed(object, self.stored.clone())
     }
+
+    fn with_defaults(&self, mut object: Value, default: &dyn Fn(&mut Value)) -> Value {
+        if let Some(rule) = &self.further {
+            return rule.with_defaults(object, default);
+        }
+        default(&mut object);
+        renamed(object, self.own.clone())
+    }
 }
 
 /// Returns the storage version hash for discovery. It is equal on servers that use the same storage version.

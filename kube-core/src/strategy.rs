@@ -477,7 +477,7 @@ impl Strategy for KindStrategy {
 
 /// Restores the old client-editable metadata, for subresources that should not change it.
 pub(crate) fn restore_metadata(new: &mut Value, old: &Value) {
-    for member in ["deletionTimestamp", "labels", "annotations", "finalizers", "ownerReferences"] {
+    for member in ["deletionTimestamp", "selfLink", "labels", "annotations", "finalizers", "ownerReferences"] {
         restore(new, old, &["metadata", member]);
     }
 }

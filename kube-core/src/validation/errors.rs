@@ -30,11 +30,16 @@ impl Errors {
 
     /// Adds an error.
     pub(crate) fn push(&mut self, error: FieldError) {
-        if self.omitted > 0 || is_full(&self.found) {
+        if self.is_full() {
             self.omitted += 1;
         } else {
             self.found.push(error);
         }
+    }
+
+    /// Returns whether further errors are only counted.
+    pub(crate) fn is_full(&self) -> bool {
+        self.omitted > 0 || is_full(&self.found)
     }
 
     /// Adds another rule's errors.

@@ -337,7 +337,7 @@ impl<'a> Apply<'a> {
 }
 
 /// Returns whether two objects differ at most in their managed fields.
-fn same_fields(one: &Value, other: &Value) -> bool {
+pub(super) fn same_fields(one: &Value, other: &Value) -> bool {
     fn same_except(one: Option<&Value>, other: Option<&Value>, except: &str) -> bool {
         let (Some(Value::Object(one)), Some(Value::Object(other))) = (one, other) else { return false };
         one.iter()
@@ -371,6 +371,12 @@ impl Change for Apply<'_> {
         if !row.built_in && current.is_some_and(|current| same_fields(current, &object)) {
             return Ok(Some(object));
         }
+        decode::check_convertible(row, kind, &object).map_err(|why| {
+            let namespace = config.str_at(&["metadata", "namespace"]).unwrap_or_default();
+            let name = config.str_at(&["metadata", "name"]).unwrap_or_default();
+            let of = format!("{namespace}/{name}; {}", kind.to_owned());
+            Status::unknown_error(format!("failed to convert to unversioned ({of}): {}", why.message))
+        })?;
         let mut problems = Vec::new();
         let object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;

@@ -166,7 +166,10 @@ impl Registry {
             true => (self.in_stored_version(write.row, new).await?, &current.value),
             false => (new, &old_versioned),
         };
-        if let Some(field) = schema::raw::other_notation(&new, old, write.subresource, !change.replaces()) {
+        // Upstream does not rewrite the object for an apply that changes nothing.
+        if let Some(field) = schema::raw::other_notation(&new, old, write.subresource, !change.replaces())
+            && !(change.tracks_fields() && field_manager::same_fields(&new, old))
+        {
             write.warnings.push(format!(
                 "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the \
                  spacing or the order of keys in an immutable field"

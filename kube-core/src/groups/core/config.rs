@@ -106,7 +106,7 @@ fn stays_immutable(new: &Field<'_>, old: &Field<'_>, content: &[&str], errors: &
         new.at("immutable").forbidden(WHY, errors);
     }
     for member in content {
-        // As upstream, an empty map differs from the absent one that it is stored as.
+        // As upstream, an empty map differs from the absent one that it is stored as, except in a ConfigMap's `data`.
         if new.at(member).value() != old.at(member).value() {
             new.at(member).forbidden(WHY, errors);
         }

@@ -59,6 +59,8 @@ pub(super) fn duplicates(bytes: &[u8], max: usize) -> Vec<String> {
                 let start = at;
                 at += 1;
                 while let Some(byte) = bytes.get(at).filter(|byte| **byte != b'"') {
+                    // YAML 1.1 breaks lines at U+0085, U+2028 and U+2029 too.
+                    line += usize::from(matches!(bytes[at..], [0xc2, 0x85, ..] | [0xe2, 0x80, 0xa8 | 0xa9, ..]));
                     at += if *byte == b'\\' { 2 } else { 1 };
                 }
                 string = start..at + 1;

@@ -24,7 +24,6 @@ const TELL_EMPTY: &[(&str, &str, &str)] = &[
     ("core", "EphemeralContainer", "restartPolicyRules"),
     ("core", "ResourceRequirements", "claims"),
     ("core", "ResourceQuotaSpec", "scopes"),
-    ("core", "ConfigMap", "data"),
     ("core", "ConfigMap", "binaryData"),
     ("core", "Secret", "data"),
     ("core", "VolumeResourceRequirements", "requests"),

@@ -215,7 +215,9 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
 
 /// Writes the metadata fields that are set, which upstream embeds in the object. Returns whether there were any.
 fn write_metadata(object: &Value, layout: &mut impl Layout, out: &mut String) -> bool {
-    write_present("ObjectMeta", object.get("metadata").unwrap_or(&Value::Null), layout, out)
+    let mut metadata = object.get("metadata").cloned().unwrap_or_default();
+    apimachinery::schema::omit_empty(apimachinery::schema::builtin::object_meta(), &mut metadata);
+    write_present("ObjectMeta", &metadata, layout, out)
 }
 
 /// Writes the members that are present, in the order of their type. Returns whether there were any.

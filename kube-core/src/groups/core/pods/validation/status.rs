@@ -96,13 +96,14 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, s
     if containers != "ephemeralContainers" && has_rules && restarts_all && all_restart(spec) {
         return;
     }
-    let unended: HashSet<&str> = new.items().iter().filter(|status| ended(status).is_none()).map(name).collect();
+    let mut unended: HashMap<&str, usize> = HashMap::new();
+    for status in new.items().iter().filter(|status| ended(status).is_none()) {
+        *unended.entry(name(status)).or_default() += 1;
+    }
     let by_name = by_name(list(spec, containers));
     for (i, before) in old.iter().enumerate() {
         let Some(terminated) = ended(before) else { continue };
-        if !unended.contains(name(before)) {
-            continue;
-        }
+        let Some(&namesakes) = unended.get(name(before)) else { continue };
         let code = terminated.get("exitCode").and_then(Value::as_i64).unwrap_or_default();
         // Without container restart rules, the pod's restart policy applies.
         // Without rules, only a sidecar has a policy of its own.
@@ -110,7 +111,11 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, s
         let container = if has_rules { own } else { own.or(Some(&Value::Null)) };
         if containers == "ephemeralContainers" || !container.is_some_and(|c| restarts(c, spec, code, restarts_all)) {
             let status = new.index(i);
-            status.at("state").forbidden("may not be transitioned to non-terminated state", errors);
+            // Upstream's older checks repeat the error for each status of that name.
+            let is_once = errors.is_full() || has_rules && containers != "ephemeralContainers";
+            for _ in 0..if is_once { 1 } else { namesakes } {
+                status.at("state").forbidden("may not be transitioned to non-terminated state", errors);
+            }
         }
     }
 }
