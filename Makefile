@@ -2,7 +2,7 @@
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
-.PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate
+.PHONY: recordings public-api agreement ownership ownership-short simulation simulation-short bench-simulation bench-validate
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -176,6 +176,17 @@ simulation-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/simulation/tests
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m simulation "$(TARGET)/debug/kube-apiserver" --seeds=1,3 --steps=5 $(ARGS)
+
+# Takes generated graphs of owners apart under our garbage collector and namespace controller, and under the stock ones
+# (integration-tests/ownership/README.md). SERVER names a binary to use instead of a release build.
+ownership: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m ownership "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+
+# Runs each form of owner reference of `make ownership` once, against the debug build.
+ownership-short: deps
+	$(BUILD_DEBUG)
+	$(LIFECYCLE) -m ownership "$(TARGET)/debug/kube-apiserver" --families=reference --seeds=1-24 --steps=2 $(ARGS)
 
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.

@@ -1,0 +1,1 @@
+"""Compares the garbage collector and the namespace controller with the stock ones."""
