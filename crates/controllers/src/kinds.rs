@@ -106,6 +106,11 @@ pub fn collection(of: GvrRef<'_>, namespace: &str) -> String {
     }
 }
 
+/// Returns whether a reference's `written` kind means `kind`. Upstream's REST mapper also knows each in lower case.
+pub(crate) fn names_kind(written: &str, kind: &str) -> bool {
+    written == kind || written.bytes().eq(kind.bytes().map(|byte| byte.to_ascii_lowercase()))
+}
+
 /// A snapshot of the kinds. Cheap to clone and to change.
 #[derive(Clone, Default)]
 pub(crate) struct List {
@@ -145,7 +150,10 @@ impl List {
     /// Resolves an owner reference's apiVersion and kind. The kind must be served in that version.
     pub(crate) fn find(&self, api_version: &str, kind: &str) -> Option<&Arc<StoredKind>> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        let found = self.kind(group, kind)?;
+        let found = self.kind(group, kind).or_else(|| {
+            let from = self.by_name.range([Str::from(group), Str::default(), Str::default()]..).map(|(_, found)| found);
+            from.take_while(|found| found.group == group).find(|found| names_kind(kind, &found.kind))
+        })?;
         found.versions.iter().any(|served| served == version).then_some(found)
     }
 

@@ -179,6 +179,24 @@ fn dependents_of_a_kind_that_is_gone_stay_and_tell() {
 }
 
 #[test]
+fn odd_references_resolve_as_upstream() {
+    let (server, _other) = servers();
+    let mut owner = server.made(MAPS, json!({"metadata": {"name": "owner"}}));
+    owner["kind"] = json!("configmap");
+    map(&server, "lower", &[&owner]);
+    let remote = json!({"kind": "box", "apiVersion": "boxes.test/v1", "metadata": {"name": "absent", "uid": "u"}});
+    map(&server, "remote", &[&remote]);
+    is_gone(&server, &format!("{MAPS}/remote"));
+    owner["metadata"]["name"] = json!("default/owner");
+    map(&server, "slash", &[&owner]);
+    assert!(told(&server, "slash", "OwnerRefInvalidName").ends_with("has an invalid name: the object stays"));
+    assert_eq!(code(&server, &format!("{MAPS}/lower")), 200);
+    assert_eq!(server.request("DELETE", &format!("{MAPS}/owner"), None).status, 200);
+    is_gone(&server, &format!("{MAPS}/lower"));
+    assert_eq!(code(&server, &format!("{MAPS}/slash")), 200);
+}
+
+#[test]
 fn unwatched_owners_are_polled() {
     let (server, _other) = servers();
     server.made(BOXES, object("a", &[]));

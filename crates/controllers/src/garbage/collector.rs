@@ -130,7 +130,7 @@ impl Collector {
             Err(Unresolved::Redefined) => return Ok(Outcome::Retry),
             Err(Unresolved::Failed(status)) => return Err(status),
             Err(Unresolved::NoKind) => return Ok(Outcome::Retry), // the kind may appear later, and is reported
-            Err(Unresolved::InNamespace) => return Ok(Outcome::Done),
+            Err(Unresolved::InNamespace | Unresolved::InvalidName) => return Ok(Outcome::Done),
         };
         for owner in classes.solid.iter().filter(|owner| !self.remotes.is_watched(owner)) {
             self.queues.delete.add_after(owner.uid.clone(), FIRST_POLL);
@@ -205,6 +205,10 @@ impl Collector {
             Unresolved::NoKind => {
                 let message = format!("ownerRef {owner} is of a kind that is not served: the object stays");
                 self.warnings.once(place, uid, "OwnerRefUnknownKind", &message).await;
+            }
+            Unresolved::InvalidName => {
+                let message = format!("ownerRef {owner} has an invalid name: the object stays");
+                self.warnings.once(place, uid, "OwnerRefInvalidName", &message).await;
             }
             Unresolved::Failed(status) => {
                 let message = format!("ownerRef {owner} cannot be looked for, the object stays: {}", status.message);

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use apimachinery::{Str, meta::GrRef};
 
 use super::facts::{Facts, Reference};
+use crate::kinds::names_kind;
 
 /// The kind of an object in the graph.
 pub(super) trait Kind {
@@ -253,11 +254,12 @@ impl<K: Kind> Graph<K> {
 
     /// Queues the objects with unknown owners of a kind, after its changes were missed.
     pub(super) fn recheck(&self, kind: &str, is_known: impl Fn(&Reference, &Place<K>) -> bool, work: &mut Vec<Work>) {
-        if !self.owner_kinds.has(kind) {
+        if !self.owner_kinds.has(kind) && !self.owner_kinds.has(&kind.to_ascii_lowercase()) {
             return;
         }
-        let unsure =
-            |node: &Node<K>| node.facts.owners.iter().any(|owner| owner.kind == kind && !is_known(owner, &node.place));
+        let unsure = |node: &Node<K>| {
+            node.facts.owners.iter().any(|owner| names_kind(&owner.kind, kind) && !is_known(owner, &node.place))
+        };
         work.extend(self.nodes.iter().filter(|(_, node)| unsure(node)).map(|(uid, _)| Work::Delete(uid.clone())));
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     json::scan,
-    meta::{GrRef, GvrRef, status::Status},
+    meta::{GrRef, GvrRef, names, status::Status},
 };
 use generic_server::table::Lookup;
 use registry::Lister;
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     client::{Client, segment},
     context::ControllerContext,
-    kinds::{Kinds, StoredKind, collection},
+    kinds::{Kinds, StoredKind, collection, names_kind},
 };
 
 /// Minimum interval between searches of all namespaces for a misplaced owner, however many dependents it has.
@@ -53,6 +53,8 @@ pub(super) enum Unresolved {
     NoKind,
     /// A cluster-scoped object references a namespaced owner, which cannot be resolved.
     InNamespace,
+    /// The name cannot be part of a path, so upstream never learns whether the owner exists.
+    InvalidName,
     /// The kind's CRD changed during the lookup.
     Redefined,
     /// The request failed.
@@ -82,6 +84,9 @@ impl Owners {
         place: &Place<Source>,
         dependent: &Live,
     ) -> Result<Owner, Unresolved> {
+        if !names::path_segment_name(&reference.name).is_empty() {
+            return Err(Unresolved::InvalidName);
+        }
         let found = match self.kinds.list().find(&reference.api_version, &reference.kind) {
             Some(kind) => self.read_local(kind, reference, place, &dependent.facts.uid).await,
             None => self.read_remote(reference, &place.namespace).await,
@@ -185,7 +190,7 @@ impl Owners {
             Err(status) => return Err(Unresolved::Failed(status)),
         };
         let is_it = |resource: &&Value| {
-            resource.str_at(&["kind"]) == Some(kind)
+            resource.str_at(&["kind"]).is_some_and(|served| names_kind(kind, served))
                 && resource.str_at(&["name"]).is_some_and(|name| !name.contains('/'))
         };
         let resources = list.get("resources").and_then(Value::as_array).unwrap_or_default();
