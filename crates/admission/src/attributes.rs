@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use apimachinery::{
     Str, Value,
-    meta::gvk::{GroupVersionKind, GroupVersionResource},
+    meta::gvk::{GroupVersionKind, GroupVersionResource, GvrRef},
     object,
 };
 use auth::User;
@@ -32,13 +32,17 @@ impl<'a> WriteAttributes<'a> {
     pub(crate) fn of(a: &'a Attributes<'a>) -> Self {
         let row = a.row;
         let namespace = if is_namespaces(row) { a.name } else { a.namespace };
-        WriteAttributes {
-            a,
-            kind: kind_through(row, a.subresource, a.operation),
-            resource: resource_of(row),
-            namespace,
-            name: a.name,
+        let resource = GroupVersionResource { version: a.requested_version(), ..resource_of(row) };
+        let mut kind = kind_through(row, a.subresource, a.operation);
+        if kind.as_ref() == row.gvk() {
+            kind.version.clone_from(&resource.version);
         }
+        WriteAttributes { a, kind, resource, namespace, name: a.name }
+    }
+
+    /// Returns the resource in the request's path.
+    pub(crate) fn requested(&self) -> GvrRef<'_> {
+        GvrRef::new(&self.resource.group, &self.resource.version, &self.resource.resource)
     }
 
     /// Returns whether the write targets a namespace itself.

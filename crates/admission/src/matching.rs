@@ -46,8 +46,16 @@ struct Rule {
 pub(crate) struct Matched {
     pub(crate) kind: GroupVersionKind,
     pub(crate) resource: GroupVersionResource,
-    /// The conversion target; `None` if objects stay in the request's version.
+    /// The conversion target; `None` if objects stay in the version of the write's row.
     pub(crate) entry: Option<Arc<TableEntry>>,
+}
+
+impl Matched {
+    fn as_requested(subject: &WriteAttributes<'_>, tables: &RestMapper) -> Self {
+        let resource = subject.resource.clone();
+        let entry = (resource.version != subject.a.row.version).then(|| tables.resource(subject.requested())).flatten();
+        Matched { kind: subject.kind.clone(), resource, entry }
+    }
 }
 
 /// The matching inputs beyond the request attributes.
@@ -172,7 +180,7 @@ impl Matches {
             return Ok(None);
         }
         let matched = match self.rules.is_empty() {
-            true => Some(Matched { kind: subject.kind.clone(), resource: subject.resource.clone(), entry: None }),
+            true => Some(Matched::as_requested(subject, tables)),
             false => find(&self.rules),
         };
         match matched {
@@ -203,13 +211,13 @@ impl Matches {
     ) -> Option<Matched> {
         let named = |rule: &&Rule| rule.names(subject.name);
         if rules.iter().filter(named).any(|rule| rule.is_about(subject, &subject.resource)) {
-            return Some(Matched { kind: subject.kind.clone(), resource: subject.resource.clone(), entry: None });
+            return Some(Matched::as_requested(subject, tables));
         }
         if self.exact {
             return None;
         }
         let sub = subject.a.subresource;
-        let equivalents = equivalents.get_or_insert_with(|| tables.equivalents(subject.a.row, sub));
+        let equivalents = equivalents.get_or_insert_with(|| tables.equivalents(subject.requested(), sub));
         rules.iter().filter(named).find_map(|rule| {
             let found = equivalents.iter().find(|entry| rule.is_about(subject, &resource_of(&entry.row)))?;
             Some(Matched {

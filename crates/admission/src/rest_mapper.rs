@@ -5,7 +5,6 @@ use std::sync::Arc;
 use apimachinery::meta::{GvkRef, GvrRef, Status};
 use arc_swap::ArcSwap;
 use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm};
-use registry::resource::Resource;
 
 /// The resource tables of all servers, which change at runtime.
 #[derive(Clone)]
@@ -39,9 +38,10 @@ impl RestMapper {
         Ok(self.kind(kind))
     }
 
-    /// Returns the entries in other versions or groups that serve a row's objects through the same subresource.
-    pub(crate) fn equivalents(&self, row: &Resource, subresource: &str) -> Vec<Arc<TableEntry>> {
-        let Some(entry) = self.resource(row.gvr()) else { return Vec::new() };
+    /// Returns the entries in other versions or groups that serve a resource's objects through the same subresource.
+    pub(crate) fn equivalents(&self, resource: GvrRef<'_>, subresource: &str) -> Vec<Arc<TableEntry>> {
+        let Some(entry) = self.resource(resource) else { return Vec::new() };
+        let row = &entry.row;
         let Some(registry) = &entry.registry else { return Vec::new() };
         let others =
             registry.versions().iter().filter(|other| (&other.group, &other.version) != (&row.group, &row.version));

@@ -149,6 +149,7 @@ async fn main() -> anyhow::Result<()> {
     let lamps = Resource::<Lamp>::stored("v1", "Lamp", "lamps")
         .try_version::<OldLamp>("v1alpha1")
         .status()
+        .scale("spec.brightness", "status.watts", None)
         .defaulting(default)
         .validation(validate)
         .selectable_field("spec.room")

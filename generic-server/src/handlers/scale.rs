@@ -184,7 +184,15 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
     };
     let row = &target.entry.row;
     let fields = ScaleFields { row, versions: target.registry.versions(), options: &options };
-    let change = SetReplicas { paths, row, namespace: &info.namespace, name: &info.name, change, fields };
+    let change = SetReplicas {
+        paths,
+        row,
+        version: &info.version,
+        namespace: &info.namespace,
+        name: &info.name,
+        change,
+        fields,
+    };
     let written = target.registry.update(&mut write, &info.name, &change).await?;
     let object = target.registry.decode(&written.bytes)?;
     Ok(paths.scale(&target.registry.value_in_version(&target.entry.row, object).await?))
@@ -233,6 +241,7 @@ fn negative(replicas: i64) -> Option<FieldError> {
 struct SetReplicas<'a> {
     paths: &'a Paths,
     row: &'a Resource,
+    version: &'a str,
     namespace: &'a str,
     name: &'a str,
     change: NewScale,
@@ -269,6 +278,10 @@ impl Change for SetReplicas<'_> {
         self.paths.rescale(&scale, &mut object);
         self.fields.carry_back(&scale, current, &mut object);
         Ok(Some(object))
+    }
+
+    fn requested_version(&self) -> Option<&str> {
+        Some(self.version)
     }
 
     fn tracks_fields(&self) -> bool {

@@ -181,7 +181,12 @@ impl<T: Object> SubresourceEndpoint<T> {
                 let registry = self.parent.registry_for(&context);
                 let (options, body) = self.admitted_body(request, warnings).await?;
                 context.dry_run = options.dry_run;
-                let change = Update { edit: prepare(&self.document, &body)?, context, codecs: &self.codecs };
+                let change = Update {
+                    edit: prepare(&self.document, &body)?,
+                    context,
+                    codecs: &self.codecs,
+                    version: &self.row.version,
+                };
                 let info = &request.info;
                 // In the storage version, because another may not hold all of the object.
                 let mut write = Write {
@@ -240,10 +245,15 @@ struct Update<'a, T> {
     edit: Edit<T>,
     context: RequestContext,
     codecs: &'a Codecs<T>,
+    version: &'a str,
 }
 
 #[async_trait]
 impl<T: Object> Change for Update<'_, T> {
+    fn requested_version(&self) -> Option<&str> {
+        Some(self.version)
+    }
+
     async fn apply(&self, current: Option<&Value>, _warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         let Some(current) = current else { return Ok(None) };
         let mut value = self.codecs.read(current)?;

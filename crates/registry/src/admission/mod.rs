@@ -102,6 +102,18 @@ impl Attributes<'_> {
         self.rounds.whole_objects()
     }
 
+    /// Returns the version in the request's path. That is `row`'s, unless a library server writes through `/scale` or an
+    /// update subresource: `row` and the objects are then in the storage version.
+    pub fn requested_version(&self) -> Str {
+        self.rounds.requested_version().unwrap_or_else(|| self.row.version.clone())
+    }
+
+    pub(crate) fn note_requested_version(&self, version: Option<&str>) {
+        if let Some(version) = version {
+            self.rounds.set_requested_version(version);
+        }
+    }
+
     pub(crate) fn with_whole_objects(self, whole: Option<Arc<WholeObjects>>) -> Self {
         Attributes { rounds: Reinvocation::of(whole), ..self }
     }

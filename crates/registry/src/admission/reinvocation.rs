@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use apimachinery::Value;
+use apimachinery::{Str, Value};
 
 use super::WholeObjects;
 
@@ -21,6 +21,7 @@ struct Rounds {
     wanted: bool,
     plugins: HashMap<&'static str, Memory>,
     whole: Option<Arc<WholeObjects>>,
+    requested_version: Option<Str>,
 }
 
 impl Rounds {
@@ -55,6 +56,14 @@ impl Reinvocation {
 
     pub(super) fn whole_objects(&self) -> Option<Arc<WholeObjects>> {
         self.rounds().whole.clone()
+    }
+
+    pub(super) fn requested_version(&self) -> Option<Str> {
+        self.rounds().requested_version.clone()
+    }
+
+    pub(super) fn set_requested_version(&self, version: &str) {
+        self.rounds().requested_version = Some(version.into());
     }
 
     fn rounds(&self) -> MutexGuard<'_, Rounds> {

@@ -50,6 +50,11 @@ pub trait Change: Send + Sync {
         Ok(())
     }
 
+    /// Returns the version in the request's path, if the write may go through the row of another.
+    fn requested_version(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns whether the new state is the client's document as is (PUT), rather than derived from the current state.
     fn replaces(&self) -> bool {
         false
@@ -152,6 +157,7 @@ impl Registry {
         let mutated = {
             let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
             let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
+            attributes.note_requested_version(change.requested_version());
             self.admit(&attributes, &mut new, write.warnings).await?
         };
         if update.forgets_managers {
@@ -199,6 +205,7 @@ impl Registry {
             whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
         let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);
+        attributes.note_requested_version(change.requested_version());
         self.admission.validate(&attributes, &new, write.warnings).await?;
         drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});

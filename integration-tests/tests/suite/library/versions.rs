@@ -45,7 +45,7 @@ impl Lamps {
 }
 
 fn constraints(version: &str, operations: &[&str]) -> Value {
-    let mut rules = rules(version, &["lamps", "lamps/status", "lamps/dim"]);
+    let mut rules = rules(version, &["lamps", "lamps/status", "lamps/scale", "lamps/dim"]);
     rules[0]["operations"] = json!(operations);
     json!({"resourceRules": rules})
 }
@@ -103,4 +103,40 @@ fn mutations_in_any_version_are_stored() {
     // Not even a mutation changes the spec through the status.
     lamps.expect(200, "PATCH", OLD, "/a/status", json!({"spec": {"level": 4}, "status": {"watts": 1}}));
     assert_scenes(3);
+}
+
+#[test]
+fn subresources_match_the_requested_version() {
+    let cluster = Cluster::ours();
+    let level = |field: &str| format!("(object.kind == 'Scale' ? object.spec.replicas : object.spec.{field})");
+    let was_old = "request.requestResource.version == 'v1alpha1'";
+    for (name, version, match_policy, expression) in [
+        ("old", OLD, "Exact", format!("{} != 40 && request.kind == request.requestKind", level("level"))),
+        ("new", "v1", "Exact", format!("{} != 30", level("brightness"))),
+        ("both", "v1", "Equivalent", format!("{} != 20 || !({was_old})", level("brightness"))),
+    ] {
+        let mut constraints = constraints(version, &["UPDATE"]);
+        constraints["matchPolicy"] = json!(match_policy);
+        let policy = json!({"matchConstraints": constraints, "validations": [{"expression": expression}]});
+        bind(&cluster, "validating", name, policy, json!({"validationActions": ["Deny"]}));
+    }
+    let patch = json!({"expression": "Object{spec: Object.spec{tone: object.spec.level == 30 ? 'Cold' : 'Warm'}}"});
+    let mut dimming = rules(OLD, &["lamps/dim"]);
+    dimming[0]["operations"] = json!(["UPDATE"]);
+    let policy = json!({
+        "matchConstraints": {"resourceRules": dimming, "matchPolicy": "Exact"}, "reinvocationPolicy": "Never",
+        "mutations": [{"patchType": "ApplyConfiguration", "applyConfiguration": patch}],
+    });
+    bind(&cluster, "mutating", "tone", policy, json!({}));
+    let lamps = Lamps::start(&cluster);
+    let scenes = json!([{"name": "s", "brightness": 1}]);
+    lamps.create("v1", json!({"room": "hall", "brightness": 50, "scenes": scenes}));
+    for (to, refused, allowed) in [(40, OLD, "v1"), (30, "v1", OLD), (20, OLD, "v1")] {
+        for (version, scaled, dimmed) in [(refused, 422, 422), (allowed, 200, 201)] {
+            lamps.expect(scaled, "PATCH", version, "/a/scale?dryRun=All", json!({"spec": {"replicas": to}}));
+            let dimming = json!({"apiVersion": format!("sample.test/{version}"), "kind": "Dimming", "by": 10});
+            lamps.expect(dimmed, "POST", version, "/a/dim", dimming);
+        }
+    }
+    assert_eq!(lamps.spec(), json!({"room": "hall", "brightness": 20, "tone": "Cold", "scenes": scenes}));
 }
