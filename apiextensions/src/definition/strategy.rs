@@ -86,11 +86,15 @@ impl Strategy for DefinitionStrategy {
     }
 
     fn prepare_create(&self, _cx: &WriteContext<'_>, definition: &mut Value) {
+        coerce_defaults(definition);
         reset_status(definition);
         note_storage_version(definition);
     }
 
     fn prepare_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+        if new.get("spec") != old.get("spec") {
+            coerce_defaults(new);
+        }
         match old.get("status") {
             Some(status) => new.set(&["status"], status.clone()),
             None => reset_status(new),
@@ -148,6 +152,20 @@ fn default_names(definition: &mut Value) {
     }
     if list_kind {
         definition.set(&["spec", "names", "listKind"], format!("{kind}List"));
+    }
+}
+
+/// Removes unknown and empty fields from the metadata of embedded resources in defaults.
+fn coerce_defaults(definition: &mut Value) {
+    let versions = Definition(definition).versions();
+    let coerced: Vec<_> =
+        versions.map(|version| schema::structural::with_coerced_defaults(version.schema()?)).collect();
+    for (i, props) in coerced.into_iter().enumerate() {
+        if let Some(props) = props
+            && let Some(versions) = definition.at_mut(&["spec", "versions"]).as_array_mut()
+        {
+            versions[i].set(&["schema", "openAPIV3Schema"], props);
+        }
     }
 }
 

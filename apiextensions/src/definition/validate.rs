@@ -17,7 +17,7 @@ use apimachinery::{
         field_error::{BadValue, FieldError, is_full},
         names, validation,
     },
-    schema::{structural, structural::Tolerance},
+    schema::{Semantics, structural, structural::Tolerance},
     value::Path,
 };
 pub(crate) use conversion::has_bad_ca_bundle;
@@ -65,6 +65,7 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     if !errors.is_empty() {
         // Values stored under laxer validation may remain.
         rules.tolerate(new, old);
+        rules.semantics = version::semantics_of(old);
         errors = spec(new, &rules);
     }
     let mut fixed = |path: &[&str]| {
@@ -97,6 +98,8 @@ struct Rules<'a> {
     stored: StoredExpressions,
     /// The checks that schemas are exempt from.
     tolerance: Tolerance,
+    /// How their defaults are judged.
+    semantics: Semantics,
     /// Whether versions may omit the schema.
     schemaless: bool,
 }

@@ -16,7 +16,7 @@ use apimachinery::{
     patch::apply::{ResetFields, Versions},
     request::Verbs,
     schema,
-    schema::{LazySchema, Schema},
+    schema::{LazySchema, Schema, Semantics},
     value::Path,
 };
 use registry::resource::{Generation, KindTraits, Strategy, Subresource, SubresourceKind, WriteContext};
@@ -48,7 +48,20 @@ pub struct CustomVersion {
     props: Box<dyn Fn() -> Option<Value> + Send + Sync>,
     /// Its `x-kubernetes-validations`, compiled on first use.
     rules: OnceLock<Option<RuleTree>>,
+    /// The semantics of new values, decided on first use.
+    semantics: OnceLock<Semantics>,
 }
+
+/// The semantics of each part of one validation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Pass {
+    schema: Semantics,
+    rules: Semantics,
+}
+
+/// Ends the warning about an update that only upstream's faults would refuse.
+const EXCUSED: &str =
+    "(the Go kube-apiserver refuses this by mistake; allowed so that the stored object stays writable)";
 
 /// Defaulting and validation in code, after the schema's.
 pub trait Hooks: Send + Sync {
@@ -117,11 +130,7 @@ impl CustomStrategy {
         new: &Value,
         old: Option<&Value>,
     ) -> Vec<FieldError> {
-        self.rules(version).map_or_else(Vec::new, |rules| match old {
-            None => rules.create(new),
-            Some(old) if subresource == "status" => rules.status(new, old),
-            Some(old) => rules.update(new, old),
-        })
+        self.rules(version).map_or_else(Vec::new, |rules| rules.errors(subresource, new, old))
     }
 
     /// Returns the errors under the request's version or, if there are none, under the storage version.
@@ -158,6 +167,35 @@ impl CustomVersion {
             strategic_schema: None,
             props: Box::new(props),
             rules: OnceLock::new(),
+            semantics: OnceLock::new(),
+        }
+    }
+
+    /// Validates a write as upstream does, unless one of its faults would leave a stored object unwritable.
+    fn errors(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        let semantics = *self.semantics.get_or_init(|| match self.hooks {
+            Some(_) => Semantics::Exact, // no Go server serves a program's own resource
+            None => Semantics::for_defaults_of(&self.schema),
+        });
+        let first = Pass { schema: semantics, rules: semantics };
+        let Some(old) = old else { return self.create(first, new) };
+        let run =
+            |pass| if subresource == "status" { self.status(pass, new, old) } else { self.update(pass, new, old) };
+        let errors = run(first);
+        let Some(refusal) = errors.iter().find(|error| !error.tolerated) else { return errors };
+        let is_old_valid = |semantics: Semantics| semantics.validate(&self.schema, old, &Path::ROOT).is_empty();
+        let exact_if = |is_needed| if is_needed { Semantics::Exact } else { semantics };
+        let second = Pass {
+            schema: exact_if(!is_old_valid(semantics) && is_old_valid(Semantics::Exact)),
+            rules: exact_if(self.rules.get().and_then(Option::as_ref).is_some_and(|tree| tree.depends_on_semantics)),
+        };
+        match (second != first).then(|| run(second)) {
+            Some(mut warnings) if warnings.iter().all(|error| error.tolerated) => {
+                let detail = format!("{} {EXCUSED}", refusal.detail).trim_start().to_owned();
+                warnings.push(FieldError { detail, tolerated: true, ..refusal.clone() });
+                warnings
+            }
+            _ => errors,
         }
     }
 
@@ -175,25 +213,25 @@ impl CustomVersion {
     }
 
     /// Validates a new object.
-    fn create(&self, object: &Value) -> Vec<FieldError> {
-        let mut errors = schema::validate(&self.schema, object, &Path::ROOT);
+    fn create(&self, pass: Pass, object: &Value) -> Vec<FieldError> {
+        let mut errors = pass.schema.validate(&self.schema, object, &Path::ROOT);
         errors.extend(self.scale_errors(object));
         errors.extend(self.embedded(object));
         errors.extend(self.lists(object));
-        self.run_rules(object, None, &mut errors);
+        self.run_rules(pass.rules, object, None, &mut errors);
         errors
     }
 
     /// Appends what the CEL rules and the hooks find.
-    fn run_rules(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        self.run_cel(new, old, errors);
+    fn run_rules(&self, semantics: Semantics, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        self.run_cel(semantics, new, old, errors);
         if let Some(hooks) = &self.hooks {
             hooks.validate(new, old, errors);
         }
     }
 
     /// Appends rule violations, unless the existing errors prevent evaluation.
-    fn run_cel(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+    fn run_cel(&self, semantics: Semantics, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         let compile = || RuleTree::of_object(&self.schema, &(self.props)()?);
         let Some(tree) = self.rules.get_or_init(compile) else { return };
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
@@ -207,33 +245,33 @@ impl CustomVersion {
             errors.push(FieldError::invalid("", Value::Null, why));
             return;
         }
-        errors.extend(cel::run(tree, new, old, &Path::ROOT));
+        errors.extend(cel::run_with(semantics, tree, new, old, &Path::ROOT));
     }
 
     /// Returns the errors that an update introduces.
-    fn update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut errors = ratchet(&self.schema, old, new, &Path::ROOT);
+    fn update(&self, pass: Pass, new: &Value, old: &Value) -> Vec<FieldError> {
+        let mut errors = ratchet(pass.schema, &self.schema, old, new, &Path::ROOT);
         errors.extend(self.scale_errors(new));
         errors.extend(self.embedded(new));
         if self.lists(old).is_empty() {
             errors.extend(self.lists(new));
         }
-        self.run_rules(new, Some(old), &mut errors);
+        self.run_rules(pass.rules, new, Some(old), &mut errors);
         errors
     }
 
     /// Returns the errors that a status update introduces.
-    fn status(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+    fn status(&self, pass: Pass, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Vec::new();
         if let (Some(status), Some(schema)) = (new.get("status"), self.status_schema()) {
             let at = Path::ROOT.field("status");
-            errors.extend(ratchet(schema, old.get("status").unwrap_or(&Value::Null), status, &at));
+            errors.extend(ratchet(pass.schema, schema, old.get("status").unwrap_or(&Value::Null), status, &at));
         }
         errors.extend(self.scale.iter().flat_map(|scale| scale.status_errors(new)));
         if self.lists(old).is_empty() {
             errors.extend(self.lists(new));
         }
-        self.run_rules(new, Some(old), &mut errors);
+        self.run_rules(pass.rules, new, Some(old), &mut errors);
         errors
     }
 
@@ -243,8 +281,8 @@ impl CustomVersion {
 }
 
 /// Returns the errors that are new in an update, and records the ratcheting metric.
-fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> Vec<FieldError> {
-    let (errors, compared) = schema::ratchet(schema, old, new, at);
+fn ratchet(semantics: Semantics, schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> Vec<FieldError> {
+    let (errors, compared) = semantics.ratchet(schema, old, new, at);
     cel::compared(compared);
     errors
 }

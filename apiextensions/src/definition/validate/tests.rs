@@ -200,3 +200,23 @@ fn old_values_are_not_found_below_maps_of_an_unknown_type() {
     assert_eq!(texts(create(&definition("", schema))), expect);
     assert!(create(&definition("", &schema.replace("odd", "atomic"))).is_empty());
 }
+
+#[test]
+fn stored_defaults_outlast_upstreams_faults() {
+    let of = |a: &str| definition("", &format!(r#"{{"type":"object","properties":{{"a":{{"type":"number",{a}}}}}}}"#));
+    let (stored, changed) = (of(r#""multipleOf":0.5,"default":1"#), of(r#""multipleOf":0.5,"default":2"#));
+    assert_eq!(create(&changed).len(), 1);
+    assert_eq!(update(&changed, &of(r#""default":1"#)).len(), 1);
+    assert_eq!(update(&changed, &stored), []);
+    assert_eq!(update(&of(r#""multipleOf":0.5,"default":0.7"#), &stored).len(), 1);
+}
+
+#[test]
+fn objects_get_a_stored_whole_default() {
+    use apimachinery::schema::{Semantics, structural};
+    for (default, semantics) in [("1", Semantics::Exact), ("1.5", Semantics::Upstream)] {
+        let text = format!(r#"{{"properties":{{"a":{{"type":"number","multipleOf":0.5,"default":{default}}}}}}}"#);
+        let schema = structural::parse(&json::decode(text.as_bytes()).expect("JSON"));
+        assert_eq!(Semantics::for_defaults_of(&schema), semantics);
+    }
+}

@@ -7,12 +7,12 @@ use apimachinery::{
         go_text,
     },
     schema::{
-        Schema, structural,
+        Schema, Semantics, structural,
         structural::{CheckOptions, Checked},
     },
     value::Path,
 };
-use generic_server::custom::{cel as cel_rules, cel::RuleTree};
+use generic_server::custom::cel as cel_rules;
 
 use super::{Rules, columns, parts::Parts};
 use crate::definition::view::{Definition, Version};
@@ -110,12 +110,9 @@ struct Judged {
 fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let Some(props) = schema.get("openAPIV3Schema").filter(|s| s.as_object().is_some()) else { return Vec::new() };
     let at = at.field("openAPIV3Schema");
-    let options = CheckOptions {
-        status_subresource: judged.status_subresource,
-        default_rules: Some(&default_errors),
-        tolerance: rules.tolerance,
-    };
-    let Checked { mut errors, faulty, sound } = structural::check(props, &at, options);
+    let options =
+        CheckOptions { status_subresource: judged.status_subresource, default_rules: None, tolerance: rules.tolerance };
+    let Checked { mut errors, faulty, sound } = check(props, &at, options, rules.semantics);
     if sound {
         errors.extend(match judged.kept {
             true => cel_rules::definition_errors(&structural::parse(props), true, &faulty, &at),
@@ -125,12 +122,20 @@ fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_
     errors
 }
 
-/// Evaluates the rules on a default: in an update that keeps it, and then in a create.
-fn default_errors(schema: &Schema, default: &Value, at: &Path<'_>) -> Vec<FieldError> {
-    let Some(tree) = RuleTree::of(schema, schema.embedded_resource) else { return Vec::new() };
-    let mut errors = cel_rules::run(&tree, default, Some(default), at);
-    errors.iter_mut().for_each(|error| error.tolerated = false);
-    if errors.is_empty() { cel_rules::run(&tree, default, None, at) } else { errors }
+/// Validates a schema, apart from the expressions of its rules.
+fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>, semantics: Semantics) -> Checked {
+    let rules =
+        |schema: &Schema, default: &Value, at: &Path<'_>| cel_rules::default_errors(semantics, schema, default, at);
+    structural::check_with(props, at, CheckOptions { default_rules: Some(&rules), ..options }, semantics)
+}
+
+/// Returns the semantics that the defaults of a stored CRD need.
+pub(super) fn semantics_of(definition: &Value) -> Semantics {
+    let needs_exact = Definition(definition).versions().filter_map(|version| version.schema()).any(|props| {
+        let is_sound = |semantics| check(props, &Path::ROOT, CheckOptions::default(), semantics).sound;
+        !is_sound(Semantics::Upstream) && is_sound(Semantics::Exact)
+    });
+    if needs_exact { Semantics::Exact } else { Semantics::Upstream }
 }
 
 /// Validates selectableFields against the schema they refer to. If they are `kept`, there may be any number.

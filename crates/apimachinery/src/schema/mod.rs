@@ -35,7 +35,7 @@ pub use stored::decode_stored;
 pub use strict::in_document_order;
 pub use types::*;
 pub use validate::{
-    has_format, is_format_of, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists,
+    Semantics, has_format, is_format_of, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists,
     validate_update,
 };
 

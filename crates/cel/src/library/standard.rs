@@ -149,7 +149,7 @@ fn concatenated(left: &Value, right: &Value) -> Result {
     if let Value::Data(data) = left
         && let Some(union) = data.union(right)
     {
-        return Ok(union);
+        return union;
     }
     match (left.items(), right.items()) {
         (Some(a), Some(b)) => Ok(Value::list(a.chain(b).collect::<Result<_>>()?)),

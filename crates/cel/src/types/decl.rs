@@ -41,6 +41,10 @@ pub struct Decl {
     pub list_type: ListType,
     /// For a map, whether keys can also be written as escaped field names.
     pub(crate) escaped_keys: bool,
+    /// For a set or a dynamic value, whether it is compared with the faults that `value/faulty.rs` describes.
+    pub(crate) is_faulty: bool,
+    /// For an object, the sorted names of the declared members that expressions cannot select.
+    pub(crate) hidden: Vec<Str>,
     /// For an object, inherited fields, which its own fields shadow.
     base: Option<Arc<Decl>>,
 }
@@ -99,6 +103,8 @@ impl Decl {
             nullable: false,
             list_type: ListType::Atomic,
             escaped_keys: false,
+            is_faulty: false,
+            hidden: Vec::new(),
             base: None,
         }
     }
@@ -328,10 +334,10 @@ fn not_negative(n: i64) -> u64 {
     u64::try_from(n).unwrap_or(0)
 }
 
-/// Returns the maximum string size. `maxLength` counts code points of up to four bytes.
+/// Returns the maximum string size. `maxLength` counts code points of up to four bytes. It overflows as upstream.
 fn max_text(schema: &Schema, otherwise: u64) -> u64 {
     let max = schema.validation.as_deref().and_then(|v| v.max_length);
-    max.map_or(otherwise, |n| not_negative(n).saturating_mul(4))
+    max.map_or(otherwise, |n| not_negative(n).wrapping_mul(4))
 }
 
 fn list(schema: &Schema, items: &Schema, name: &str) -> Option<Decl> {
@@ -406,7 +412,10 @@ fn object(schema: &Schema, root: bool, name: &str) -> Decl {
         }
     }
     fields.sort_by(|a, b| a.name.cmp(&b.name));
-    Decl::new(DeclKind::Object(fields), size, 0)
+    let decl = Decl::new(DeclKind::Object(fields), size, 0);
+    let declared = schema.as_object().into_iter().flat_map(|object| &object.fields).map(|field| &field.name);
+    let hidden = declared.filter(|name| decl.field_of(name).is_none()).cloned().collect();
+    Decl { hidden, ..decl }
 }
 
 /// Declares a name in an object's metadata, which has at most `max` characters unless the schema allows fewer. Differs:

@@ -22,8 +22,8 @@ use crate::types::{
 /// A JSON list or object with its declaration.
 #[derive(Clone, Debug)]
 pub struct Data {
-    json: Json, // an array or an object
-    decl: Arc<Decl>,
+    pub(super) json: Json, // an array or an object
+    pub(super) decl: Arc<Decl>,
 }
 
 /// Converts a JSON value to a CEL value.
@@ -149,6 +149,9 @@ impl Data {
     /// Returns whether an object has the same members as another of its size. Those that expressions cannot select,
     /// such as preserved unknown fields, are compared as JSON. Returns `None` unless both are declared objects.
     pub(crate) fn same_members(&self, other: &Data) -> Option<Result<bool>> {
+        if other.decl.is_faulty && matches!(self.decl.kind, DeclKind::Object(_)) {
+            return self.same_as_untyped(other);
+        }
         let (DeclKind::Object(_), DeclKind::Object(_)) = (&self.decl.kind, &other.decl.kind) else { return None };
         Some(all(self.json.as_object()?.iter().map(|(key, mine)| {
             let Some(theirs) = other.json.get(key) else { return Ok(false) };
@@ -210,6 +213,9 @@ impl Data {
         if self.decl.list_type == ListType::Atomic {
             return None;
         }
+        if self.decl.is_faulty {
+            return self.same_raw_items(other);
+        }
         let mine = self.json.as_array()?;
         let places: HashMap<_, _> = mine.iter().enumerate().map(|(i, item)| (self.identity(item), i)).collect();
         let mut matched = HashSet::with_capacity(places.len());
@@ -228,9 +234,12 @@ impl Data {
 
     /// Returns the union of a set or map list with another list, whose items replace map list items with the same key.
     /// Returns `None` for other list types and for non-JSON items.
-    pub(crate) fn union(&self, other: &Value) -> Option<Value> {
+    pub(crate) fn union(&self, other: &Value) -> Option<Result> {
         if self.decl.list_type == ListType::Atomic {
             return None;
+        }
+        if self.decl.is_faulty {
+            return self.raw_union(other);
         }
         let mut merged = self.json.as_array()?.to_vec();
         let mut places: HashMap<_, _> = merged.iter().enumerate().map(|(i, item)| (self.identity(item), i)).collect();
@@ -244,6 +253,6 @@ impl Data {
                 }
             }
         }
-        Some(Value::Data(Data { json: Json::Array(Arc::new(merged)), decl: self.decl.clone() }))
+        Some(Ok(Value::Data(Data { json: Json::Array(Arc::new(merged)), decl: self.decl.clone() })))
     }
 }

@@ -1,6 +1,7 @@
 //! Values of expressions.
 
 pub(crate) mod data;
+mod faulty;
 pub(crate) mod time;
 
 use std::{any::Any, cmp::Ordering, collections::BTreeMap, fmt, sync::Arc};

@@ -92,12 +92,23 @@ const NO_TYPE: &str = "internal error: failed to construct type information for 
 const NO_ELEMENT_TYPE: &str = "failed to convert to declType for CEL validation rules";
 
 /// Returns whether [`Decl::of_schema`] converts a node below the root, without the work of converting it.
-fn has_type(schema: &Schema) -> bool {
+pub(super) fn has_type(schema: &Schema) -> bool {
     match &schema.shape {
         Shape::List(items) => has_type(items),
         // `additionalProperties: true` makes an object without fields.
         Shape::Map(values) => has_type(values) || matches!(values.shape, Shape::Any) && !values.preserve_unknown_fields,
         shape => !matches!(shape, Shape::Any),
+    }
+}
+
+/// The same for a node as it is written, which may be invalid. A schema for an object's values overrides its properties.
+fn declares_type(props: &Value) -> bool {
+    let below = |key: &str| props.get(key).filter(|schema| schema.as_object().is_some());
+    match props.str_at(&["type"]).unwrap_or_default() {
+        _ if props.get("x-kubernetes-int-or-string") == Some(&Value::Bool(true)) => true,
+        "array" => below("items").is_some_and(declares_type),
+        "object" => below("additionalProperties").is_none_or(declares_type),
+        other => matches!(other, "boolean" | "integer" | "number" | "string"),
     }
 }
 
@@ -111,9 +122,10 @@ impl Scope<'_> {
 impl Check<'_> {
     fn node(&mut self, schema: &Schema, props: &Value, root: bool, scope: Scope<'_>, at: &Path<'_>) {
         let rules = schema.validation.as_deref().map_or(&[][..], |v| &v.rules);
+        let is_typed = || if props.is_null() { root || has_type(schema) } else { declares_type(props) };
         let typing = match scope.typing {
             Typing::Unused if rules.is_empty() => Typing::Unused,
-            Typing::Unused | Typing::Known if (root && props.is_null()) || has_type(schema) => Typing::Known,
+            Typing::Unused | Typing::Known if is_typed() => Typing::Known,
             Typing::Unused | Typing::Known => Typing::Failed(NO_TYPE),
             failed => failed,
         };

@@ -1,6 +1,7 @@
 //! CEL validation rules for custom resources (`x-kubernetes-validations`), compiled from the schema and evaluated on
 //! objects.
 
+mod defaults;
 mod definition;
 mod faults;
 mod metrics;
@@ -21,10 +22,12 @@ use apimachinery::{
 };
 pub use cel::StoredExpressions;
 use cel::{Decl, Env, Program, Type};
+pub use defaults::default_errors;
 pub use definition::{changed_errors, declared_errors, errors as definition_errors};
 pub(super) use metrics::compared;
 pub use metrics::register as register_metrics;
 pub use run::run;
+pub(super) use run::run_with;
 
 use crate::offload;
 
@@ -45,6 +48,10 @@ pub struct RuleTree {
     binds_old: bool,
     /// The type of the values. Without one, rules cannot be evaluated.
     decl: Option<Arc<Decl>>,
+    /// The same under upstream's semantics, if that differs.
+    upstream_decl: Option<Arc<Decl>>,
+    /// Whether the semantics matter to any rule here or below.
+    pub(super) depends_on_semantics: bool,
     /// The schema's declared type, shown in errors instead of values; empty if it has none.
     type_name: Str,
     fields: Vec<(Str, RuleTree)>,
@@ -232,12 +239,29 @@ impl RuleTree {
         }
         let own = rules.iter().map(|rule| rule.compiled.cost()).fold(0, u64::saturating_add).saturating_mul(count);
         let below = fields.iter().map(|(_, tree)| tree).chain(values.as_deref()).chain(items.as_deref());
+        let upstream_decl = decl.as_deref().and_then(Decl::with_upstream_sets).map(Arc::new);
+        let depends_on_semantics = upstream_decl.is_some()
+            || rules.iter().any(|rule| rule.optional_old)
+            || below.clone().any(|tree| tree.depends_on_semantics);
         let cost = below.map(|tree| tree.cost).fold(own, u64::saturating_add);
         let type_name = limits.map(|v| v.type_name.clone()).unwrap_or_default();
         let schema = Schema { list_type: schema.list_type.clone(), ..Schema::of(schema.shape.clone()) };
         let has_been_slow = AtomicBool::new(false);
         let binds_old = rules.iter().any(|rule| rule.compiled.uses_old());
-        Some(RuleTree { rules, binds_old, decl, type_name, fields, values, items, schema, cost, has_been_slow })
+        Some(RuleTree {
+            rules,
+            binds_old,
+            decl,
+            upstream_decl,
+            depends_on_semantics,
+            type_name,
+            fields,
+            values,
+            items,
+            schema,
+            cost,
+            has_been_slow,
+        })
     }
 }
 

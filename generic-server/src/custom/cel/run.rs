@@ -12,10 +12,10 @@ use apimachinery::{
         field_error::{BadValue, FieldError, FieldErrorKind, is_full},
         go_text::quote,
     },
-    schema::is_unchanged,
+    schema::{Semantics, is_unchanged},
     value::{Path, Segment},
 };
-use cel::{Error, Program, Value as CelValue, Variables, from_json};
+use cel::{Decl, Error, Program, Value as CelValue, Variables, from_json};
 
 use super::{CALL_LIMIT, LONG, OBJECT_LIMIT, OLD_SELF, Rule, RuleTree, metrics};
 use crate::offload;
@@ -23,11 +23,26 @@ use crate::offload;
 /// The maximum length of a message produced by an expression, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
 
+/// The error for any value under rules that have no type.
+pub(super) const UNTYPED: &str =
+    "rule compiler initialization error: failed to convert to declType for CEL validation rules";
+
 /// Returns the rule violations of an object or part of one. `old` is the value being replaced; violations carried over
 /// from it are tolerated.
 pub fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> Vec<FieldError> {
+    run_with(Semantics::Exact, tree, new, old, at)
+}
+
+/// Like [`run`], with a choice of semantics.
+pub(crate) fn run_with(
+    semantics: Semantics,
+    tree: &RuleTree,
+    new: &Value,
+    old: Option<&Value>,
+    at: &Path<'_>,
+) -> Vec<FieldError> {
     let within = |left: u64, call_limit: u64| {
-        let mut run = Run { left, call_limit, findings: Vec::new() };
+        let mut run = Run { semantics, left, call_limit, findings: Vec::new() };
         (run.node(tree, new, old, false, at), run.findings)
     };
     // If the budget runs out, return the errors found so far.
@@ -58,8 +73,15 @@ struct Bindings {
 }
 
 impl Bindings {
-    fn with_optional_old(&self) -> Bindings {
-        let old = self.old.clone().transpose().map(|old| CelValue::Optional(old.map(Arc::new)));
+    fn with_optional_old(&self, semantics: Semantics) -> Bindings {
+        let old = self.old.clone().map(|old| match (semantics, old) {
+            (Semantics::Upstream, Ok(CelValue::Data(data))) => from_json(data.json(), &Arc::new(Decl::untyped())),
+            (Semantics::Upstream, Err(why)) => {
+                Err(Error::new(format!("unsupported conversion to ref.Val: (*errors.errorString){why}")))
+            }
+            (_, old) => old,
+        });
+        let old = old.transpose().map(|old| CelValue::Optional(old.map(Arc::new)));
         Bindings { new: self.new.clone(), old: Some(old) }
     }
 }
@@ -74,6 +96,7 @@ impl Variables for Bindings {
 }
 
 struct Run {
+    semantics: Semantics,
     /// The remaining cost budget.
     left: u64,
     /// The cost limit of one evaluation.
@@ -169,8 +192,7 @@ impl Run {
             self.findings.truncate(self.findings.len() / 2);
         }
         let Some(decl) = &tree.decl else {
-            let why = "rule compiler initialization error: failed to convert to declType for CEL validation rules";
-            self.findings.push(FieldError::invalid(at, kind, why));
+            self.findings.push(FieldError::invalid(at, kind, UNTYPED));
             return Ok(());
         };
         let program = match &rule.compiled.rule {
@@ -180,10 +202,11 @@ impl Run {
                 return Ok(());
             }
         };
+        let decl = tree.upstream_decl.as_ref().filter(|_| self.semantics == Semantics::Upstream).unwrap_or(decl);
         let before = old.filter(|_| tree.binds_old).map(|old| from_json(old, decl));
         let plain = Bindings { new: from_json(new, decl), old: before };
         let holds = match rule.optional_old {
-            true => self.evaluate(program, &plain.with_optional_old(), kind, rule, at)?,
+            true => self.evaluate(program, &plain.with_optional_old(self.semantics), kind, rule, at)?,
             false => self.evaluate(program, &plain, kind, rule, at)?,
         };
         match holds {

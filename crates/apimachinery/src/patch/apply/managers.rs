@@ -281,6 +281,14 @@ pub(super) fn without_managers(object: &Value) -> Value {
     bare
 }
 
+/// Returns whether an applied configuration has managedFields. As upstream, those that cannot be decoded do not count.
+pub(super) fn are_given_in(config: &Value) -> bool {
+    let Some(Value::Array(entries)) = config.at(&["metadata", "managedFields"]) else { return false };
+    let mut metadata = crate::object! { "managedFields" => Value::Array(entries.clone()) };
+    !entries.iter().any(Value::is_null)
+        && crate::patch::strategic::to_type(&mut metadata, None, crate::schema::builtin::object_meta()).is_ok()
+}
+
 /// Removes and returns an object's managed fields.
 pub(super) fn take_managers(object: &mut Value) -> Option<Value> {
     object.remove_at(&["metadata", "managedFields"])

@@ -193,7 +193,7 @@ pub fn apply(
         let found = if is_invalid { GroupVersionKind::default() } else { found };
         return Err(ApplyError::BadRequest(format!("invalid object type: {found}")));
     }
-    if matches!(config.at(&["metadata", "managedFields"]), Some(Value::Array(_))) {
+    if managers::are_given_in(config) {
         return Err(ApplyError::BadRequest("metadata.managedFields must be nil".into()));
     }
     let zero = types::zero(schema);
@@ -201,27 +201,28 @@ pub fn apply(
     let managers = Managers::stored(live.at(&["metadata", "managedFields"]))
         .map_err(|e| ApplyError::Internal(format!("failed to decode managed fields: {e}")))?;
     let bare = without_managers(live);
+    // A built-in object may be stored with list items that lack their keys.
+    let is_untracked = managers.0.is_empty();
+    let unfit_live = || {
+        let (e, of) = (validate::validate(&bare, Type::root(schema), true).err()?, label(&bare, write.kind));
+        Some(ApplyError::Internal(match is_untracked {
+            true => format!(
+                "failed to create manager for existing fields: failed to convert new object ({of}) to smd typed: {e}"
+            ),
+            false => format!("failed to create typed live object ({of}): {e}"),
+        }))
+    };
     validate::validate(config, Type::root(schema), false).map_err(|e| {
-        ApplyError::Internal(format!("failed to create typed patch object ({}): {e}", label(config, &found)))
+        let unfit = format!("failed to create typed patch object ({}): {e}", label(config, &found));
+        unfit_live().filter(|_| is_untracked).unwrap_or(ApplyError::Internal(unfit))
     })?;
-    if is_custom(schema) {
-        // The live object may predate its schema.
-        validate::validate(&bare, Type::root(schema), true).map_err(|e| {
-            ApplyError::Internal(format!("failed to create typed live object ({}): {e}", label(&bare, write.kind)))
-        })?;
+    // A custom resource may predate its schema.
+    if let Some(error) = is_custom(schema).then(unfit_live).flatten() {
+        return Err(error);
     }
     let job = Apply { bare: &bare, zero: &zero, config, schema, write, managers };
     let (mut object, managers) = job.run_as_kubectl(force).map_err(|error| match error {
-        // A built-in object may be stored with list items that lack their keys.
-        ApplyError::Internal(_) if let Err(e) = validate::validate(&bare, Type::root(schema), true) => {
-            let of = label(&bare, write.kind);
-            ApplyError::Internal(match job.managers.0.is_empty() {
-                true => format!(
-                    "failed to create manager for existing fields: failed to convert new object ({of}) to smd typed: {e}"
-                ),
-                false => format!("failed to create typed live object ({of}): {e}"),
-            })
-        }
+        ApplyError::Internal(_) => unfit_live().unwrap_or(error),
         other => other,
     })?;
     if !is_custom(schema) {

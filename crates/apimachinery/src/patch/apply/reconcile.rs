@@ -50,7 +50,7 @@ fn reconcile_node(set: &Map, ty: Type<'_>, written: Option<&Map>) -> Option<Valu
     match ty.atom(None) {
         Atom::Scalar(_) => None,
         Atom::List(list) if *list.list_type == ListType::Atomic => Some(leaf()),
-        Atom::Map(map) if map.is_deduced() => None,
+        Atom::Map(map) if map.is_deduced() || map.has_untyped_scalars() => None,
         Atom::Map(map) if map.atomic => Some(leaf()),
         _ => node(is_member(set), reconcile_children(set, ty, written)?),
     }

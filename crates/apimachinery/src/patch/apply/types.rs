@@ -215,6 +215,12 @@ impl<'s> MapAtom<'s> {
         deduced && !self.whole && self.object.is_none_or(|o| o.fields.is_empty())
     }
 
+    /// Returns whether this is a map of scalars that have no single type, which upstream takes for a deduced one when it
+    /// reconciles field sets.
+    pub(super) fn has_untyped_scalars(&self) -> bool {
+        !self.is_struct() && self.others.is_some_and(|values| matches!(values.atom(None), Atom::Scalar(Scalar::Any)))
+    }
+
     /// Returns whether the type declares members, rather than being a map with arbitrary keys.
     pub(super) fn is_struct(&self) -> bool {
         self.object.is_some_and(|o| !o.fields.is_empty())

@@ -5,6 +5,7 @@ use super::{Tolerance, defaults, internal, invariants, keys::Keys, rules};
 use crate::{
     Value,
     meta::{BadValue, FieldError},
+    schema::Semantics,
     value::{Path, clipped},
 };
 
@@ -33,6 +34,11 @@ pub struct Checked {
 /// Validates the `openAPIV3Schema` (decoded as JSONSchemaProps) at path `at`: structure, defaults, JSON Schema features
 /// that CRDs do not support, list and map types, and CEL rules apart from their expressions.
 pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked {
+    check_with(props, at, options, Semantics::Exact)
+}
+
+/// Like [`check`], with a choice of how defaults are judged.
+pub fn check_with(props: &Value, at: &Path<'_>, options: CheckOptions<'_>, semantics: Semantics) -> Checked {
     let mut errors = Vec::new();
     if options.status_subresource {
         errors.extend(root_beside_status(props, at));
@@ -47,7 +53,7 @@ pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked
         let mut found = invariants::errors(props, at);
         if found.is_empty() && has_default(props) {
             let pruned = !options.tolerance.pruned_defaults;
-            found = defaults::errors(props, at, options.default_rules, pruned);
+            found = defaults::errors(props, at, options.default_rules, pruned, semantics);
         }
         sound = found.is_empty();
         errors.extend(found);

@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 use self::keys::Keys;
 pub use self::{
-    check::{CheckOptions, Checked, Faulty, RuleCheck, check, has_default, violations},
+    check::{CheckOptions, Checked, Faulty, RuleCheck, check, check_with, has_default, violations},
     children::{Child, Keyword, children},
+    defaults::with_coerced_defaults,
     field_path::{PathError, outline, resolve_path},
     internal::{internal_text, rule_text},
     tolerance::{Tolerance, needs_structure},
@@ -43,6 +44,8 @@ enum Mode {
     Implied,
     /// The same, inside `allOf`, `anyOf`, `oneOf` or `not`, where nodes only validate.
     Branch,
+    /// The same even if it has another `type`. Upstream prunes and validates a default by every keyword.
+    Keywords,
 }
 
 fn node(props: &Value, mode: Mode) -> Schema {
@@ -51,7 +54,12 @@ fn node(props: &Value, mode: Mode) -> Schema {
     let flag = |kind: Keys, key: &str| keys.any(kind) && props.get(key).and_then(Value::as_bool).unwrap_or(false);
     let extension = |key: &str| flag(Keys::EXTENSION, key);
     let int_or_string = extension("x-kubernetes-int-or-string");
-    let shape = if int_or_string { Shape::IntOrString } else { shape(props, type_name, mode) };
+    let implied = (mode == Mode::Keywords && type_name != "array").then(|| shape(props, "", mode));
+    let shape = match implied.filter(|implied| !matches!(implied, Shape::Any)) {
+        Some(implied) => implied,
+        None if int_or_string => Shape::IntOrString,
+        None => shape(props, type_name, mode),
+    };
     let of_type = |key: &str| if keys.any(Keys::EXTENSION) { props.str_at(&[key]) } else { None };
     let listed = of_type("x-kubernetes-list-type");
     // A shape implied by `properties` or `items` does not restrict the type, which only the validation part records.
@@ -71,8 +79,11 @@ fn node(props: &Value, mode: Mode) -> Schema {
         preserve_unknown_fields: extension("x-kubernetes-preserve-unknown-fields"),
         embedded_resource: extension("x-kubernetes-embedded-resource"),
         // What an int-or-string declares as its type, if anything, matters to its default and to an apply.
-        validation: ((mode == Mode::Branch && !is_empty) || is_implied || int_or_string || keys.any(Keys::RESTRICTING))
-            .then(|| validation(props, type_name)),
+        validation: ((matches!(mode, Mode::Branch | Mode::Keywords) && !is_empty)
+            || is_implied
+            || int_or_string
+            || keys.any(Keys::RESTRICTING))
+        .then(|| validation(props, type_name)),
         ..Schema::of(shape)
     };
     Schema { plain: is_plain(&schema), ..schema }

@@ -6,6 +6,7 @@ mod logic;
 mod number;
 mod ratchet;
 mod result;
+mod semantics;
 
 use std::{
     cell::Cell,
@@ -15,6 +16,7 @@ use std::{
 pub use self::{
     formats::{has_format, is_format_of, is_known_format},
     lists::{list_errors, validate_lists},
+    semantics::Semantics,
 };
 use self::{
     ratchet::Old,
@@ -33,12 +35,12 @@ use crate::{
 ///
 /// Differs: validation stops after a thousand errors.
 pub fn validate(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
-    Walk::new(at, false).value(schema, value, None, &Path::ROOT).into_errors()
+    Semantics::Exact.validate(schema, value, at)
 }
 
 /// Like [`validate`], for a schema default, where upstream accepts any value as an int-or-string.
-pub(super) fn validate_default(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
-    Walk::new(at, true).value(schema, value, None, &Path::ROOT).into_errors()
+pub(super) fn validate_default(schema: &Schema, value: &Value, at: &Path<'_>, semantics: Semantics) -> Vec<FieldError> {
+    Walk::new(at, true, semantics).value(schema, value, None, &Path::ROOT).into_errors()
 }
 
 /// Like [`validate`], for an update: invalid values are accepted if unchanged (ratcheting, KEP-4008). Old and new list
@@ -50,10 +52,7 @@ pub fn validate_update(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>)
 /// Like [`validate_update`], but also returns the time spent comparing old and new values, which happens only where
 /// validation fails.
 pub fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec<FieldError>, Duration) {
-    let old = Old { value: old, schema };
-    let walk = Walk::new(at, false);
-    let errors = walk.ratcheted(schema, new, Some(old), &Path::ROOT).into_errors();
-    (errors, walk.compared.get())
+    Semantics::Exact.ratchet(schema, old, new, at)
 }
 
 /// Returns whether ratcheting counts a value as unchanged. The order of a map list does not matter, and an object with
@@ -66,6 +65,7 @@ pub fn is_unchanged(schema: &Schema, old: &Value, new: &Value) -> bool {
 struct Walk<'w> {
     at: &'w Path<'w>,
     of_default: bool,
+    semantics: Semantics,
     /// The total length of the error messages built so far, including those of failed branches.
     text: Cell<usize>,
     /// The time spent comparing old and new values.
@@ -75,20 +75,27 @@ struct Walk<'w> {
 /// The total message size after which errors are built without messages, since most would not be shown.
 const MAX_TEXT: usize = 32 << 20;
 
+/// Stands for a `type` that no value has.
+const UNKNOWN_TYPE: &[&str] = &["unknown"];
+
 impl<'w> Walk<'w> {
-    fn new(at: &'w Path<'w>, of_default: bool) -> Self {
-        Walk { at, of_default, text: Cell::new(0), compared: Cell::default() }
+    fn new(at: &'w Path<'w>, of_default: bool, semantics: Semantics) -> Self {
+        Walk { at, of_default, semantics, text: Cell::new(0), compared: Cell::default() }
     }
 }
 
 impl Walk<'_> {
     /// Returns the types that a node allows, as written.
     fn allowed(&self, schema: &Schema) -> &'static [&'static str] {
+        if self.of_default
+            && let Some(validation) = &schema.validation
+            && !validation.type_name.is_empty()
+        {
+            let known = TYPES.iter().find(|name| **name == validation.type_name.as_str());
+            return known.map_or(UNKNOWN_TYPE, std::slice::from_ref);
+        }
         let implied: &[&str] = match &schema.shape {
-            Shape::IntOrString if self.of_default => {
-                let declared = schema.validation.as_deref().map_or("", |v| v.type_name.as_str());
-                return TYPES.iter().find(|name| **name == declared).map_or(&[][..], std::slice::from_ref);
-            }
+            Shape::IntOrString if self.of_default => &[],
             Shape::IntOrString => return &["integer", "string"],
             Shape::Any | Shape::Ref(_) | Shape::Quantity | Shape::SchemaOr(_) => &[],
             Shape::Object(_) | Shape::Map(_) => &["object"],
@@ -108,7 +115,7 @@ impl Walk<'_> {
     fn format_of<'s>(&self, schema: &'s Schema) -> Option<&'s str> {
         let format = schema.validation.as_deref()?.format.as_deref()?;
         let applies = match self.allowed(schema) {
-            [] if self.of_default => is_known_format(format),
+            [] if self.of_default && self.semantics == Semantics::Exact => is_known_format(format),
             _ if self.of_default => true,
             [one] => is_format_of(format, one),
             _ => is_format_of(format, ""),
@@ -216,11 +223,15 @@ impl Walk<'_> {
             let what = format!("must be of type {wanted}: {}", crate::meta::go_text::quote(found));
             Outcome::fault(self.fault(FieldErrorKind::TypeInvalid, path, found.into(), &what))
         };
+        let wanted = || match &schema.validation {
+            Some(validation) if allowed == UNKNOWN_TYPE => validation.type_name.to_string(),
+            _ => allowed.join(","),
+        };
         if value.is_null() {
             return if allowed.is_empty() || schema.nullable {
                 Outcome::with_matches(1)
             } else {
-                mismatch(&allowed.join(","), "null")
+                mismatch(&wanted(), "null")
             };
         }
         let (found, found_format) = match value {
@@ -244,7 +255,7 @@ impl Walk<'_> {
         if fits || (found == "integer" && allows("number")) || allowed.is_empty() {
             Outcome::with_matches(1)
         } else {
-            mismatch(&allowed.join(","), found)
+            mismatch(&wanted(), found)
         }
     }
 

@@ -1,7 +1,7 @@
 //! Validates numbers: the range of their type and format, `minimum`, `maximum` and `multipleOf`.
 
 use super::{
-    Walk,
+    Semantics, Walk,
     formats::is_number_format,
     result::{Fault, Outcome},
 };
@@ -57,7 +57,13 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
     }
     if let Some(validation) = validation {
         let invalid = |what: String| walk.fault(FieldErrorKind::Invalid, path, value.clone(), &what);
-        if let Some(factor) = validation.multiple_of.filter(|factor| *factor <= 0.0) {
+        // Upstream truncates the factor for an integer, and so refuses all of them under one below 1.
+        let truncates = walk.semantics == Semantics::Upstream && matches!(value, Value::Int(_));
+        let factor = validation.multiple_of.map(|factor| {
+            let is_truncated = truncates && factor < 1.0 && in_range(&Value::Float(factor), type_name, format);
+            if is_truncated { whole(factor) as f64 } else { factor }
+        });
+        if let Some(factor) = factor.filter(|factor| *factor <= 0.0) {
             let message = format!("factor MultipleOf declared for {path} must be positive: {}", go_text::float(factor));
             outcome.add(Fault {
                 error: FieldError::invalid(walk.field(path), Value::Float(factor), message.clone()),
@@ -72,7 +78,7 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
             let faults: [Option<Fault>; 2] = [misfit, broken(limit, native).map(invalid)];
             faults.into_iter().flatten().for_each(|f| outcome.add(f));
         };
-        let factor = validation.multiple_of.filter(|factor| *factor > 0.0);
+        let factor = factor.filter(|factor| *factor > 0.0);
         limited(factor, "MultipleOf", &|factor, native| multiple_of(value, factor, native));
         limited(validation.minimum, "Minimum boundary", &|min, native| {
             let exclusive = validation.exclusive_minimum;
@@ -115,7 +121,6 @@ fn limit_text(limit: f64, native: bool) -> String {
 
 fn multiple_of(value: &Value, factor: f64, native: bool) -> Option<String> {
     let whole = match value {
-        // Differs: for integers, upstream divides by the truncated factor and fails if that is zero.
         Value::Int(i) if native && factor.trunc() != 0.0 => i.checked_rem(whole(factor)) == Some(0),
         _ => {
             let number = value.as_f64().unwrap_or(0.0);
