@@ -87,4 +87,8 @@ def _unmatched(place: str, ours: list[str], go: list[str]) -> Iterator[Differenc
         yield Difference(place, text, other)
     for text in only_go.elements():
         given = in_go[text] - only_go[text]
-        yield Difference(f"repeated {place}", f"{given} of {in_go[text]}", text) if given else Difference(place, ABSENT, text)
+        yield (
+            Difference(f"repeated {place}", f"{given} of {in_go[text]}", text)
+            if given
+            else Difference(place, ABSENT, text)
+        )
