@@ -10,12 +10,14 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote
 
 from testbed.difference import Difference
 
 from . import comparison, schemas
 from .answers import Answer, Variables
+from .edits import NOTHING, at, put
 from .judgment import Answers
 from .mutations import Mutations
 from .owners import empties_object
@@ -30,8 +32,6 @@ WAIT = 5
 HOLDS = {
     "a huge amount": r'"-?\d{19,}"',
     "nested managedFields": r'"spec": .*"fieldsV1"',
-    "a propagation policy": r'"(orphan|foregroundDeletion)"',
-    "port 443": r'k:\{\\"containerPort\\":443,',
     "parameters": r'"parameters": \{"',
 }
 
@@ -176,6 +176,7 @@ class Session:
         writes = [it for it in self.exchanges if it.step.is_stored and it.go.ok]
         stored = [it.go.body for it in writes]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
+        mark = _sameness(exchange.go.body, stored) + mark
         last = json.dumps(stored[-1:])
         mark = "".join(f" (holds {name})" for name, pattern in HOLDS.items() if re.search(pattern, last)) + mark
         if "/things" in exchange.step.path:
@@ -201,6 +202,27 @@ class Session:
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
         return answers
+
+
+def _sameness(written: Any, stored: list[Any]) -> str:
+    """Returns the marks of an object that equals its last stored state, in whole or outside its metadata."""
+    identity = [("kind",), ("metadata", "uid")]
+    states = [it for it in stored if all(at(it, path) == at(written, path) for path in identity)]
+    if not states or not isinstance(at(written, ("metadata",)), dict):
+        return ""
+
+    def is_same_without(*path: str) -> bool:
+        return bool(_without_zeros(put(written, path, NOTHING)) == _without_zeros(put(states[-1], path, NOTHING)))
+
+    is_same = is_same_without("metadata", "resourceVersion")
+    return " (same content)" * is_same_without("metadata") + " (same object)" * is_same
+
+
+def _without_zeros(value: Any) -> Any:
+    """Drops the empty members, in which JSON and protobuf differ."""
+    if isinstance(value, dict):
+        return {name: kept for name, member in value.items() if (kept := _without_zeros(member))}
+    return list(map(_without_zeros, value)) if isinstance(value, list) else value
 
 
 def _await(server: Server, step: Step, request: bytes) -> Reply:

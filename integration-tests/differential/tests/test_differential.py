@@ -174,8 +174,49 @@ class Tables(unittest.TestCase):
         ]:
             self.assertRaisesRegex(ValueError, f"t:1: .*{reason}", tables.Tables, {"t": line})
 
-    def test_project_tables_load(self):
-        self.assertTrue(tables.Tables.load().lines)
+
+class ProjectTables(unittest.TestCase):
+    """Each fault is aimed at a line, and resembles the difference that the line is for."""
+
+    pair = Pair((), None, tables.Tables.load(), "go=1.34 emulated=1.34 profile=default")
+
+    def is_reported(self, kind, sent, ours, go):
+        session, created = Session(self.pair, "title", "purpose"), self.state(1)
+        session.exchanges.append(Exchange(Step(1, "POST", f"/api/v1/{kind}"), created, created))
+        exchange = Exchange(Step(2, "PUT", f"/api/v1/{kind}/a", sent), ours, go)
+        session._judge(exchange)
+        return bool(exchange.unexplained)
+
+    def state(self, spec, **metadata):
+        return Answer(200, {"metadata": {"generation": 1, "resourceVersion": "$rv1"} | metadata, "spec": spec})
+
+    def test_real_change_must_be_counted(self):
+        for kind, sent, counted in [
+            ("networkpolicies", {"egress": []}, {"generation": 2}),
+            ("validatingwebhookconfigurations", {"rules": []}, {"generation": 2}),
+            ("persistentvolumeclaims", {}, {"resourceVersion": "$rv2"}),
+        ]:
+            self.assertFalse(self.is_reported(kind, sent, self.state(1), self.state(1, **counted)), kind)
+            self.assertTrue(self.is_reported(kind, sent, self.state(2), self.state(2, **counted)), kind)
+            self.assertTrue(self.is_reported("deployments", sent, self.state(1), self.state(1, **counted)), kind)
+
+    def test_owners_may_not_vanish(self):
+        def owned(*fields):
+            entries = [{"operation": "Update", "manager": it, "fieldsV1": {"f:spec": {it: {}}}} for it in fields]
+            return self.state(1, managedFields=entries) if fields else self.state(1)
+
+        for sent in ({"values": []}, {"divisor": None}):
+            for ours in (owned(), owned("f:a")):
+                self.assertTrue(self.is_reported("deployments", sent, ours, owned("f:a", "f:selector")))
+
+    def test_errors_may_not_vanish(self):
+        for kind, error in [
+            ("controllerrevisions", ("data", "field is immutable")),
+            ("resourceslices", ("spec.devices[1].name", "Duplicate value")),
+            ("runtimeclasses", ("scheduling.tolerations.tolerations[0].key", "Invalid value")),
+        ]:
+            for ours, go in [(self.state(1), invalid(error)), (invalid(("a", "x")), invalid(("a", "x"), error))]:
+                self.assertTrue(self.is_reported(kind, {}, ours, go), kind)
 
 
 class Spoiling(unittest.TestCase):

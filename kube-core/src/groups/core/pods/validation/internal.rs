@@ -216,6 +216,9 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
 /// Writes the metadata fields that are set, which upstream embeds in the object. Returns whether there were any.
 fn write_metadata(object: &Value, layout: &mut impl Layout, out: &mut String) -> bool {
     let mut metadata = object.get("metadata").cloned().unwrap_or_default();
+    if metadata.get("deletionTimestamp").is_some_and(apimachinery::schema::is_zero_time) {
+        metadata.set(&["deletionTimestamp"], Value::Null);
+    }
     apimachinery::schema::omit_empty(apimachinery::schema::builtin::object_meta(), &mut metadata);
     write_present("ObjectMeta", &metadata, layout, out)
 }
@@ -263,6 +266,14 @@ mod tests {
     use apimachinery::codec::json;
 
     use super::*;
+
+    #[test]
+    fn empty_metadata_prints_as_in_go() {
+        let text = br#"{"metadata":{"deletionTimestamp":"0001-01-01T00:00:00Z","finalizers":[]}}"#;
+        let mut out = String::new();
+        write_metadata(&apimachinery::codec::json::decode(text).expect("JSON"), &mut Compact, &mut out);
+        assert_eq!(out, r#""deletionTimestamp":null"#);
+    }
 
     #[test]
     fn a_template_has_its_metadata_beside_its_spec() {
