@@ -1,33 +1,37 @@
 """Runs the steps of one case on both servers, compares the answers, and removes what the case made."""
 
+import copy
+import functools
 import itertools
 import json
 import re
 import time
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
 from urllib.parse import quote
 
-from testbed.accepted import Accepted, applies_to
 from testbed.difference import Difference
 
 from . import comparison, schemas
 from .answers import Answer, Variables
-from .comparison import differences
+from .edits import NOTHING, at, put
+from .judgment import Answers
+from .mutations import Mutations
 from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
 from .steps import APPLY, JSON, MERGE, WEBHOOK_PATCH, Step
+from .tables import Tables, kind_of
 from .webhook import Webhook
 from .wire import Reply
 
 WAIT = 5
-VERSION = "body.metadata.resourceVersion"
 # What a stored object may hold that changes the Go server's answer to a later request.
 HOLDS = {
     "a huge amount": r'"-?\d{19,}"',
     "nested managedFields": r'"spec": .*"fieldsV1"',
-    "a propagation policy": r'"(orphan|foregroundDeletion)"',
-    "port 443": r'k:\{\\"containerPort\\":443,',
     "parameters": r'"parameters": \{"',
 }
 
@@ -47,10 +51,13 @@ class Exchange:
 class Pair:
     """What all cases share."""
 
-    def __init__(self, servers: tuple[Server, Server], webhook: Webhook, accepted: Accepted, setting: str) -> None:
+    def __init__(self, servers: tuple[Server, Server], webhook: Webhook, accepted: Tables, setting: str) -> None:
         self.servers, self.webhook, self.accepted = servers, webhook, accepted
         # Such as `go=1.34 emulated=1.34 profile=default`, for the tables of accepted differences.
         self.setting = setting
+        # The file that receives the answers that differ.
+        self.recording: Path | None = None
+        self.mutations = Mutations(0)
         self.names = (f"n{number:07}" for number in itertools.count())
         self._namespaces: dict[str, str] = {}
 
@@ -131,9 +138,20 @@ class Session:
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
         # If only one server takes an update of the setup, what follows would differ for no reason of its own.
         if not step.is_setup or (step.method in ("PUT", "PATCH") and exchange.ours.ok != exchange.go.ok):
-            self._judge(exchange)
+            answers = self._judge(exchange)
+            if not exchange.unexplained:
+                is_reported = functools.partial(self._is_reported, answers)
+                self._pair.mutations.test(self.title, replies[0], is_reported, differs=exchange.ours != exchange.go)
         self.exchanges.append(exchange)
         return exchange
+
+    def _is_reported(self, answers: Answers, reply: Reply) -> bool:
+        """Returns whether it would have been a finding if our server had sent this reply instead."""
+        ours = copy.deepcopy(self._variables[0]).read(reply, b"", answers.step_number)
+        ours = replace(ours, media_type=answers.ours.media_type, review=answers.ours.review)
+        tables = copy.copy(self._pair.accepted)
+        tables.uses = Counter()
+        return any(line is None for _, line in replace(answers, ours=ours).judge(tables))
 
     def _read(self, side: int, step: Step, reply: Reply) -> Answer:
         server, variables = self._pair.servers[side], self._variables[side]
@@ -154,40 +172,57 @@ class Session:
     def _context(self, exchange: Exchange) -> str:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
-        mark = " (repeats a list)" * exchange.step.repeats_list() + " (repeats a key)" * exchange.step.repeats_key()
+        mark = " (repeats a key)" * exchange.step.repeats_key()
         writes = [it for it in self.exchanges if it.step.is_stored and it.go.ok]
         stored = [it.go.body for it in writes]
         mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
+        mark = _sameness(exchange.go.body, stored) + mark
         last = json.dumps(stored[-1:])
         mark = "".join(f" (holds {name})" for name, pattern in HOLDS.items() if re.search(pattern, last)) + mark
         if "/things" in exchange.step.path:
-            was_applied = any(it.step.headers.get("Content-Type") == APPLY for it in writes[-1:])
-            mark = schemas.marks(stored) + " (after an apply)" * was_applied + mark
+            applied = [it.step.body for it in writes[-1:] if it.step.headers.get("Content-Type") == APPLY]
+            mark = (
+                " (after an apply of empty metadata)" * any(schemas.empties_metadata(it, stored) for it in applied)
+                + mark
+            )
+            mark = " (excused)" * any("refuses this by mistake" in it for it in exchange.ours.warnings) + mark
+            mark = schemas.marks(stored) + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
-    def _judge(self, exchange: Exchange) -> None:
+    def _judge(self, exchange: Exchange) -> Answers:
         ours, go, step = exchange.ours, exchange.go, exchange.step
-        applies = applies_to(lambda: self._context(exchange), comparison.causes(ours), comparison.causes(go))
-        ends = False
-        for difference in differences(ours, go):
-            line = self._pair.accepted.find(_with_new_version(difference, step), applies)
+        answers = Answers(kind_of(step.path), step.number, functools.cache(lambda: self._context(exchange)), ours, go)
+        judged = answers.judge(self._pair.accepted)
+        if judged and self._pair.recording:
+            answers.append_to(self._pair.recording)
+        for difference, line in judged:
             if line is None:
                 exchange.unexplained.append(difference)
-            ends |= bool(line and line.ends_case)
             changes_state = line.ends_case if line else difference.place.startswith("body")
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
-        if ends:
-            # Where the objects differ, a write may change only one.
-            exchange.unexplained = [it for it in exchange.unexplained if it.place != VERSION]
+        return answers
 
 
-def _with_new_version(difference: Difference, step: Step) -> Difference:
-    """Calls the version that this step first returned `$new`, so that a table can say which server wrote."""
-    if difference.place != VERSION:
-        return difference
-    ours, go = (re.sub(rf"^\$rv{step.number}x*$", "$new", it) for it in (difference.ours, difference.go))
-    return replace(difference, ours=ours, go=go)
+def _sameness(written: Any, stored: list[Any]) -> str:
+    """Returns the marks of an object that equals its last stored state, in whole or outside its metadata."""
+    identity = [("kind",), ("metadata", "uid")]
+    states = [it for it in stored if all(at(it, path) == at(written, path) for path in identity)]
+    if not states or not isinstance(at(written, ("metadata",)), dict):
+        return ""
+
+    def is_same_without(*path: str) -> bool:
+        return bool(_without_zeros(put(written, path, NOTHING)) == _without_zeros(put(states[-1], path, NOTHING)))
+
+    is_same = is_same_without("metadata", "resourceVersion")
+    return " (same content)" * is_same_without("metadata") + " (same object)" * is_same
+
+
+def _without_zeros(value: Any) -> Any:
+    """Drops the empty members, in which JSON and protobuf differ."""
+    if isinstance(value, dict):
+        return {name: kept for name, member in value.items() if (kept := _without_zeros(member))}
+    return list(map(_without_zeros, value)) if isinstance(value, list) else value
 
 
 def _await(server: Server, step: Step, request: bytes) -> Reply:

@@ -4,14 +4,15 @@ import json
 import time
 import unittest
 
-from differential import edits, scenarios
+from differential import edits, scenarios, tables
 from differential.answers import Answer, Variables
 from differential.comparison import differences
+from differential.mutations import Mutations
 from differential.session import Exchange, Pair, Session
 from differential.shrinking import shrink
 from differential.steps import AGAIN, MERGE, RAW, Step
 from differential.wire import Reply
-from testbed import TESTS, accepted, protobuf
+from testbed import accepted, protobuf
 from testbed.difference import ABSENT, Difference
 
 
@@ -38,10 +39,14 @@ def versioned(version, **members):
     return Answer(200, {"metadata": {"resourceVersion": version}, **members})
 
 
-def unexplained(table, ours, go):
+def row(place, ours, go, then="end", *beside, kinds="pods"):
+    return "\t".join([kinds, "*", place, ours, go, then, "version", "newer", *beside])
+
+
+def unexplained(table, ours, go, path="/api/v1/namespaces/a/pods/b/status"):
     """Returns the places that a table leaves unexplained in the answers to step 2."""
-    pair = Pair((), None, accepted.Accepted(accepted.parse("t", table)), "")
-    exchange = Exchange(Step(2, "PUT", "/a"), ours, go)
+    pair = Pair((), None, tables.Tables({"t": table}), "go=1.34")
+    exchange = Exchange(Step(2, "PUT", path), ours, go)
     Session(pair, "title", "purpose")._judge(exchange)
     return [difference.place for difference in exchange.unexplained]
 
@@ -115,28 +120,115 @@ class Tables(unittest.TestCase):
         self.assertTrue(table.find(Difference("cause", "a1b1", "a1"), accepted.applies_to(str)))
 
     def test_line_says_who_wrote(self):
-        line = "*\tbody.metadata.resourceVersion\t^\\$rv\t^\\$new\tend\tnewer"
+        line = row("body.metadata.resourceVersion", r"^\$rv", r"^\$new")
         self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2")), [])
         self.assertEqual(unexplained(line, versioned("$rv2"), versioned("$rv1")), ["body.metadata.resourceVersion"])
 
     def test_changed_object_explains_its_version(self):
         for then, expected in [("end", []), ("continue", ["body.metadata.resourceVersion"])]:
-            line = f"*\tbody.a\t*\t*\t{then}\tnewer"
+            line = row("body.a", "-", "^1$", then)
             self.assertEqual(unexplained(line, versioned("$rv1"), versioned("$rv2", a=1)), expected)
 
     def test_line_needs_another_cause(self):
-        line, many, item = "*\tcause\t-\t^a.0\tcontinue\tnewer\tToo many", ("a", "Too many"), ("a.0", "x")
+        line, many, item = row("cause", "-", "^a.0", "continue", "Too many"), ("a", "Too many"), ("a.0", "x")
         self.assertEqual(unexplained(line, invalid(many), invalid(many, item)), [])
         self.assertEqual(unexplained(line, invalid(("a", "y")), invalid(("a", "y"), item)), ["cause"])
 
     def test_line_needs_a_go_cause(self):
-        line, many, item = "*\tcause\t*\t*\tcontinue\tnewer\tGo: a: Too many", ("a", "Too many"), ("a.0", "x")
-        self.assertEqual(unexplained(line, invalid(item), invalid(many)), [])
-        self.assertEqual(unexplained(line, invalid(many, item), invalid(item)), ["cause"])
+        line, many, item = row("cause", "^a.0", "-", "continue", "Go: a: Too many"), ("a", "Too many"), ("a.0", "x")
+        self.assertEqual(unexplained(line, invalid(many, item), invalid(many)), [])
+        self.assertEqual(unexplained(line, invalid(("a", "y"), item), invalid(("a", "y"))), ["cause"])
 
-    def test_reason_is_required(self):
-        self.assertRaises(ValueError, accepted.parse, "t", "*\t*\t*\t*\tend\t")
-        self.assertTrue(accepted.Accepted.load(TESTS / "differential/accepted").lines)
+    def test_line_keeps_to_its_kinds(self):
+        line, ours, go = row("body.a", "-", "^1$", kinds="namespaces custom"), Answer(200, {}), Answer(200, {"a": 1})
+        paths = ["/api/v1/namespaces/a/status", "/apis/a.b/v1/namespaces/a/things?a", "/api/v1/namespaces/a/pods"]
+        self.assertEqual([unexplained(line, ours, go, path) for path in paths], [[], [], ["body.a"]])
+
+    def test_verdict_needs_an_ending_line(self):
+        for then, expected in [("end", []), ("continue", ["cause"])]:
+            self.assertEqual(unexplained(row("cause", "-", "^a: x", then), Answer(200), invalid(("a", "x"))), expected)
+
+    def test_line_says_whose_generation_rose(self):
+        line, go = row("body.metadata.generation", "^N$", r"^N\+1$"), Answer(200, {"metadata": {"generation": 3}})
+        found = [unexplained(line, Answer(200, {"metadata": {"generation": it}}), go) for it in (1, 2, 4)]
+        self.assertEqual(list(map(len, found)), [1, 0, 1])
+
+    def test_owners_are_compared_by_field(self):
+        def owned(**fields):
+            entries = [{"manager": name, "operation": "Update", "fieldsV1": it} for name, it in fields.items()]
+            return Answer(200, {"managedFields": entries})
+
+        found = differences(owned(m={"f:a": {}, "f:b": {}}), owned(m={"f:a": {}, "f:c": {"k:{}": {}}}, n={"f:b": {}}))
+        moved = Difference("body.managedFields:.b", "Update m", "Update n")
+        self.assertEqual(found, [moved, Difference("body.managedFields:.c[]", ABSENT, "Update m")])
+
+    def test_wide_lines_are_refused(self):
+        for line, reason in [
+            *((row(place, "^a", "^b"), "any field") for place in ("*", r"body\..*", "body.metadata.managedFields.*")),
+            *((row("cause", "^a", text), "any text") for text in ("*", ".", r"^(?!5\d\d)", r"^\[", "a|")),
+            (row("cause", ".+", "a", "mask"), "any text"),
+            (row("cause", "x|absent", "y|absent"), "which server"),
+            (row("cause", "^a", "^b", kinds="*"), "no such kind"),
+            (row("body.metadata.generation", "^N$", "^N.1$", kinds="@built-in"), "list its kinds"),
+            (row("cause", "^a", "^b").removesuffix("newer"), "a reason"),
+        ]:
+            self.assertRaisesRegex(ValueError, f"t:1: .*{reason}", tables.Tables, {"t": line})
+
+
+class ProjectTables(unittest.TestCase):
+    """Each fault is aimed at a line, and resembles the difference that the line is for."""
+
+    pair = Pair((), None, tables.Tables.load(), "go=1.34 emulated=1.34 profile=default")
+
+    def is_reported(self, kind, sent, ours, go):
+        session, created = Session(self.pair, "title", "purpose"), self.state(1)
+        session.exchanges.append(Exchange(Step(1, "POST", f"/api/v1/{kind}"), created, created))
+        exchange = Exchange(Step(2, "PUT", f"/api/v1/{kind}/a", sent), ours, go)
+        session._judge(exchange)
+        return bool(exchange.unexplained)
+
+    def state(self, spec, **metadata):
+        return Answer(200, {"metadata": {"generation": 1, "resourceVersion": "$rv1"} | metadata, "spec": spec})
+
+    def test_real_change_must_be_counted(self):
+        for kind, sent, counted in [
+            ("networkpolicies", {"egress": []}, {"generation": 2}),
+            ("validatingwebhookconfigurations", {"rules": []}, {"generation": 2}),
+            ("persistentvolumeclaims", {}, {"resourceVersion": "$rv2"}),
+        ]:
+            self.assertFalse(self.is_reported(kind, sent, self.state(1), self.state(1, **counted)), kind)
+            self.assertTrue(self.is_reported(kind, sent, self.state(2), self.state(2, **counted)), kind)
+            self.assertTrue(self.is_reported("deployments", sent, self.state(1), self.state(1, **counted)), kind)
+
+    def test_owners_may_not_vanish(self):
+        def owned(*fields):
+            entries = [{"operation": "Update", "manager": it, "fieldsV1": {"f:spec": {it: {}}}} for it in fields]
+            return self.state(1, managedFields=entries) if fields else self.state(1)
+
+        for sent in ({"values": []}, {"divisor": None}):
+            for ours in (owned(), owned("f:a")):
+                self.assertTrue(self.is_reported("deployments", sent, ours, owned("f:a", "f:selector")))
+
+    def test_errors_may_not_vanish(self):
+        for kind, error in [
+            ("controllerrevisions", ("data", "field is immutable")),
+            ("resourceslices", ("spec.devices[1].name", "Duplicate value")),
+            ("runtimeclasses", ("scheduling.tolerations.tolerations[0].key", "Invalid value")),
+        ]:
+            for ours, go in [(self.state(1), invalid(error)), (invalid(("a", "x")), invalid(("a", "x"), error))]:
+                self.assertTrue(self.is_reported(kind, {}, ours, go), kind)
+
+
+class Spoiling(unittest.TestCase):
+    def test_unreported_mutation_fails_the_run(self):
+        body = {"metadata": {"generation": 1, "managedFields": [1]}, "details": {"causes": [1]}}
+        reply = Reply(200, "application/json", ["w"], json.dumps(body, separators=(",", ":")).encode())
+        sharp, blind = Mutations(1), Mutations(1)
+        sharp.test("t", reply, lambda it: it != reply, differs=False)
+        blind.test("t", reply, lambda it: it != reply and bool(it.warnings), differs=False)
+        self.assertEqual(sharp.summary()[0], "Reported 6 of 6 mutations (100.0%): all.")
+        self.assertEqual((sharp.passes, blind.passes, blind.misses), (True, False, ["t: dropped warning: w"]))
+        self.assertFalse(Mutations(1).passes)
 
 
 class Shrinking(unittest.TestCase):
@@ -168,12 +260,6 @@ class Formats(unittest.TestCase):
     def test_repeated_key_is_noticed(self):
         bodies = [{"a": {"b": 1, "b" + AGAIN: 2}}, {"a": {"a": 1}, "b": {"a": 1}}, None]
         self.assertEqual([Step(1, "POST", "/", body).repeats_key() for body in bodies], [True, False, False])
-
-    def test_merged_list_is_noticed(self):
-        first = {"b": [{"c": 1, "d": 1}], "e": 1}
-        seconds = [{"b": [{"c": 1}]}, {"b": [None]}, {"b": [{"c": 2, "d": 2}]}, {"b": []}, {}]
-        found = [Step(1, "POST", "/", {"a": first, "a" + AGAIN: second}).repeats_list() for second in seconds]
-        self.assertEqual(found, [True, True, False, False, False])
 
     def test_node_port_in_a_message(self):
         body = {"nodePort": 31000, "message": 'map[nodePort:31000] {"nodePort":31000}'}

@@ -50,6 +50,11 @@ pub trait Change: Send + Sync {
         Ok(())
     }
 
+    /// Returns the version in the request's path, if the write may go through the row of another.
+    fn requested_version(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns whether the new state is the client's document as is (PUT), rather than derived from the current state.
     fn replaces(&self) -> bool {
         false
@@ -152,6 +157,7 @@ impl Registry {
         let mutated = {
             let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
             let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
+            attributes.note_requested_version(change.requested_version());
             self.admit(&attributes, &mut new, write.warnings).await?
         };
         if update.forgets_managers {
@@ -166,6 +172,15 @@ impl Registry {
             true => (self.in_stored_version(write.row, new).await?, &current.value),
             false => (new, &old_versioned),
         };
+        // Upstream does not rewrite the object for an apply that changes nothing.
+        if let Some(field) = schema::raw::other_notation(&new, old, write.subresource, !change.replaces())
+            && !(change.tracks_fields() && field_manager::same_fields(&new, old))
+        {
+            write.warnings.push(format!(
+                "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the \
+                 spacing or the order of keys in an immutable field"
+            ));
+        }
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
         let attempt = self.update_reserved(write, update, (new, old), mutated.as_ref(), current, &mut held).await;
@@ -199,6 +214,7 @@ impl Registry {
             whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
         let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);
+        attributes.note_requested_version(change.requested_version());
         self.admission.validate(&attributes, &new, write.warnings).await?;
         drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
@@ -283,6 +299,10 @@ impl Registry {
     fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value, comparable: &Value) -> Value {
         const MANAGERS: &[&str] = &["metadata", "managedFields"];
         let mut to_store = new.clone();
+        // Upstream leaves this to the store, which a dry run does not reach.
+        if !write.options.dry_run {
+            to_store.remove_at(&["metadata", "selfLink"]);
+        }
         if self.row.built_in {
             schema::normalize_empty(&self.row.schema, &mut to_store);
         }
@@ -328,6 +348,7 @@ impl Registry {
         let strategy = &self.row.strategy;
         let look = match strategy.traits().metadata_revalidation {
             look if cx.subresource.is_empty() => look,
+            _ if !strategy.revalidates_metadata_with_status() => MetadataRevalidation::Nothing,
             MetadataRevalidation::Nothing | MetadataRevalidation::Whole => MetadataRevalidation::Nothing,
             _ => MetadataRevalidation::Changes,
         };

@@ -124,7 +124,9 @@ impl<'s> Type<'s> {
             Shape::Integer(_) | Shape::Number => Atom::Scalar(Scalar::Numeric),
             Shape::Boolean => Atom::Scalar(Scalar::Boolean),
             Shape::String(_) | Shape::IntOrString | Shape::Quantity => Atom::Scalar(Scalar::Any),
-            _ if whole => map(None, Some(Type::plain(Kind::Deduced))),
+            _ if whole || matches!(schema.shape, Shape::Ref(id) if builtin::type_name(id) == "FieldsV1") => {
+                map(None, Some(Type::plain(Kind::Deduced)))
+            }
             Shape::Any | Shape::SchemaOr(_) | Shape::Ref(_) => {
                 if self.preserve || is_open_object(schema) {
                     by_value(value, Kind::Deduced, false)
@@ -213,6 +215,12 @@ impl<'s> MapAtom<'s> {
     pub(super) fn is_deduced(&self) -> bool {
         let deduced = matches!(self.others, Some(Type { kind: Kind::Deduced, .. }));
         deduced && !self.whole && self.object.is_none_or(|o| o.fields.is_empty())
+    }
+
+    /// Returns whether this is a map of scalars that have no single type, which upstream takes for a deduced one when it
+    /// reconciles field sets.
+    pub(super) fn has_untyped_scalars(&self) -> bool {
+        !self.is_struct() && self.others.is_some_and(|values| matches!(values.atom(None), Atom::Scalar(Scalar::Any)))
     }
 
     /// Returns whether the type declares members, rather than being a map with arbitrary keys.
