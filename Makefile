@@ -186,7 +186,7 @@ ownership: deps
 # Runs each form of owner reference of `make ownership` once, against the debug build.
 ownership-short: deps
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m ownership "$(TARGET)/debug/kube-apiserver" --families=reference --seeds=1-24 --steps=2 $(ARGS)
+	$(LIFECYCLE) -m ownership "$(TARGET)/debug/kube-apiserver" --families=reference --seeds=1-25 --steps=2 $(ARGS)
 
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.

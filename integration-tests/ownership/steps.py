@@ -15,7 +15,7 @@ FORMS: dict[str, Callable[[Json], Json]] = {
     "other UID": lambda it: {"uid": f"not-{it['name']}"},
     "other name": lambda it: {"name": f"{it['name']}x"},
     "upper-case name": lambda it: {"name": it["name"].upper()},
-    "name with a slash": lambda it: {"name": f"{it['name']}/status"},
+    "name with a subresource": lambda it: {"name": f"{it['name']}/status"},
     "name with a percent sign": lambda it: {"name": f"{it['name']}%20"},
     "name with a query": lambda it: {"name": f"{it['name']}?a b"},
     "name of dots": lambda _: {"name": ".."},
@@ -34,6 +34,7 @@ FORMS: dict[str, Callable[[Json], Json]] = {
     "group core": lambda _: {"apiVersion": "core/v1"},
     "upper-case group": lambda it: {"apiVersion": it["apiVersion"].capitalize()},
     "group with a percent sign": lambda _: {"apiVersion": "a%2/v1"},
+    "name with a namespace": lambda it: {"name": f"default/{it['name']}"},
 }
 
 

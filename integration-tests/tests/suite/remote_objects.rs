@@ -188,12 +188,15 @@ fn odd_references_resolve_as_upstream() {
     map(&server, "remote", &[&remote]);
     is_gone(&server, &format!("{MAPS}/remote"));
     owner["metadata"]["name"] = json!("default/owner");
-    map(&server, "slash", &[&owner]);
-    assert!(told(&server, "slash", "OwnerRefInvalidName").ends_with("has an invalid name: the object stays"));
+    map(&server, "qualified", &[&owner]);
+    is_gone(&server, &format!("{MAPS}/qualified"));
+    owner["metadata"]["name"] = json!("default%2Fowner");
+    map(&server, "escaped", &[&owner]);
+    assert!(told(&server, "escaped", "OwnerRefInvalidName").ends_with("has an invalid name: the object stays"));
     assert_eq!(code(&server, &format!("{MAPS}/lower")), 200);
     assert_eq!(server.request("DELETE", &format!("{MAPS}/owner"), None).status, 200);
     is_gone(&server, &format!("{MAPS}/lower"));
-    assert_eq!(code(&server, &format!("{MAPS}/slash")), 200);
+    assert_eq!(code(&server, &format!("{MAPS}/escaped")), 200);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     json::scan,
-    meta::{GrRef, GvrRef, names, status::Status},
+    meta::{GrRef, GvrRef, status::Status},
 };
 use generic_server::table::Lookup;
 use registry::Lister;
@@ -53,12 +53,18 @@ pub(super) enum Unresolved {
     NoKind,
     /// A cluster-scoped object references a namespaced owner, which cannot be resolved.
     InNamespace,
-    /// The name cannot be part of a path, so upstream never learns whether the owner exists.
+    /// No object can have the name, but upstream may keep the dependent.
     InvalidName,
     /// The kind's CRD changed during the lookup.
     Redefined,
     /// The request failed.
     Failed(Status),
+}
+
+/// Returns whether an invalid name may get another answer than 404 upstream, which puts it into a path as it is.
+fn is_ambiguous(name: &str) -> bool {
+    let is_subresource = name.ends_with("/status") || name.ends_with("/scale");
+    is_subresource || name.contains('%') || name.split('/').any(|segment| matches!(segment, "" | "." | ".."))
 }
 
 /// Looks up owners.
@@ -84,7 +90,7 @@ impl Owners {
         place: &Place<Source>,
         dependent: &Live,
     ) -> Result<Owner, Unresolved> {
-        if !names::path_segment_name(&reference.name).is_empty() {
+        if is_ambiguous(&reference.name) {
             return Err(Unresolved::InvalidName);
         }
         let found = match self.kinds.list().find(&reference.api_version, &reference.kind) {
