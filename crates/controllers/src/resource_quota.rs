@@ -13,7 +13,7 @@ use std::{
 use apimachinery::{
     Map, Str, Value,
     json::{self, scan},
-    meta::{GrRef, GroupResource, status::Status},
+    meta::{GrRef, GroupResource, Meta, Quantity, status::Status},
 };
 use generic_server::table::Lookup;
 use kube_core::admission::Recount;
@@ -55,6 +55,8 @@ const RULED: [GrRef<'static>; 4] = [
 struct Known {
     /// The resources named in each quota's object counts, by quota namespace and name.
     quotas: HashMap<Str, HashMap<Str, HashSet<GroupResource>>>,
+    /// Each quota's resourceVersion at its last recount, unless something may have freed a part of it since.
+    recounted: HashMap<Key, Str>,
 }
 
 struct Controller {
@@ -106,6 +108,7 @@ impl Controller {
         }
         {
             let mut known = self.known();
+            known.recounted.remove(&key);
             match new {
                 Some(quota) => {
                     let names = counted_by_name(quota);
@@ -175,11 +178,13 @@ impl Controller {
             return;
         }
         let namespace = old.namespace().unwrap_or_default();
-        let known = self.known();
+        let known = &mut *self.known();
         let Some(quotas) = known.quotas.get(namespace) else { return };
         let pause = self.pause();
         for name in quotas.keys() {
-            self.queue.add_after(Key { namespace: namespace.into(), name: name.clone() }, pause);
+            let key = Key { namespace: namespace.into(), name: name.clone() };
+            known.recounted.remove(&key);
+            self.queue.add_after(key, pause);
         }
     }
 
@@ -188,12 +193,22 @@ impl Controller {
     }
 
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
-        let Some(mut quota) = objects::read(&self.shared, QUOTAS, key).await? else { return Ok(Outcome::Done) };
+        let Some(mut quota) = objects::read(&self.shared, QUOTAS, key).await? else {
+            self.known().recounted.remove(key);
+            return Ok(Outcome::Done);
+        };
+        let version = Str::from(Meta::of(&quota).resource_version());
+        let may_be_charging =
+            self.known().recounted.insert(key.clone(), version.clone()).is_some_and(|it| it != version);
         let spec = quota.get("spec").cloned().unwrap_or(Value::Null);
         let hard = spec.get("hard").cloned().unwrap_or_else(Value::object);
         let kinds = self.kinds_for(&hard).await?;
         self.counted.notify_one();
         let used = self.count(key, &kinds, Recount::new(&spec, self.shared.features())).await?;
+        // Nothing was freed, so the difference may be objects that are admitted and not yet stored.
+        if may_be_charging && only_releases(&quota, &hard, &used) {
+            return Ok(Outcome::After(AGAIN.max(self.pause())));
+        }
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));
         if quota.get("status") == Some(&status) {
@@ -203,7 +218,12 @@ impl Controller {
         let path = key.path(QUOTAS.in_version("v1"));
         match objects::written(self.shared.client().update(&format!("{path}/status"), &quota).await)? {
             Outcome::Done => Ok(Outcome::After(AGAIN.max(self.pause()))),
-            other => Ok(other),
+            other => {
+                if !may_be_charging {
+                    self.known().recounted.remove(key);
+                }
+                Ok(other)
+            }
         }
     }
 
@@ -251,6 +271,17 @@ impl Controller {
         self.cost.store(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX), Relaxed);
         used
     }
+}
+
+/// Returns whether a recount's only news is that less is used.
+fn only_releases(quota: &Value, hard: &Value, used: &Value) -> bool {
+    let is_covered = |(name, counted): &(Str, Value)| {
+        let charged = quota.at(&["status", "used", name]).and_then(|amount| Quantity::from_value(amount).ok());
+        Quantity::from_value(counted).ok() <= charged
+    };
+    quota.at(&["status", "hard"]) == Some(hard)
+        && quota.at(&["status", "used"]) != Some(used)
+        && used.as_object().into_iter().flatten().all(is_covered)
 }
 
 fn is_ruled(kind: &StoredKind) -> bool {
@@ -301,6 +332,18 @@ fn pod_may_use_less(old: &[u8], new: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_releases_may_wait() {
+        let pods = |count: &str| apimachinery::object! { "pods" => count };
+        let status = apimachinery::object! { "hard" => pods("5"), "used" => pods("2") };
+        let quota = apimachinery::object! { "status" => status };
+        let recounts = [("5", "1"), ("5", "2"), ("5", "10"), ("6", "1")];
+        assert_eq!(
+            recounts.map(|(hard, used)| only_releases(&quota, &pods(hard), &pods(used))),
+            [true, false, false, false]
+        );
+    }
 
     #[test]
     fn starting_a_pod_causes_no_recount() {
