@@ -5,6 +5,7 @@
 //! the pods' annotations, which the simulation reads.
 
 mod api;
+mod descendants;
 mod environment;
 mod mounts;
 mod options;

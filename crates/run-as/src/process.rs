@@ -4,14 +4,22 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Stdio, 
 
 use anyhow::{Context as _, Result};
 use apimachinery::Value;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::{
+    process::{Child, Command},
+    time::Instant,
+};
 
-use crate::{api::Api, environment, mounts, options::RunAs, probe::Prober, volumes::Mount, workload::Container};
+use crate::{
+    api::Api, descendants::with_descendants, environment, mounts, options::RunAs, probe::Prober, volumes::Mount,
+    workload::Container,
+};
 
 /// With these, a client looks for its token at the real path.
 const IN_CLUSTER: [&str; 2] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"];
+/// How often a program that was asked to end is looked at.
+const POLL: Duration = Duration::from_millis(100);
 
 /// Dropping it kills the program, and removes the files.
 pub(crate) struct Process {
@@ -20,6 +28,8 @@ pub(crate) struct Process {
     pub(crate) child: Child,
     /// Its own process group, which takes in what `go run` or a shell starts.
     group: Option<Pid>,
+    /// It and its descendants, once it has been asked to end.
+    ending: Vec<Pid>,
     mounts: Vec<Mount>,
     pub(crate) root: PathBuf,
     _directory: TempDir,
@@ -58,7 +68,7 @@ impl Process {
         let prober = Prober::new()?;
         let child = command.spawn().with_context(|| format!("cannot run {}", words[0].display()))?;
         let group = pid(&child).filter(|_| !options.interactive);
-        Ok(Process { container, prober, child, group, mounts, root, _directory: directory })
+        Ok(Process { container, prober, child, group, ending: Vec::new(), mounts, root, _directory: directory })
     }
 
     pub(crate) async fn sync_volumes(&mut self, api: &Api) -> Result<()> {
@@ -68,23 +78,33 @@ impl Process {
         Ok(())
     }
 
-    /// Asks the program to end, and kills it after the pod's grace period.
+    /// Asks the program and its descendants to end, and kills them after the pod's grace period.
     pub(crate) async fn stop(mut self) {
         let grace = self.container.pod.at(&["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64);
-        for signal in [Signal::TERM, Signal::KILL] {
-            self.signal(signal);
-            let _ =
-                tokio::time::timeout(Duration::from_secs(grace.unwrap_or(0).max(1).unsigned_abs()), self.child.wait())
-                    .await;
+        let (grace, begun) = (Duration::from_secs(grace.unwrap_or(0).max(1).unsigned_abs()), Instant::now());
+        self.signal(Signal::TERM);
+        while begun.elapsed() < grace && (matches!(self.child.try_wait(), Ok(None)) || !self.ending.is_empty()) {
+            tokio::time::sleep(POLL).await;
+            let known = self.ending.clone();
+            self.ending = tokio::task::spawn_blocking(move || with_descendants(&known)).await.unwrap_or_default();
         }
+        self.signal(Signal::KILL);
+        let _ = tokio::time::timeout(grace, self.child.wait()).await;
     }
 
-    fn signal(&self, signal: Signal) {
-        // It may have ended already.
-        let _ = match self.group {
-            Some(group) => kill_process_group(group, signal),
-            None => pid(&self.child).map_or(Ok(()), |pid| kill_process(pid, signal)),
-        };
+    /// Signals each process once, since a second SIGTERM makes controller-runtime exit at once. Any may have ended.
+    fn signal(&mut self, signal: Signal) {
+        let own = pid(&self.child);
+        self.ending.extend(own);
+        self.ending = with_descendants(&self.ending);
+        if let Some(group) = self.group {
+            let _ = kill_process_group(group, signal);
+        }
+        for process in own.into_iter().chain(self.ending.iter().copied().filter(|other| Some(*other) != own)) {
+            if self.group.is_none() || getpgid(Some(process)).ok() != self.group {
+                let _ = kill_process(process, signal);
+            }
+        }
     }
 }
 

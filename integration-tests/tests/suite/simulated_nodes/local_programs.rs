@@ -109,3 +109,34 @@ fn program_takes_the_place_of_a_pod() {
     admission(server, "leads to no process");
     assert!(!server.dir().join("root").exists());
 }
+
+/// Like `go run`, the outer shell ends at SIGTERM, and does not pass it on.
+#[test]
+fn descendants_end_gracefully() {
+    let server = &server(&FLAGS);
+    let _webhook = install(server, asking("1"));
+    let operator = "trap 'sleep 0.3; echo end >> log; exit' TERM; echo start >> log
+        until [ -e quit ] || [ ! -e log ]; do sleep 0.1; done";
+    let on_terminal = "import os, sys; own, its = os.openpty(); os.set_inheritable(own, True); os.dup2(its, 0); \
+        os.execv(sys.argv[1], sys.argv[1:])";
+    for launcher in [&["env"][..], &["python3", "-c", on_terminal]] {
+        let directory = server.dir().join(launcher[0]);
+        fs::create_dir(&directory).expect("made");
+        let mut program = Command::new(launcher[0])
+            .args(&launcher[1..])
+            .arg(binary())
+            .args(["run-as", "deploy/op", "--", "sh", "-c", r#"sh -c "$0"; exit"#, operator])
+            .env("KUBECONFIG", server.data().join("admin.kubeconfig"))
+            .current_dir(&directory)
+            .stdin(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("started");
+        let log = || fs::read_to_string(directory.join("log")).unwrap_or_default();
+        server.in_the_end("it starts", || log() == "start\n");
+        delete(server, PODS);
+        server.in_the_end("it ends before it starts again", || log() == "start\nend\nstart\n");
+        fs::write(directory.join("quit"), "").expect("written");
+        assert!(program.wait().expect("ended").success());
+    }
+}
