@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use ::admission::RestMapper;
-use apimachinery::{Value, meta::Status, request::Verb};
+use apimachinery::{
+    Value,
+    meta::{Meta, Status},
+    request::{RequestInfo, Verb},
+};
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
 use generic_server::{
     async_trait,
@@ -95,6 +99,10 @@ impl Endpoint for Observer {
         self.log.update(&user, |client| {
             client.requests += 1;
             client.needs.add(info);
+            // A client that streams its list falls back to a plain one, where a server cannot stream.
+            if is_list && info.verb == Verb::Watch {
+                client.needs.add(&RequestInfo { verb: Verb::List, ..RequestInfo::clone(info) });
+            }
             if let Ok(policy) = policy {
                 client.policy = policy;
             }
@@ -167,8 +175,7 @@ impl Admission for ActivityLog {
             if changed.is_empty() {
                 client.unchanged.add(&object);
             } else {
-                let fields = client.rewritten.add(&object);
-                changed.iter().for_each(|field| *fields.add(field));
+                client.rewrite(&object, Meta::of(old).resource_version(), &changed);
             }
         });
         Ok(())

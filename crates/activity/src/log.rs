@@ -44,9 +44,16 @@ pub(crate) struct Client {
     pub(crate) last_write: String,
     pub(crate) unchanged: Tally,
     pub(crate) conflicts: Tally,
-    pub(crate) rewritten: Tally<Tally<(), MAX_FIELDS>>,
+    pub(crate) rewritten: Tally<Rewrites>,
     pub(crate) lists: Tally,
     pub(crate) deprecated: Tally,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Rewrites {
+    fields: Tally<(), MAX_FIELDS>,
+    /// The resourceVersion that the last one replaced.
+    replaced: String,
 }
 
 /// Counts of at most `N` names, each with details. When it is full, it forgets the rarer half, so that a loop which
@@ -123,9 +130,18 @@ impl ActivityLog {
 }
 
 impl Client {
+    /// Counts a change of an object. Of concurrent updates of one version, only one can be stored.
+    pub(crate) fn rewrite(&mut self, object: &str, version: &str, fields: &[String]) {
+        if version.is_empty() || self.rewritten.0.get(object).is_none_or(|(_, last)| last.replaced != version) {
+            let rewrites = self.rewritten.add(object);
+            version.clone_into(&mut rewrites.replaced);
+            fields.iter().for_each(|field| *rewrites.fields.add(field));
+        }
+    }
+
     fn report(&self) -> ClientActivity {
         let with_fields =
-            |Count { name, count }| RewrittenObject { fields: self.rewritten.0[&name].1.top(2), name, count };
+            |Count { name, count }| RewrittenObject { fields: self.rewritten.0[&name].1.fields.top(2), name, count };
         let mut report = ClientActivity {
             user: self.user.name.to_string(),
             requests: self.requests,

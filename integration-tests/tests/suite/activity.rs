@@ -73,3 +73,21 @@ fn report_finds_hot_loop_and_excess_grant() {
     server.run();
     assert_eq!(server.request("GET", PAGE, None).status, 404);
 }
+
+#[test]
+fn report_names_conditions_and_keeps_streamed_lists() {
+    let mut server = Server::prepare();
+    server.set_arguments(&["--record-activity"]);
+    server.run();
+    let status = |is: &str| json!({"conditions": [{"type": "Ready", "status": is}]});
+    server.made("/api/v1/nodes", json!({"metadata": {"name": "n"}, "status": status("True")}));
+    for is in ["False", "True"] {
+        assert_eq!(server.request("PATCH", "/api/v1/nodes/n/status", Some(&json!({"status": status(is)}))).status, 200);
+    }
+    let stream = "watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    assert_eq!(server.request("GET", &format!("{MAPS}?{stream}&timeoutSeconds=1"), None).status, 200);
+    let report = server.request("GET", &format!("{PAGE}?format=text"), None);
+    for line in [".status.conditions[Ready].status (2)", r#"["configmaps"],"verbs":["list","watch"]"#] {
+        assert!(report.text().contains(line), "{}", report.text());
+    }
+}
