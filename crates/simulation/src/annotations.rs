@@ -18,6 +18,8 @@ pub(crate) const INVALID: &str = "InvalidAnnotation";
 pub(crate) struct Behavior {
     pub(crate) start_delay: Duration,
     pub(crate) stop_delay: Duration,
+    /// The code with which containers exit when their pod is deleted.
+    pub(crate) stop_exit_code: Option<u8>,
     pub(crate) is_unready: bool,
     pub(crate) crashes: bool,
     pub(crate) lacks_image: bool,
@@ -44,6 +46,7 @@ const OF_PODS: &[Annotation] = &[
     READY,
     ("start-delay", |to, text| duration(text).map(|delay| to.start_delay = delay)),
     ("stop-delay", |to, text| duration(text).map(|delay| to.stop_delay = delay)),
+    ("stop-exit-code", |to, text| exit_code(text).map(|code| to.stop_exit_code = Some(code))),
     ("crash-loop", |to, text| boolean(text).map(|is| to.crashes = is)),
     ("image-pull-error", |to, text| boolean(text).map(|is| to.lacks_image = is)),
     ("exit-code", |to, text| exit_code(text).map(|code| to.exit_code = Some(code))),

@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{GoDuration, Meta, TimeForm, Timestamp},
     object,
 };
-use registry::fields::{flag, int};
+use registry::fields::{flag, int, items};
 
 use super::dependencies::Missing;
 use crate::{annotations::Behavior, controller::time_at, rules::Rules};
@@ -142,7 +142,7 @@ impl Step<'_> {
     }
 
     /// Returns how a container's run after so many restarts ends, if it does.
-    fn exit(&self, behavior: &Behavior, role: Role, restarts: i64) -> Option<Exit> {
+    fn exit(&self, container: &Value, behavior: &Behavior, role: Role, restarts: i64) -> Option<Exit> {
         let Behavior { crashes, exit_code, init_exit_code, mut run_for, failing_attempts, .. } = *behavior;
         let fails = failing_attempts.map(|count| self.earlier_attempts + restarts < count.into());
         let asked = exit_code.or(crashes.then_some(1));
@@ -150,7 +150,7 @@ impl Step<'_> {
             (Role::Companion, _) => return None,
             (Role::Init, _) => {
                 let code = if fails == Some(false) { 0 } else { init_exit_code };
-                let restarts = code != 0 && self.pod.str_at(&["spec", "restartPolicy"]) != Some("Never");
+                let restarts = code != 0 && self.restarts(container, code);
                 return Some(Exit { code, after: Duration::ZERO, restarts });
             }
             (Role::Main, Some(false)) => None,
@@ -161,12 +161,21 @@ impl Step<'_> {
             (Role::Main, _) => asked,
         };
         let (exits, code) = (code.is_some() || run_for.is_some() || self.runs_to_completion(), code.unwrap_or(0));
-        let restarts = match self.pod.str_at(&["spec", "restartPolicy"]) {
-            Some("Never") => false,
-            Some("OnFailure") => code != 0,
-            _ => true,
-        };
+        let restarts = self.restarts(container, code);
         (exits && run_for != Some(Duration::MAX)).then(|| Exit { code, after: run_for.unwrap_or_default(), restarts })
+    }
+
+    /// Returns whether a container is restarted after an exit: by one of its rules, by its policy, or by the pod's.
+    fn restarts(&self, container: &Value, code: u8) -> bool {
+        let has_rule = items(container, &["restartPolicyRules"]).iter().any(|rule| {
+            let is_listed = items(rule, &["exitCodes", "values"]).iter().any(|it| it.as_i64() == Some(code.into()));
+            is_listed == (rule.str_at(&["exitCodes", "operator"]) == Some("In"))
+        });
+        match container.str_at(&["restartPolicy"]).or(self.pod.str_at(&["spec", "restartPolicy"])) {
+            Some("Never") => has_rule,
+            Some("OnFailure") => has_rule || code != 0,
+            _ => true,
+        }
     }
 
     /// Returns whether a delay that began at a time in a status is over.
@@ -179,7 +188,7 @@ impl Step<'_> {
     pub(super) fn advance(&mut self, container: &Value, status: &mut Value, role: Role) {
         let behavior = self.rules.behavior(self.pod, &[container]);
         let lacks_image = role == Role::Main && behavior.lacks_image;
-        let mut exit = self.exit(&behavior, role, int(status, &["restartCount"]));
+        let mut exit = self.exit(container, &behavior, role, int(status, &["restartCount"]));
         if is(status, "running") {
             if status.get("image") != container.get("image") || lacks_image {
                 let message = format!("Container {} definition changed, will be restarted", name(status));
@@ -196,7 +205,7 @@ impl Step<'_> {
         while is(status, "waiting") && !self.backs_off(status, exit) && !self.is_blocked(container, status, lacks_image)
         {
             self.start(container, status);
-            exit = self.exit(&behavior, role, int(status, &["restartCount"]));
+            exit = self.exit(container, &behavior, role, int(status, &["restartCount"]));
             match exit {
                 Some(exit) if role == Role::Init => self.end(status, exit),
                 // A container that fails at once is never seen running, so its pod is never ready.

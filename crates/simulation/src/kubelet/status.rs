@@ -103,7 +103,7 @@ impl Step<'_> {
             let runs = containers.iter().flatten().any(|container| is(&container.status, "running"));
             // A server exits cleanly when it is asked to, but a job that is cut short has not done its work.
             let code = if self.runs_to_completion() { TERMINATED } else { 0 };
-            let code = if delay > grace { KILLED } else { code };
+            let code = if delay > grace { KILLED } else { self.behavior.stop_exit_code.unwrap_or(code) };
             return (!runs || self.report.is_over(delay.min(grace), elapsed)).then_some(code);
         }
         let seconds = self.pod.at(&["spec", "activeDeadlineSeconds"])?.as_i64()?;

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::controller::peek_all;
 
-pub(super) const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
+const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
 /// The number of nodes that are compared, once one of them violates no disruption budget.
 const CANDIDATES: usize = 100;
 

@@ -8,7 +8,7 @@ use super::{
     cluster::{Cluster, Pod},
     fit::Filters,
     node::{Node, summary},
-    preemption::{NOT_HELPFUL, Nomination, nominate},
+    preemption::{Nomination, nominate},
 };
 
 /// The number of fitting nodes that are compared, so that a choice costs the same in a cluster of any size.
@@ -38,8 +38,9 @@ impl Verdict {
         let mut filters = match Filters::new(context, cluster, pod) {
             Ok(filters) => filters,
             Err(why) => {
-                let none = format!("0/{size} nodes are available:");
-                return wait(pod, &format!("{none} {why}."), &format!("{none} {size} {NOT_HELPFUL}."), None);
+                // kube-scheduler ends with an internal error here, in place of its remark on preemption.
+                let why = format!("0/{size} nodes are available: {why}. not found").into();
+                return Verdict::Wait { why, nomination: None };
             }
         };
         let favorite = earlier.map(|earlier| &earlier.node).or(pod.shape.selector.only_node());

@@ -173,7 +173,9 @@ impl Binder {
         let volume = cached(&self.volumes, &named(name)).await?.filter(|volume| is_open_to(volume, &claim));
         let was_bound = Meta::of(&claim).annotation(BIND_COMPLETED).is_some();
         match volume {
-            Some(volume) if was_bound || satisfies(&volume, &claim) => self.bind(key, claim, volume).await,
+            Some(volume) if was_bound || volume.at(&["spec", "claimRef"]).is_some() || satisfies(&volume, &claim) => {
+                self.bind(key, claim, volume).await
+            }
             None if was_bound && claim.str_at(&["status", "phase"]) != Some("Lost") => {
                 claim.set(&["status", "phase"], "Lost");
                 self.client.update(&format!("{}/status", key.path(CLAIMS)), &claim).await?;
@@ -197,7 +199,7 @@ impl Binder {
             let volumes = volumes.filter(|volume| is_open_to(volume, &claim) && !Meta::of(volume).is_terminating());
             volumes.filter(is_wanted).min_by_key(|volume| size(volume, CAPACITY))
         };
-        let reserved = best(self.volumes_of(Some(key)), &|_| true);
+        let reserved = best(self.volumes_of(Some(key)), &|volume| satisfies(volume, &claim));
         let free = || {
             best(self.volumes_of(None), &|volume| !is_delayed && satisfies(volume, &claim) && selects(&claim, volume))
         };

@@ -122,10 +122,10 @@ pub(crate) fn is_open_to(volume: &Value, claim: &Value) -> bool {
     })
 }
 
-/// Returns whether a volume has the class, mode, access and size that a claim asks for.
+/// Returns whether a volume has the class, mode, access and size that a claim asks for. A reserved one may have any class.
 pub(crate) fn satisfies(volume: &Value, claim: &Value) -> bool {
     let (modes, volume_mode) = (["spec", "accessModes"], ["spec", "volumeMode"]);
-    class_name(volume) == class_name(claim)
+    (class_name(volume) == class_name(claim) || volume.at(&["spec", "claimRef"]).is_some())
         && volume.at(&volume_mode) == claim.at(&volume_mode)
         && items(claim, &modes).iter().all(|mode| items(volume, &modes).contains(mode))
         && size(volume, CAPACITY) >= size(claim, REQUEST)

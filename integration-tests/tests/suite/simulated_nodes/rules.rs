@@ -79,3 +79,24 @@ fn invalid_rules_stop_the_start() {
         assert!(output.contains(expected), "{rule}: {output}");
     }
 }
+
+#[test]
+fn containers_stop_and_restart_in_their_own_way() {
+    let server = &server(&["--simulate-nodes=1", EXAMPLE]);
+    for (command, phase) in [("netexec", "Succeeded"), ("test-webserver", "Failed")] {
+        let spec = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i", "args": [command]}]});
+        let path = pod(server, command, &[], spec);
+        is_ready(server, &path);
+        patch(server, &path, json!({"metadata": {"finalizers": ["example.com/keep"]}}));
+        delete(server, &path);
+        until(server, &path, PHASE, phase);
+    }
+    for (name, policy, operator, phase) in
+        [("a", "OnFailure", "NotIn", "Succeeded"), ("b", "Never", "In", "Succeeded"), ("c", "Never", "NotIn", "Failed")]
+    {
+        let mut spec = script("exit 42");
+        spec["containers"][0]["restartPolicy"] = json!(policy);
+        spec["containers"][0]["restartPolicyRules"] = json!([{"action": "Restart", "exitCodes": {"operator": operator, "values": if operator == "In" { vec![42] } else { vec![0, 42] }}}]);
+        until(server, &pod(server, name, &[("failing-attempts", "1")], spec), PHASE, phase);
+    }
+}

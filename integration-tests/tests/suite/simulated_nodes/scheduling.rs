@@ -193,3 +193,66 @@ fn claims_bind_grow_and_confine() {
     let why = "1 node(s) didn't match PersistentVolume's node affinity, 1 node(s) exceed max volume count";
     is_refused(server, &scratch("more", ""), why);
 }
+
+#[test]
+fn disks_zones_and_capacities_confine() {
+    let server = &server(&["--simulate-nodes=2"]);
+    let with_disk = |name: &str, is_read_only: bool| {
+        let disk =
+            json!({"targetPortal": "portal", "iqn": "iqn.2001-04.com.example:a", "lun": 0, "readOnly": is_read_only});
+        let on_first = json!({HOST: "simulated-node-1"});
+        pod(server, name, &[], json!({"nodeSelector": on_first, "volumes": [{"name": "v", "iscsi": disk}]}))
+    };
+    ["reader", "other-reader"].into_iter().for_each(|name| is_ready(server, &with_disk(name, true)));
+    is_refused(server, &with_disk("writer", false), "1 node(s) had no available disk");
+
+    let (modes, size) = (json!(["ReadWriteOnce"]), json!({"storage": "2Gi"}));
+    let with_claim = |name: &str, class: &str| {
+        let spec = json!({"accessModes": modes, "resources": {"requests": size}, "storageClassName": class});
+        pod(
+            server,
+            name,
+            &[],
+            json!({"volumes": [{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}]}),
+        )
+    };
+    let in_zones = |zones: &str| json!({"name": "zonal", "labels": {"failure-domain.beta.kubernetes.io/zone": zones}});
+    let spec = json!({"accessModes": modes, "capacity": size, "hostPath": {"path": "/a"}});
+    server.made("/api/v1/persistentvolumes", json!({"metadata": in_zones("far"), "spec": spec}));
+    let zonal = with_claim("zonal", "");
+    is_refused(server, &zonal, "2 node(s) had no available volume zone");
+    patch(server, "/api/v1/persistentvolumes/zonal", json!({"metadata": in_zones("far__simulated-a")}));
+    assert_eq!(node_of(server, &zonal), "simulated-node-1");
+
+    let named = json!({"name": "disks"});
+    server.made(&format!("{STORAGE}/csidrivers"), json!({"metadata": named, "spec": {"storageCapacity": true}}));
+    let class = json!({"metadata": named, "provisioner": "disks", "volumeBindingMode": "WaitForFirstConsumer"});
+    server.made(&format!("{STORAGE}/storageclasses"), class);
+    let capacities = format!("{STORAGE}/namespaces/default/csistoragecapacities");
+    let capacity = json!({"metadata": named, "storageClassName": "disks", "capacity": "1Gi",
+        "nodeTopology": {"matchLabels": {HOST: "simulated-node-1"}}});
+    server.made(&capacities, capacity);
+    is_refused(server, &with_claim("large", "disks"), "2 node(s) did not have enough free storage");
+    patch(server, &format!("{capacities}/disks"), json!({"capacity": "2Gi"}));
+    let selected = "/metadata/annotations/volume.kubernetes.io~1selected-node";
+    until(server, &format!("{CLAIMS}/large-v"), selected, "simulated-node-1");
+}
+
+#[test]
+fn reserved_volume_needs_no_class() {
+    let server = &server(&["--simulate-nodes=1"]);
+    let modes = json!(["ReadWriteOnce"]);
+    for (name, named, size, is_taken) in
+        [("a", Some("a"), "1Gi", true), ("b", None, "1Gi", true), ("c", None, "2Gi", false)]
+    {
+        let spec = json!({"accessModes": modes, "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/a"},
+            "claimRef": {"namespace": "default", "name": name}});
+        server.made("/api/v1/persistentvolumes", json!({"metadata": {"name": name}, "spec": spec}));
+        until(server, &format!("/api/v1/persistentvolumes/{name}"), PHASE, "Available");
+        let spec = json!({"accessModes": modes, "resources": {"requests": {"storage": size}}, "volumeName": named});
+        server.made(CLAIMS, json!({"metadata": {"name": name}, "spec": spec}));
+        let claim = format!("{CLAIMS}/{name}");
+        until(server, &claim, PHASE, "Bound");
+        assert_eq!(get(server, &claim)["spec"]["volumeName"] == name, is_taken, "{name}");
+    }
+}
