@@ -68,6 +68,7 @@ def confirm(trials: list[Trial], again: list[Trial]) -> None:
         others = [{it.place for it in other.found} for other in again if other.scenario == trial.scenario]
         for difference in [it for it in trial.found if not all(it.place in places for places in others)]:
             print(f"not repeated: {trial.scenario}, step {trial.found.pop(difference)[1]}: {difference.place}")
+            print(f"  ours:  {difference.ours}\n  stock: {difference.go}")
 
 
 def report(trials: list[Trial]) -> None:

@@ -43,6 +43,8 @@ MANAGER_FLAGS = [
     # This is the default since 1.35.
     "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true",
 ]
+# The scheduler overlooks some changes. With this, it tries all waiting pods again every 30 seconds.
+SCHEDULER_FLAGS = ["--pod-max-in-unschedulable-pods-duration=1s"]
 _CONTROLLERS = ["deployment", "replicaset", "statefulset", "daemon-set", "job", "cronjob"]
 # Who our workload controllers and our scheduler write as. The stock programs are administrators here.
 SIMULATED_USERS = [f"system:serviceaccount:kube-system:{name}-controller" for name in _CONTROLLERS]
@@ -80,7 +82,8 @@ class Cluster:
     def add_stock_programs(self, peers: Path, manager_flags: list[str]) -> None:
         """Adds the controller manager and the scheduler, for which the server's own must stand down."""
         directory, port = self.server.directory, self.server.endpoint.port
-        for program, flags in ("kube-controller-manager", MANAGER_FLAGS + manager_flags), ("kube-scheduler", []):
+        programs = {"kube-controller-manager": MANAGER_FLAGS + manager_flags, "kube-scheduler": SCHEDULER_FLAGS}
+        for program, flags in programs.items():
             process = Process(f"{self.server.name}-{program}", directory)
             kubeconfig = write_kubeconfig(directory, self.server.name, port)
             process.arguments = [str(peers.resolve() / program), f"--kubeconfig={kubeconfig}", *PROGRAM_FLAGS, *flags]

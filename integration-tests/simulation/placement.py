@@ -8,9 +8,10 @@ from typing import Any
 
 from testbed.client import Json, until
 
-from .clusters import Cluster
+from .clusters import Cluster, path_of
 from .scenarios import Move, Scenario
 from .steps import Step, annotations, request, send
+from .views import WAKE_UP
 
 # Stands for the scenario's namespace, in the names of what has none.
 OWN = "$own"
@@ -19,6 +20,7 @@ RACKS = {"a": "left", "b": "left", "c": None}
 HOST = "kubernetes.io/hostname"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 CLAIM = "PersistentVolumeClaim"
+PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 
 
@@ -178,7 +180,9 @@ class Volumes(Placement):
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
             }
             made.append(own("POST", "/api/v1/persistentvolumes", {"metadata": {"name": f"{OWN}-{size}"}, "spec": spec}))
-        return made + super().setup()
+        hard = {f"{OWN}-barred.storageclass.storage.k8s.io/persistentvolumeclaims": "0"}
+        quota = {"metadata": {"name": "claims"}, "spec": {"hard": hard}}
+        return [*made, own("POST", f"/api/v1/namespaces/{OWN}/resourcequotas", quota), *super().setup()]
 
     def moves(self) -> list[Move]:
         return [self.claim, self.consumer, self.consumer, self.ephemeral, self.expand, self.delete_pod]
@@ -192,7 +196,7 @@ class Volumes(Placement):
 
     def claim(self) -> Step:
         step = self.create()
-        self._queue.append(self.consumer())
+        self._queue.insert(0, self.consumer())
         return step
 
     def create(self) -> Step:
@@ -201,19 +205,36 @@ class Volumes(Placement):
         return own("POST", f"/api/v1/namespaces/{OWN}/persistentvolumeclaims", body)
 
     def consumer(self) -> Step:
-        return self.pod(volumes=[{"name": "disk", "persistentVolumeClaim": {"claimName": self.claims[-1]}}])
+        return self.with_volume({"persistentVolumeClaim": {"claimName": self.claims[-1]}})
 
     def ephemeral(self) -> Step:
-        template = {"metadata": {"labels": {"kind": "scratch"}}, "spec": self.claim_spec("now")}
-        return self.pod(volumes=[{"name": "disk", "ephemeral": {"volumeClaimTemplate": template}}])
+        template = {"metadata": {"labels": {"kind": "scratch"}}, "spec": self.claim_spec("now", "now", "barred")}
+        return self.with_volume({"ephemeral": {"volumeClaimTemplate": template}})
+
+    def with_volume(self, source: Json) -> Step:
+        """Gates the pod for one step, so that the scheduler does not race with the controllers of its claim."""
+        step = self.pod(volumes=[{"name": "disk"} | source], schedulingGates=[{"name": "example.com/gate"}])
+        self._queue.append(request("PATCH", "Pod", self.pods[-1], {"spec": {"schedulingGates": None}}))
+        return step
 
     def expand(self) -> Step:
         body = {"spec": {"resources": {"requests": {"storage": f"{2 + next(self._counter)}Gi"}}}}
         step, name = request("PATCH", CLAIM, self.claims[-1], body), self.claims[-1]
 
         def if_bound(cluster: Cluster, namespace: str) -> list[int]:
-            phases = {it["metadata"]["name"]: it["status"]["phase"] for it in cluster.objects(namespace, CLAIM)}
-            return step.run(cluster, namespace) if phases.get(name) == "Bound" else []
+            claim = cluster.call("GET", path_of(CLAIM, namespace, name)).body
+            if claim["status"]["phase"] != "Bound":
+                return []
+            # The stock controller announces only an expansion that is still due, so the provisioner is held back.
+            volume = f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}"
+            provisioner = cluster.call("GET", volume).body["metadata"]["annotations"].get(PROVISIONED_BY)
+            send(cluster, "PATCH", volume, {"metadata": {"annotations": {PROVISIONED_BY: "example.com/none"}}})
+            refused = step.run(cluster, namespace)
+            events = f"{path_of('Event', namespace)}?fieldSelector=reason=ExternalExpanding,involvedObject.name={name}"
+            until(lambda: bool(refused or cluster.call("GET", events).body["items"]), 5)
+            send(cluster, "PATCH", volume, {"metadata": {"annotations": {PROVISIONED_BY: provisioner}}})
+            wake_up = {"metadata": {"annotations": {WAKE_UP: claim["metadata"]["resourceVersion"]}}}
+            return refused + send(cluster, "PATCH", path_of(CLAIM, namespace, name), wake_up)
 
         return Step(step.title, if_bound)
 

@@ -18,7 +18,8 @@ from .views import View, differences
 
 # The seconds without a change after which the clusters are at rest. The stock Job controller waits one second.
 REST = 1.3
-# The same while they differ, and while the stock Job controller may be waiting to replace up to three failed pods.
+# The same while they differ, and while the stock programs may be waiting to replace up to three failed pods of a
+# Job, or to try a pod again.
 REST_APART, REST_IN_BACKOFF = 3.0, 45.0
 ROUND_TIMEOUT = 120
 # The nodes change after this many steps of each scenario.
@@ -146,7 +147,13 @@ class Run:
             has_failures = job["status"].get("failed") or any(pod["status"]["phase"] == "Failed" for pod in own)
             if has_failures and not job["status"].get("conditions", {}).keys() & {"Complete", "Failed"}:
                 return REST_IN_BACKOFF
-        return REST_APART
+        bound = {
+            it["metadata"]["name"]
+            for it in self._clusters[0].objects(trial.namespace, "Pod")
+            if "nodeName" in it["spec"]
+        }
+        is_overlooked = any("nodeName" not in it["spec"] and it["metadata"]["name"] in bound for it in pods)
+        return REST_IN_BACKOFF if is_overlooked else REST_APART
 
     def _new_differences(self, trial: Trial, views: list[View]) -> dict[Difference, str]:
         applies = applies_to(lambda: "\n".join(trial.history))

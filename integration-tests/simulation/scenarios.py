@@ -96,7 +96,7 @@ class Scenario:
         return request("DELETE", self.kind, self.name, {"propagationPolicy": policy})
 
     def delete_pod(self) -> Step:
-        return for_some("DELETE", "Pod", FIRST)
+        return steps.delete_first_pod()
 
     def release_pod(self) -> Step:
         return for_some("PATCH", "Pod", FIRST, {"metadata": {"labels": {"app": "released"}}})

@@ -65,6 +65,21 @@ def annotations(values: dict[str, str | None]) -> Json:
     return {"metadata": {"annotations": {ANNOTATION + name: value for name, value in values.items()}}}
 
 
+def delete_first_pod() -> Step:
+    """Returns a step that deletes a pod. In a quota it keeps its place, for which its replacement would race."""
+
+    def run(cluster: Cluster, namespace: str) -> list[int]:
+        is_contested = any(it["spec"]["hard"]["pods"] != "0" for it in cluster.objects(namespace, "ResourceQuota"))
+        for pod in cluster.objects(namespace, "Pod")[:1]:
+            path = path_of("Pod", namespace, pod["metadata"]["name"])
+            if is_contested:
+                send(cluster, "PATCH", path, annotations({"stop-delay": "1h"}))
+            send(cluster, "DELETE", path, {"gracePeriodSeconds": 3600} if is_contested else None)
+        return []
+
+    return Step("DELETE Pods[:1]", run)
+
+
 def pod_security(level: str) -> Step:
     """Returns a step that enforces a level of Pod Security."""
     body = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": level}}}

@@ -26,9 +26,7 @@ _ZONE = re.compile(r"simulated-[abc]\b")
 # A quota counts a pod a moment after it has come or gone.
 _USAGE = re.compile(r"used: pods=\d+")
 # The scheduler may see a pod before its new claim is bound.
-_WAITS_FOR_CLAIM = re.compile(
-    r'unbound immediate|waiting for ephemeral volume|error getting PVC|"data-[^"]*" not found'
-)
+_WAITS_FOR_CLAIM = re.compile(r'unbound immediate|"data-[^"]*" not found')
 # The steps of a rollout depend on the order in which its pods become ready.
 _SCALING = re.compile(r"from [1-9]\d* to \d+$")
 _POD_STATUS = ("phase", "conditions", "reason", "message", "nominatedNodeName")
