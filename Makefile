@@ -3,7 +3,7 @@
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
 .PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate instructions
-.PHONY: recordings public-api agreement ownership ownership-short simulation simulation-short bench-simulation bench-validate
+.PHONY: ownership ownership-short survival
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
