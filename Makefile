@@ -142,7 +142,6 @@ lifecycle-short: deps
 
 # Loses a server under load and S3 faults, and compares its continuous backup with the acknowledged writes. SERVER names a
 # binary to use instead of a release build. ARGS=--help lists the options.
-.PHONY: survival
 survival: SEEDS = 1-100
 survival: JOBS = 16
 survival: deps
