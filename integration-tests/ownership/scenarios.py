@@ -1,6 +1,7 @@
 """Generates graphs of owners, and the steps that take them apart."""
 
 import random
+from collections.abc import Callable
 
 from testbed.client import Json
 
@@ -67,7 +68,7 @@ class Scenario:
 
     def _step(self) -> Step:
         rng, item = self._rng, self._rng.choice(self._items)
-        choices = [
+        choices: list[tuple[int, Callable[[], Step]]] = [
             (6, lambda: steps.delete(item, rng.choice(OPTIONS))),
             (4, lambda: steps.add_owner(item, self._any_reference())),
             (2, lambda: self._create(self._new_item(), [self._any_reference() for _ in range(rng.randint(1, 2))])),
