@@ -39,21 +39,26 @@ pub fn has_format(format: &str, text: &str) -> Option<bool> {
         "datetime" => time::is_date_time(text),
         "duration" => GoDuration::parse_loosely(text).is_ok(),
         "password" => true,
-        "k8sshortname" if NAME_FORMATS.is_available() => names::dns1123_label(text).is_empty(),
-        "k8slongname" if NAME_FORMATS.is_available() => names::dns1123_subdomain(text).is_empty(),
+        "k8sshortname" => names::dns1123_label(text).is_empty(),
+        "k8slongname" => names::dns1123_subdomain(text).is_empty(),
         _ => return None,
     })
 }
 
+/// Returns whether objects are checked for a format of strings. Defaults are checked even for one that is held back.
+fn is_string_format(format: &str) -> bool {
+    has_format(format, "").is_some() && (NAME_FORMATS.is_available() || !format.starts_with("k8s"))
+}
+
 /// Returns whether a format is recognized. Upstream drops other formats before it validates or publishes a schema.
 pub fn is_known_format(format: &str) -> bool {
-    matches!(format, "int32" | "int64" | "float" | "double") || has_format(format, "").is_some()
+    matches!(format, "int32" | "int64" | "float" | "double") || is_string_format(format)
 }
 
 /// Returns whether a format applies to a schema of this type, which is empty if the schema has none or several.
 pub fn is_format_of(format: &str, type_name: &str) -> bool {
     match type_name {
-        "" | "string" => has_format(format, "").is_some(),
+        "" | "string" => is_string_format(format),
         _ => is_number_format(format, type_name),
     }
 }
