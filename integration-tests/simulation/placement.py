@@ -83,6 +83,16 @@ class Affinity(Placement):
     def moves(self) -> list[Move]:
         return [*[self.with_affinity] * 3, self.with_spread, self.with_spread, self.with_port, self.delete_pod]
 
+    def delete_pod(self) -> Step:
+        """Leaves one pod waiting. Several may exclude each other, and the stock scheduler retries them in any order."""
+
+        def thin_out(cluster: Cluster, namespace: str) -> list[int]:
+            for pod in [it for it in cluster.objects(namespace, "Pod") if "nodeName" not in it["spec"]][:-1]:
+                send(cluster, "DELETE", path_of("Pod", namespace, pod["metadata"]["name"]), None)
+            return []
+
+        return Step("DELETE all waiting pods but one", thin_out).then(super().delete_pod())
+
     def term(self) -> Json:
         selector = self.pick(*[{"matchLabels": {"app": app}} for app in ("red", "red", "blue")], {})
         return {"labelSelector": selector, "topologyKey": self.pick(HOST, HOST, "rack")}
