@@ -63,7 +63,7 @@ class Scenario:
 
     def steps(self, count: int) -> list[Step]:
         """Returns the first steps."""
-        self._queue.append(self.create())
+        self._queue.insert(0, self.create())
         chosen = []
         for _ in range(count):
             if not self._deck:
@@ -92,7 +92,7 @@ class Scenario:
 
     def delete(self) -> Step:
         policy = self.pick("Background", "Foreground", "Orphan")
-        self._queue.append(self.create())
+        self._queue.insert(0, self.create())
         return request("DELETE", self.kind, self.name, {"propagationPolicy": policy})
 
     def delete_pod(self) -> Step:
@@ -203,12 +203,15 @@ class StatefulSet(LongRunning):
     def options(self) -> Json:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         retention = {when: self.pick("Retain", "Delete") for when in ("whenDeleted", "whenScaled")}
+        if retention["whenDeleted"] == "Delete":
+            # The stock controller reports a new pod as failed if taking over its claim conflicts with the binder.
+            self._queue.append(self.patch(persistentVolumeClaimRetentionPolicy=retention))
         return super().options() | {
             "serviceName": "app",
             "podManagementPolicy": self.pick("OrderedReady", "Parallel"),
             "updateStrategy": self.pick({}, {}, {"type": "OnDelete"}, {"rollingUpdate": {"partition": 1}}),
             "volumeClaimTemplates": self.pick([], [{"metadata": {"name": "data"}, "spec": claim}]),
-            "persistentVolumeClaimRetentionPolicy": retention,
+            "persistentVolumeClaimRetentionPolicy": retention | {"whenDeleted": "Retain"},
             "revisionHistoryLimit": self.pick(0, 1, 10),
         }
 
