@@ -47,7 +47,7 @@ pub(crate) const CONTROLLERS: &[Controller] = &[Controller {
 const WORKERS: usize = 16;
 /// The least time between two syncs of a workload, for each object that they look at. A sync costs as much as the
 /// workload is large, so without the pause the work would be quadratic in its pods.
-const PACE: Duration = Duration::from_micros(20);
+const PACE: Duration = Duration::from_micros(40);
 
 async fn run(context: Arc<ControllerContext>, ready: Ready) {
     let shared = Arc::new(Shared::new(context));

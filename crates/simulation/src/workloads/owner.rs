@@ -96,8 +96,9 @@ impl Owner {
         let uid = self.meta().uid();
         let mut found = dependents.find(self.kind, &self.key, &selector).await?;
         found.orphans.retain(|orphan| is_member(orphan) && !orphan.is_terminating());
-        let mut strays = found.controlled.clone();
-        strays.retain(|dependent| dependent.owner_uid == uid && !matches(dependent));
+        let is_own = |dependent: &Arc<Dependent>| dependent.owner_uid == uid;
+        let mut strays = Vec::from_iter(found.controlled.extract_if(.., |it| !(is_own(it) && matches(it))));
+        strays.retain(is_own);
         if !(strays.is_empty() && found.orphans.is_empty()) && self.is_still_alive().await? {
             let release = object! { "ownerReferences" => array![object! { "$patch" => "delete", "uid" => uid }] };
             let mut adopt = object! { "ownerReferences" => array![self.reference()] };
@@ -112,8 +113,8 @@ impl Owner {
                 }
             }
             found = dependents.find(self.kind, &self.key, &selector).await?;
+            found.controlled.retain(|dependent| is_own(dependent) && matches(dependent));
         }
-        found.controlled.retain(|dependent| dependent.owner_uid == uid && matches(dependent));
         self.scanned += found.controlled.len();
         if owned == Owned::Pods {
             self.pods = found.controlled.len();
