@@ -52,7 +52,7 @@ dist-check: deps
 envtest-assets:
 	tools/envtest-assets
 
-# Installs etcd, kubectl, Helm, Prometheus, ShellCheck, the Python client and stock Kubernetes programs. Needs no root,
+# Installs etcd, stock Kubernetes and the other programs and clients that the extended tests use. Needs no root,
 # and writes only below ~/.cache.
 deps:
 	tools/install-test-deps
