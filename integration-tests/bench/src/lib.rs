@@ -1,7 +1,9 @@
 #![doc = include_str!("../README.md")]
 
+mod backup;
 mod baseline;
 mod chart;
+mod churn;
 mod client;
 mod cluster;
 mod comparison;
@@ -64,7 +66,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
 
 /// Runs the selected parts of `bench cluster`. A part that fails does not stop the others.
 async fn cluster_parts(options: &Options, report: &Report) -> Result<()> {
-    const PARTS: [&str; 6] = ["operations", "baseline", "pods", "nodes", "crds", "owners"];
+    const PARTS: [&str; 7] = ["operations", "baseline", "backup", "pods", "nodes", "crds", "owners"];
     for part in &options.operands {
         ensure!(PARTS.contains(&part.as_str()), "unknown part {part:?}; the parts are {}", PARTS.join(", "));
     }
@@ -73,6 +75,7 @@ async fn cluster_parts(options: &Options, report: &Report) -> Result<()> {
         let result = match part {
             "operations" => comparison::run(options, report).await,
             "baseline" => baseline::compare(options).await,
+            "backup" => backup::run(options).await,
             curve => growth::run(curve, options, report).await,
         };
         report.check(part, result);

@@ -14,7 +14,7 @@ const USAGE: &str = "\
 bench run [OPERATION...]   Measures operations on one server. By default, all of them:
                              list watch-list lease node-status pod-status pod-get event apply pod-create binding
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
-                             operations baseline pods nodes crds owners
+                             operations baseline backup pods nodes crds owners
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
@@ -54,6 +54,7 @@ scale (and --node-watches for the `nodes` curve):
   --lease-rate N       Lease renewals per second [500]
   --pod-rate N         Pod writes per second [200]
   --relist-seconds S   [60]
+  --churn-seconds S    A new client comes this often, with a CRD and watches, and the last one goes [never]
   --renewals N         Lease renewals before the load, as fast as possible, to give a short run a history [0]
   --node-watches N     How many of a kubelet's watches each node holds: its pods, its node, services, a ConfigMap,
                        CSI drivers, runtime classes [6]
@@ -87,6 +88,7 @@ pub(crate) struct Options {
     pub(crate) lease_rate: u32,
     pub(crate) pod_rate: u32,
     pub(crate) relist: Duration,
+    pub(crate) churn: Option<u32>,
     pub(crate) renewals: usize,
     pub(crate) node_watches: usize,
 }
@@ -170,6 +172,7 @@ impl Options {
             "lease-rate" => self.lease_rate = positive()?,
             "pod-rate" => self.pod_rate = positive()?,
             "relist-seconds" => self.relist = seconds()?,
+            "churn-seconds" => self.churn = Some(positive()?),
             "renewals" => self.renewals = value.parse()?,
             "node-watches" => self.node_watches = value.parse()?,
             _ => anyhow::bail!("unknown flag; see --help"),

@@ -14,6 +14,7 @@ use tokio::time::sleep_until;
 
 use crate::{
     chart::{Chart, Scale},
+    churn,
     client::Request,
     cluster::{Cluster, PODS},
     objects::pod::Template,
@@ -183,6 +184,15 @@ impl Load<'_> {
             .map(drop)
     }
 
+    /// Lets a client come and go in each period of this many seconds.
+    async fn churn(&self, seconds: Option<u32>) {
+        let Some(period) = seconds.map(|seconds| Duration::from_secs(seconds.into())) else { return };
+        let visit = |i, _| async move {
+            churn::visit(self.cluster, i, period).await.inspect_err(|error| self.errors.record("churn", error)).ok()
+        };
+        self.schedule(period.as_secs_f64().recip(), visit).await;
+    }
+
     /// Lists all pods and watches from there, once in each period. Returns the seconds that the lists took.
     async fn relist(&self, period: Duration, counted_with: &Watches) -> Vec<f64> {
         let (client, mut seconds) = (&self.cluster.controller_manager, Vec::new());
@@ -257,6 +267,7 @@ async fn steady_load(
             load.timed("Node status patch", at, cluster.report_node_status(i % nodes))
         }),
         load.schedule(pod_rate, |i, at| load.replace_pod(&template, i, at)),
+        load.churn(options.churn),
         load.relist(options.relist, kubelets),
         load.observe(ended),
         backup,
