@@ -18,6 +18,7 @@ use tokio::{
 };
 
 use super::{
+    budget::{self, Share},
     change::Change,
     object::CacheEntry,
     window::{BATCH_BYTES, Scope},
@@ -50,17 +51,25 @@ struct Chunk {
     fields: Vec<usize>,
     /// The changes of each key, namespace and value of an indexed field.
     by_scope: HashMap<Scope, Vec<Arc<Change>>>,
+    _memory: Share,
 }
 
 impl Chunk {
-    fn new(after: Revision, upto: Revision, epoch: Epoch, changes: Vec<Arc<Change>>, fields: Vec<usize>) -> Self {
+    fn new(
+        after: Revision,
+        upto: Revision,
+        epoch: Epoch,
+        changes: Vec<Arc<Change>>,
+        fields: Vec<usize>,
+        memory: Share,
+    ) -> Self {
         let mut by_scope = HashMap::<_, Vec<_>>::new();
         for change in &changes {
             for scope in Scope::all_of(change, &fields) {
                 by_scope.entry(scope).or_insert_with(|| Vec::with_capacity(1)).push(change.clone());
             }
         }
-        Chunk { after, upto, epoch, changes, fields, by_scope }
+        Chunk { after, upto, epoch, changes, fields, by_scope, _memory: memory }
     }
 
     /// Returns changes that include all of those in a scope.
@@ -165,7 +174,7 @@ async fn read_chunk(store: &dyn Store, shared: &Arc<Shared>, after: Revision) ->
                 .unwrap_or(0)
         }
     };
-    let (events, end) = replay(store, shared, after, known, floor).await?;
+    let (events, memory, end) = replay(store, shared, after, known, floor).await?;
     let last = events.last().map_or(after, |event| event.revision);
     // An old etcd can report progress ahead of its events, so they are checked against the states at both ends.
     let is_doubtful = matches!(end, End::Progress) && store.delivered_revision().is_none();
@@ -188,7 +197,7 @@ async fn read_chunk(store: &dyn Store, shared: &Arc<Shared>, after: Revision) ->
             return None;
         }
         let changes = events.into_iter().map(|event| change_of(&shared, event)).collect::<Option<_>>()?;
-        Some(Chunk::new(after, upto, epoch, changes, shared.options.indexed.clone()))
+        Some(Chunk::new(after, upto, epoch, changes, shared.options.indexed.clone(), memory))
     });
     let chunk = decoding.await.map_err(|error| Error::Unavailable(format!("the decoding task failed: {error}")))?;
     chunk.ok_or(lost)
@@ -219,7 +228,7 @@ async fn replay(
     after: Revision,
     known: Revision,
     upto: Revision,
-) -> Result<(Vec<Event>, End), Error> {
+) -> Result<(Vec<Event>, Share, End), Error> {
     let limits = shared.options.window;
     let state = watch::Sender::new(Replayed::default());
     let sink = Arc::new(Replay { upto, max_changes: limits.max_changes / 2, max_bytes: limits.max_bytes / 2, state });
@@ -233,7 +242,7 @@ async fn replay(
         let _ = timeout(PROGRESS_INTERVAL, state.wait_for(|state| state.end.is_some())).await;
     }
     let replayed = sink.state.send_replace(Replayed { end: Some(Err(Error::Closed)), ..Replayed::default() });
-    Ok((replayed.events, replayed.end.expect("the sink is done")?))
+    Ok((replayed.events, replayed.memory, replayed.end.expect("the sink is done")?))
 }
 
 /// Collects a watch's events up to a revision.
@@ -244,11 +253,16 @@ struct Replay {
     state: watch::Sender<Replayed>,
 }
 
-#[derive(Default)]
 struct Replayed {
     events: Vec<Event>,
-    bytes: usize,
+    memory: Share,
     end: Option<Result<End, Error>>,
+}
+
+impl Default for Replayed {
+    fn default() -> Self {
+        Replayed { events: Vec::new(), memory: budget::HISTORY.share(0), end: None }
+    }
 }
 
 /// What ended a replay.
@@ -280,12 +294,15 @@ impl Sink for Replay {
                     let values = events.iter().flat_map(|event| {
                         [event.value.as_ref(), event.previous.as_ref().map(|previous| &previous.value)]
                     });
-                    state.bytes += values.flatten().map(|value| value.len()).sum::<usize>();
+                    state.memory.add(values.flatten().map(|value| value.len()).sum());
                     state.events.extend_from_slice(events);
                 }
                 if events[0].revision >= self.upto {
                     state.end = Some(Ok(End::Event));
-                } else if state.events.len() >= self.max_changes || state.bytes >= self.max_bytes {
+                } else if state.events.len() >= self.max_changes
+                    || state.memory.bytes() >= self.max_bytes
+                    || state.memory.is_exhausted()
+                {
                     state.end = Some(Ok(End::Full));
                 }
             }

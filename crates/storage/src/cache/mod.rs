@@ -11,6 +11,7 @@
 //! that falls out of the window ends. One that starts before the window reads the store's history first.
 #![allow(clippy::disallowed_methods, reason = "the cache knows its own phase")]
 
+mod budget;
 mod change;
 mod comparison;
 mod compression;

@@ -14,6 +14,7 @@ use std::{
 use apimachinery::Str;
 
 use super::{
+    budget::{self, Share},
     change::Change,
     object::CacheEntry,
     sync::{AtomicUsize, Ordering, RwLock},
@@ -215,7 +216,7 @@ struct Logs {
     /// The revision after which all changes are retained.
     floor: Revision,
     /// The total [`Change::weight`] of `main`.
-    weight: usize,
+    weight: Share,
     /// The number of recent changes that keep their frames, and the size of those frames.
     hot: usize,
     hot_bytes: usize,
@@ -232,7 +233,7 @@ impl Logs {
             by_key: HashMap::new(),
             by_field: HashMap::new(),
             floor,
-            weight: 0,
+            weight: budget::WINDOWS.share(0),
             hot: 0,
             hot_bytes: 0,
             origin: floor,
@@ -363,7 +364,7 @@ impl Window {
         {
             let mut main = logs.main.changes.write();
             for change in changes {
-                logs.weight += change.weight();
+                logs.weight.add(change.weight());
                 main.list.push_back(change.clone());
                 (logs.hot, logs.hot_bytes) = (logs.hot + 1, logs.hot_bytes + change.frame_size());
                 while logs.hot > HOT || (logs.hot > 1 && logs.hot_bytes > HOT_BYTES) {
@@ -384,7 +385,7 @@ impl Window {
     pub(super) fn has_aged(&self, now: Instant) -> bool {
         let logs = self.logs.read();
         let main = logs.main.changes.read();
-        self.excess(&main.list, logs.weight, now).is_some()
+        self.excess(&main.list, &logs.weight, now).is_some()
     }
 
     /// Evicts expired changes even though no new ones have arrived.
@@ -404,11 +405,11 @@ impl Window {
         let mut dropped = Vec::new();
         {
             let mut main = logs.main.changes.write();
-            while let Some(oldest) = self.excess(&main.list, logs.weight, now) {
+            while let Some(oldest) = self.excess(&main.list, &logs.weight, now) {
                 while main.list.front().is_some_and(|c| c.revision <= oldest) {
                     let Some(change) = main.list.pop_front() else { break };
                     main.first += 1;
-                    logs.weight -= change.weight();
+                    logs.weight.release(change.weight());
                     if logs.hot > main.list.len() {
                         (logs.hot, logs.hot_bytes) = (logs.hot - 1, logs.hot_bytes - change.frame_size());
                     }
@@ -426,11 +427,11 @@ impl Window {
     }
 
     /// Returns the revision of the oldest change if it must be evicted.
-    fn excess(&self, list: &VecDeque<Arc<Change>>, weight: usize, now: Instant) -> Option<Revision> {
+    fn excess(&self, list: &VecDeque<Arc<Change>>, weight: &Share, now: Instant) -> Option<Revision> {
         let (oldest, newest) = (list.front()?, list.back()?);
         let aged = || now.saturating_duration_since(oldest.at) > self.limits.max_age;
         let too_many = list.len() > self.limits.max_changes
-            || (weight > self.limits.max_bytes && list.len() > 1)
+            || ((weight.bytes() > self.limits.max_bytes || weight.is_excessive()) && list.len() > 1)
             || (list.len() > self.limits.min_changes && aged());
         // Keep the changes of the newest revision together.
         (too_many && oldest.revision < newest.revision).then_some(oldest.revision)
@@ -498,7 +499,8 @@ impl Window {
     /// Ends all logs but keeps the changes, so that their watchers can resume. The caller must wake the returned logs.
     pub(super) fn interrupt(&self) -> Vec<Arc<Log>> {
         self.restart(|old| {
-            let Logs { floor, weight, hot, hot_bytes, origin, .. } = *old;
+            let Logs { floor, hot, hot_bytes, origin, .. } = *old;
+            let weight = budget::WINDOWS.share(old.weight.bytes());
             let logs = Logs { weight, hot, hot_bytes, origin, ..Logs::new(floor) };
             let changes = old.main.changes.read().list.clone();
             logs.main.changes.write().list = changes;
@@ -535,7 +537,7 @@ impl Window {
         let logs = self.logs.read();
         let main = logs.main.changes.read();
         let age = main.list.front().map_or(Duration::ZERO, |c| now.saturating_duration_since(c.at));
-        (main.list.len(), logs.weight, age)
+        (main.list.len(), logs.weight.bytes(), age)
     }
 
     /// Returns the number of logs.

@@ -1,0 +1,94 @@
+//! Bounds on the memory that past changes take in the whole process, however many resources it has.
+//!
+//! Nothing waits for a budget. While one is exceeded, those who hold more than an equal part of it keep less.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// For the replaced objects in all windows.
+pub(super) static WINDOWS: Budget = Budget::new(256 << 20);
+/// For all chunks of the store's history, kept or being read.
+pub(super) static HISTORY: Budget = Budget::new(96 << 20);
+/// What a share may always hold, in bytes, so that its watchers make progress.
+const GUARANTEED: usize = 256 << 10;
+
+pub(super) struct Budget {
+    limit: usize,
+    used: AtomicUsize,
+    /// The number of shares that hold more than is guaranteed.
+    large: AtomicUsize,
+}
+
+impl Budget {
+    const fn new(limit: usize) -> Self {
+        Budget { limit, used: AtomicUsize::new(0), large: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn share(&'static self, bytes: usize) -> Share {
+        let mut share = Share { budget: self, bytes: 0 };
+        share.add(bytes);
+        share
+    }
+}
+
+/// One holder's bytes, which count until it is dropped.
+pub(super) struct Share {
+    budget: &'static Budget,
+    bytes: usize,
+}
+
+impl Share {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn add(&mut self, bytes: usize) {
+        if self.bytes <= GUARANTEED && self.bytes + bytes > GUARANTEED {
+            self.budget.large.fetch_add(1, Relaxed);
+        }
+        self.bytes += bytes;
+        self.budget.used.fetch_add(bytes, Relaxed);
+    }
+
+    pub(super) fn release(&mut self, bytes: usize) {
+        if self.bytes > GUARANTEED && self.bytes - bytes <= GUARANTEED {
+            self.budget.large.fetch_sub(1, Relaxed);
+        }
+        self.bytes -= bytes;
+        self.budget.used.fetch_sub(bytes, Relaxed);
+    }
+
+    /// Returns whether a holder that cannot give bytes back must take no more.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.bytes > GUARANTEED && self.budget.used.load(Relaxed) > self.budget.limit
+    }
+
+    /// Returns whether the holder must give bytes back.
+    pub(super) fn is_excessive(&self) -> bool {
+        self.is_exhausted() && self.bytes > self.budget.limit / self.budget.large.load(Relaxed).max(1)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.release(self.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_holders_of_an_exceeded_budget_give_way() {
+        static BUDGET: Budget = Budget::new(10 << 20);
+        let (small, mut large) = (BUDGET.share(GUARANTEED), BUDGET.share(9 << 20));
+        assert!(!large.is_exhausted());
+        let modest = BUDGET.share(2 << 20);
+        assert_eq!([&small, &modest, &large].map(Share::is_exhausted), [false, true, true]);
+        assert_eq!([&small, &modest, &large].map(Share::is_excessive), [false, false, true]);
+        large.release(2 << 20);
+        assert!(!large.is_excessive());
+        drop((small, modest, large));
+        assert_eq!((BUDGET.used.load(Relaxed), BUDGET.large.load(Relaxed)), (0, 0));
+    }
+}
