@@ -9,6 +9,8 @@ use generic_server::logging::escaped;
 
 use super::{Command, progress};
 
+const RECIPIENT: &str = "backup-recipient";
+
 pub(super) const COMMAND: Command = Command {
     name: "backup",
     summary: "Save the store, certificates and keys in one verified file",
@@ -23,7 +25,9 @@ pub(super) const COMMAND: Command = Command {
 };
 
 fn run(given: &Parsed) -> Result<()> {
-    let (flags, data_dir) = (record::complete(given), config::data_dir(given));
+    // Without a URL, the recipients are for this file alone, and not among the server's flags.
+    let of_server = given.arguments().filter(|(flag, _)| *flag != RECIPIENT || given.is_given("backup-url"));
+    let (flags, data_dir) = (record::complete(&given.with_arguments(of_server)), config::data_dir(given));
     ensure!(!data_dir.as_os_str().is_empty(), "--data-dir must not be empty");
     // The store that a migration has left behind can still be saved.
     let is_left_behind = !given.is_given("etcd-servers") && storage::embedded::holds_store(&data_dir.join("store"));
@@ -35,13 +39,23 @@ fn run(given: &Parsed) -> Result<()> {
     let flags = flags.with_arguments(flags.arguments().filter(|(flag, _)| !flag.starts_with("etcd-servers")));
     backup::refuse_damaged_files(&flags, &|| super::check::start_errors(&flags)).context("cannot back up")?;
     let file = Path::new(&flags.operands[0]);
-    let verified = backup::backup(&flags, file, &mut progress::phases());
+    let take = &mut |file: &Path| backup::backup(&flags, file, &mut progress::phases());
+    let (verified, advice) = match given.is_given(RECIPIENT) {
+        #[cfg(feature = "continuous-backup")]
+        true => (
+            continuous_backup::write_encrypted(&given.list(RECIPIENT), file, take),
+            "The backup is encrypted, so restore needs --identity. Copy it to another machine.",
+        ),
+        #[cfg(not(feature = "continuous-backup"))]
+        true => anyhow::bail!("--{RECIPIENT} needs a build with the feature continuous-backup"),
+        false => (take(file), "The backup contains private keys. Keep it secret, and copy it to another machine."),
+    };
     let verified = verified.with_context(|| format!("cannot back up to {}", file.display()))?;
     let done = if verified.is_whole() { "Wrote and verified" } else { "Wrote" };
     say(&format!("{done} {}: {}", file.display(), summary(&verified)));
     list_files(&verified);
     warn(&verified);
-    say("The backup contains private keys. Keep it secret, and copy it to another machine.");
+    say(advice);
     Ok(())
 }
 

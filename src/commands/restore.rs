@@ -41,7 +41,7 @@ pub(super) const COMMAND: Command = Command {
             "Restore into a directory that is not empty. The existing installation moves to replaced-TIME inside it.",
         ),
         Flag::new("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
-        Flag::new("identity", ValueKind::StringArray, "", "With a URL: file with an age private key. Repeatable."),
+        Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of a backup. Repeatable."),
         Flag::new("at", ValueKind::String, "", "With a URL: the time to restore, such as 2026-01-02T15:04:05Z."),
         Flag::new("generation", ValueKind::String, "", "With a URL that has forks: the one to restore, from --list."),
         Flag::new(
@@ -69,9 +69,15 @@ fn run(flags: &Parsed) -> Result<()> {
         #[cfg(not(feature = "continuous-backup"))]
         bail!("a URL needs a build with the feature continuous-backup");
     }
-    for flag in ["identity", "at", "generation", "list"] {
+    for flag in ["at", "generation", "list"] {
         ensure!(!flags.is_given(flag), "--{flag} needs a URL, such as s3://BUCKET/PREFIX or file:///PATH");
     }
+    #[cfg(feature = "continuous-backup")]
+    if continuous_backup::is_encrypted(file) {
+        let restore = |plain: &Path| restore_file(flags, plain, &name, &data_dir);
+        return continuous_backup::read_encrypted(&flags.list("identity"), file, &restore);
+    }
+    ensure!(!flags.is_given("identity") || !file.exists(), "--identity needs a URL, or a readable age file");
     restore_file(flags, file, &name, &data_dir)
 }
 

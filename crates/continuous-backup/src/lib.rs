@@ -6,6 +6,7 @@
 mod catalog;
 mod destination;
 mod encryption;
+mod file;
 mod names;
 mod position;
 mod restore;
@@ -14,5 +15,6 @@ mod segment;
 mod time;
 mod upload;
 
+pub use file::{is_encrypted, read_encrypted, write_encrypted};
 pub use restore::{Fetched, Remote};
 pub use upload::Backup;

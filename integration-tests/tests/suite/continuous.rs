@@ -203,6 +203,34 @@ fn damage_is_named_and_the_last_good_moment_is_offered() {
 }
 
 #[test]
+fn single_file_is_encrypted_on_request() {
+    let (mut server, mut restored, dir) = (Server::prepare(), Server::prepare(), tempfile::tempdir().unwrap());
+    server.run();
+    create(&server, "a");
+    let run = |command: &str, server: &Server, flags: &[&str]| {
+        let mut program = Command::new(binary());
+        program.current_dir(&dir).args([command, "cluster.age", "--data-dir"]).arg(server.data()).args(flags);
+        let output = program.output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    };
+    assert_has(&run("backup", &server, &["--backup-recipient="]).unwrap_err(), "--backup-recipient");
+    run("backup", &server, &[&recipient_flag()]).unwrap();
+    assert_has(&run("backup", &server, &[&recipient_flag()]).unwrap_err(), "replaces no file");
+    let [file] = &files(dir.path())[..] else { panic!("a draft is left") };
+    let content = fs::read(file).unwrap();
+    assert!(!String::from_utf8_lossy(&content).contains("PRIVATE KEY"));
+
+    assert_has(&run("restore", &restored, &[]).unwrap_err(), "pass --identity");
+    fs::write(file, &content[..content.len() - 1]).unwrap();
+    assert_has(&run("restore", &restored, &["--identity", IDENTITY]).unwrap_err(), "cannot decrypt");
+    fs::write(file, &content).unwrap();
+    assert!(!run("restore", &restored, &["--identity", IDENTITY]).unwrap().contains("--backup-recipient"));
+    restored.run();
+    assert_eq!(maps(&restored), ["a"]);
+}
+
+#[test]
 fn outage_beyond_compaction_ends_with_a_new_base() {
     let remote = Remote::new();
     let server = remote.start(&["--etcd-compaction-interval=300ms"]);

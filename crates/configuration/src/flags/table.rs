@@ -96,7 +96,7 @@ pub static FLAGS: &[Flag] = &[
     row(Ours, "backup-interval", Duration, "12h0m0s", Used, "Time between scheduled backups."),
     row(Ours, "backup-retention", Int, "5", Used, "Number of scheduled backups to keep. Older ones are deleted after a successful backup."),
     row(Ours, "backup-url", String, "", Used, "Destination of a continuous, encrypted backup of the embedded store, certificates and keys: s3://BUCKET/PREFIX or file:///PATH. Needs --backup-recipient. The AWS_* environment variables give S3's credentials, region and endpoint."),
-    row(Ours, "backup-recipient", Strings, "", Used, "Public keys (age1...) that --backup-url is encrypted to. The private key of any one restores it. Repeatable."),
+    row(Ours, "backup-recipient", Strings, "", Used, "Public keys (age1...) that --backup-url, or the file of the backup command, is encrypted to. The private key of any one restores it. Repeatable."),
     row(Ours, "backup-url-interval", Duration, "5s", Used, "Time between uploads of new writes to --backup-url, up to 1m."),
     row(Ours, "backup-url-retention", Duration, "72h0m0s", Used, "Time for which a moment can be restored from --backup-url. The newest state is never deleted."),
     row(Ours, "idle-exit", Duration, "", Used, "Exit once no client has been connected for this long and the controllers have nothing to do. With socket activation, the next connection starts the server again. Only for the embedded store. Unset: never."),

@@ -2,9 +2,9 @@
 
 use std::{
     fmt,
-    fs::{self, File, Permissions},
+    fs::{self, File},
     io::{self, BufReader, Seek as _, Write as _},
-    os::unix::fs::{FileExt as _, PermissionsExt as _},
+    os::unix::fs::FileExt as _,
     path::Path,
     thread,
 };
@@ -17,6 +17,7 @@ use crate::{
     catalog::Chain,
     destination::Destination,
     encryption::Identities,
+    file::private_directory,
     names::{Base, Hash, Moment, Name, Parent, Segment},
     segment::Decoder,
     time::Time,
@@ -53,9 +54,7 @@ pub(super) fn fetch(
 ) -> Result<Fetched> {
     let missing = |intact_to| Damage { what: chain.missing().unwrap_or_default(), intact_to };
     let (base, size) = chain.base.ok_or_else(|| missing(None))?;
-    let private = Permissions::from_mode(0o700);
-    let dir = tempfile::Builder::new().prefix("kube-apiserver-restore-").permissions(private).tempdir();
-    let dir = dir.context("cannot create a temporary directory; set TMPDIR")?;
+    let dir = private_directory()?;
     let [original, snapshot, file] = ["base.tar", "store.snapshot", "backup.tar"].map(|name| dir.path().join(name));
     let (spool, last) = (tempfile::tempfile()?, Name::Base(chain.id, base));
     let mut download = Download { destination, identities, chain, spool, spooled: Vec::new(), last, end: base.moment };
