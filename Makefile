@@ -1,7 +1,7 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
-.PHONY: differential differential-short bench-cluster bench-scale bench-standalone bench-in-process allocations outside-crate
+.PHONY: differential differential-short bench-cluster bench-patches bench-scale bench-standalone bench-in-process allocations outside-crate
 .PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate instructions
 .PHONY: ownership ownership-short survival
 
@@ -245,7 +245,7 @@ bench:
 # Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds.
-bench-cluster bench-scale bench-standalone bench-simulation bench-validate: bench-%: deps
+bench-cluster bench-patches bench-scale bench-standalone bench-simulation bench-validate: bench-%: deps
 	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \

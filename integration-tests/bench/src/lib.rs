@@ -10,6 +10,7 @@ mod load;
 mod objects;
 mod operation;
 mod options;
+mod patches;
 mod process;
 mod profile;
 mod report;
@@ -46,6 +47,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
         match options.command.as_str() {
             "run" => profile::run(&options).await,
             "cluster" => cluster_parts(&options, &report).await,
+            "patches" => patches::run(&options, &report).await,
             "scale" => scale::run(&options, &report).await,
             "standalone" => standalone::run(&options, &report).await,
             "simulation" => simulation::run(&options, &report).await,

@@ -15,6 +15,8 @@ bench run [OPERATION...]   Measures operations on one server. By default, all of
                              list watch-list lease node-status pod-status pod-get event apply pod-create binding
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
                              operations baseline pods nodes crds owners
+bench patches [TARGET...]  Patches large pods under ten watchers, at --pod-rate [100] and then at full speed. By default,
+                           on all servers: embedded etcd go
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
@@ -27,16 +29,16 @@ bench validate [PART...]   Measures `kube-apiserver validate` on --count documen
 bench in-process           Compares control planes in one process with server processes
 
   --server PATH        This project's kube-apiserver
-  --go PATH            The Go kube-apiserver. Without it, `cluster` and `simulation` leave Go out
+  --go PATH            The Go kube-apiserver. Without it, `cluster`, `patches` and `simulation` leave Go out
   --kubeconform PATH   kubeconform. Without it, `validate` leaves that part out
   --etcd PATH          etcd [etcd]
   --target NAME        For `run` and `scale`: embedded, etcd or go [embedded]
   --flag FLAG          One more flag for the servers. Can be repeated
   --nodes N            [100; scale: 5000]
-  --pods N             [1000; scale: 150000]
+  --pods N             [1000; patches: 10000; scale: 150000]
   --pod-noise BYTES    For `run` and `scale`: adds text to each pod that no other has. From 5000, pods share too little
                        to be compressed [0]
-  --seconds S          The length of a measurement [1.5; scale: 900; standalone: 30]
+  --seconds S          The length of a measurement [1.5; patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
   --in-flight N        Concurrent requests [16]
@@ -95,10 +97,12 @@ impl Options {
     fn defaults(command: String) -> Self {
         let (nodes, pods, millis) = match command.as_str() {
             "scale" => (5000, 150_000, 900_000),
+            "patches" => (1, 10_000, 20_000),
             "standalone" => (100, 1000, 30_000),
             _ => (100, 1000, 1500),
         };
         Options {
+            pod_rate: if command == "patches" { 100 } else { 200 },
             command,
             etcd: "etcd".into(),
             target: "embedded".into(),
@@ -111,7 +115,6 @@ impl Options {
             curve_time: Duration::from_secs(45),
             services: 10_000,
             lease_rate: 500,
-            pod_rate: 200,
             relist: Duration::from_secs(60),
             node_watches: 6,
             ..Options::default()

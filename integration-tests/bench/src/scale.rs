@@ -29,7 +29,7 @@ const STEP: Duration = Duration::from_millis(500);
 /// How often a kubelet reports a status that has not changed.
 const NODE_STATUS_PERIOD: f64 = 300.0;
 /// Bounds the generator's memory if the server falls behind. Later requests still count from their intended start.
-const MAX_PENDING: usize = 20_000;
+pub(crate) const MAX_PENDING: usize = 20_000;
 
 /// The rows of the final table, each printed as soon as it is known.
 #[derive(Default)]
@@ -220,7 +220,7 @@ impl Load<'_> {
 }
 
 /// Returns the count, median, 99th percentile and maximum.
-fn percentiles(mut values: Vec<f64>) -> [String; 4] {
+pub(crate) fn percentiles(mut values: Vec<f64>) -> [String; 4] {
     values.sort_by(f64::total_cmp);
     let at = |percent: usize| figure(values.get((values.len() * percent).div_ceil(100).saturating_sub(1)).copied());
     [count(values.len()), at(50), at(99), at(100)]

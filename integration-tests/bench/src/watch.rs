@@ -30,6 +30,12 @@ pub(crate) async fn list(client: &Client, path: &str) -> Result<(usize, String)>
     timeout(TIMEOUT, read_list(body)).await?.with_context(|| format!("cannot list {path}"))
 }
 
+/// Returns the resourceVersion of a consistent list.
+pub(crate) async fn latest_version(client: &Client, path: &str) -> Result<String> {
+    let body = client.open(&Request::get(format!("{path}?limit=1"))).await?;
+    Ok(timeout(TIMEOUT, read_list(body)).await??.1)
+}
+
 async fn read_list(mut body: Body) -> Result<(usize, String)> {
     ensure!(body.take(MAGIC.len()).await? == MAGIC[..], "the list is not in protobuf");
     // Every field of the envelope and of the list has a length. In both, 1 is metadata and 2 is content.

@@ -56,6 +56,29 @@ impl Template {
         Template::new(pod, noise)
     }
 
+    /// A pod with two init containers and a sidecar, which is about 10 kB of protobuf once it is created.
+    pub(crate) fn with_sidecars() -> Result<Self> {
+        let fields = ["metadata.name", "metadata.namespace", "spec.nodeName", "status.podIP"];
+        let variable = |i: usize| match fields.get(i) {
+            Some(path) => json!({"name": format!("FIELD_{i}"), "valueFrom": {"fieldRef": {"fieldPath": path}}}),
+            None => json!({"name": format!("SETTING_{i}"), "value": format!("value-of-setting-{i}")}),
+        };
+        let container = |name: &str, variables: usize| {
+            json!({"name": name, "image": IMAGE, "env": (0..variables).map(variable).collect::<Value>(),
+                "command": ["/bin/web", name], "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}},
+                "volumeMounts": [{"name": "settings", "mountPath": "/etc/web"}, {"name": "keys", "mountPath": "/etc/keys"}]})
+        };
+        let pairs = |count| (0..count).map(|i| (format!("web.example.com/key-{i}"), format!("value-{i}")));
+        let mut pod = minimal();
+        pod["metadata"]["labels"] = pairs(9).collect();
+        pod["metadata"]["annotations"] = pairs(10).collect();
+        pod["spec"] = json!({"nodeSelector": {"kubernetes.io/os": "linux"},
+            "initContainers": [container("migrate", 7), container("warm-up", 7)],
+            "containers": [container("web", 10), container("proxy", 10)],
+            "volumes": [{"name": "settings", "configMap": {"name": "web"}}, {"name": "keys", "secret": {"secretName": "web"}}]});
+        Template::new(pod, 0)
+    }
+
     fn new(mut pod: Value, noise: usize) -> Result<Self> {
         let filler = format!("{NOISE}{}", "0".repeat(noise));
         if noise > 0 {

@@ -25,6 +25,13 @@ fn cluster_prints_tables() {
 }
 
 #[test]
+fn patches_reach_all_watchers() {
+    let charts = tempfile::tempdir().unwrap();
+    let markdown = bench("patches embedded --pods=3 --seconds=0.05 --count=4", charts.path());
+    assert!(markdown.contains("| Ours, embedded | ") && !markdown.contains('–'), "{markdown}");
+}
+
+#[test]
 fn standalone_prints_times() {
     let charts = tempfile::tempdir().unwrap();
     let printed = bench("standalone start garbage --count=1", charts.path());
