@@ -48,6 +48,16 @@ pub(super) fn pop_from<T>(stack: &mut Vec<T>, first: usize) -> Vec<T> {
     std::mem::take(stack)
 }
 
+/// Makes room for one more item. A short vector is moved, because `realloc` costs several times as much.
+#[inline]
+pub(super) fn make_room<T>(items: &mut Vec<T>) {
+    if items.len() == items.capacity() && items.len() <= MAX_KEPT {
+        let mut larger = Vec::with_capacity(2 * items.len().max(1));
+        larger.append(items);
+        *items = larger;
+    }
+}
+
 impl Deref for Lent {
     type Target = Stacks;
 

@@ -1,5 +1,6 @@
 //! Encodes a [`Value`] as compact JSON, with sorted fields and Go's escapes and number formats.
 
+use super::simd::needs_no_escape;
 use crate::{Map, Value, value::write_float};
 
 /// Encodes a value as compact JSON, without a trailing newline.
@@ -56,7 +57,12 @@ fn encode_members(out: &mut Vec<u8>, members: &Map) {
         }
         write_string(out, name);
         out.push(b':');
-        encode_into(out, value);
+        match value {
+            Value::String(text) => write_string(out, text),
+            // Half of a field set is these.
+            Value::Object(inner) if inner.shares(&Map::new()) => out.extend_from_slice(b"{}"),
+            _ => encode_into(out, value),
+        }
     }
     out.push(b'}');
 }
@@ -126,8 +132,7 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value) {
 #[inline]
 pub fn write_string(out: &mut Vec<u8>, s: &str) {
     let bytes = s.as_bytes();
-    // No branch for each byte: few strings need an escape.
-    if bytes.iter().fold(false, |any, byte| any | STOPS[usize::from(*byte)]) {
+    if !needs_no_escape(s) {
         return write_escaped(out, bytes);
     }
     out.reserve(bytes.len() + 2);
@@ -136,6 +141,7 @@ pub fn write_string(out: &mut Vec<u8>, s: &str) {
     out.push(b'"');
 }
 
+#[inline(never)]
 fn write_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     out.push(b'"');
@@ -228,6 +234,19 @@ mod tests {
             (object! {"b" => array![1, "x", Value::Null], "a" => object! {}}, r#"{"a":{},"b":[1,"x",null]}"#),
         ] {
             assert_eq!(text(encode(&value)), want);
+        }
+    }
+
+    #[test]
+    fn escapes_are_found_at_every_position() {
+        for odd in (0..128).map(char::from).chain(['é', '\u{2028}', '\u{2030}']) {
+            for (before, after) in (0..20).flat_map(|before| (0..20).map(move |after| (before, after))) {
+                let string = format!("{}{odd}{}", "a".repeat(before), "a".repeat(after));
+                let (mut fast, mut plain) = (Vec::new(), Vec::new());
+                write_string(&mut fast, &string);
+                write_escaped(&mut plain, string.as_bytes());
+                assert_eq!(fast, plain, "{string:?}");
+            }
         }
     }
 

@@ -36,33 +36,43 @@ pub struct MetaRef<'a> {
 /// Returns an object's metadata, or `None` if it has none or the input is not an object.
 pub fn metadata(bytes: &[u8]) -> Option<MetaRef<'_>> {
     let mut top = Members::of(bytes, 0)?;
-    while let Some((name, value)) = top.next()? {
-        if name == "metadata" {
-            return metadata_at(bytes, value);
-        }
-    }
-    None
+    top.seek("metadata")?;
+    read_metadata(&mut top)
 }
 
-fn metadata_at(bytes: &[u8], range: Range<usize>) -> Option<MetaRef<'_>> {
-    let mut meta = MetaRef { range: range.clone(), ..MetaRef::default() };
-    let mut members = Members::of(bytes, range.start)?;
-    while let Some((name, value)) = members.next()? {
+/// Reads the value of `metadata`.
+fn read_metadata<'a>(outer: &mut Members<'a>) -> Option<MetaRef<'a>> {
+    let (bytes, mut meta) = (outer.bytes, MetaRef::default());
+    let mut members = Members::of(bytes, outer.pos)?;
+    while let Some(name) = members.name()? {
         match &*name {
-            "name" => meta.name = text_at(bytes, value),
-            "namespace" => meta.namespace = text_at(bytes, value),
-            "uid" => meta.uid = text_at(bytes, value),
-            "deletionTimestamp" => meta.deletion_timestamp = text_at(bytes, value),
-            "annotations" => meta.annotations = Some(value),
-            "labels" => meta.labels = labels(bytes, value)?,
-            "resourceVersion" => {
+            b"name" => meta.name = text_at(bytes, members.value()?),
+            b"namespace" => meta.namespace = text_at(bytes, members.value()?),
+            b"uid" => meta.uid = text_at(bytes, members.value()?),
+            b"deletionTimestamp" => meta.deletion_timestamp = text_at(bytes, members.value()?),
+            b"annotations" => meta.annotations = Some(members.value()?),
+            b"labels" => meta.labels = read_labels(&mut members)?,
+            b"resourceVersion" => {
+                let value = members.value()?;
                 meta.resource_version = text_at(bytes, value.clone());
                 meta.resource_version_range = Some(value);
             }
-            _ => {}
+            _ => _ = members.value()?,
         }
     }
+    meta.range = outer.leave(&members)?;
     Some(meta)
+}
+
+fn read_labels<'a>(outer: &mut Members<'a>) -> Option<Vec<(Cow<'a, str>, Cow<'a, str>)>> {
+    let Some(mut members) = Members::of(outer.bytes, outer.pos) else {
+        return outer.value().map(|_null| Vec::new());
+    };
+    let mut labels = Vec::with_capacity(16);
+    while let Some((name, value)) = members.next()? {
+        labels.push((name, text_at(outer.bytes, value)?));
+    }
+    outer.leave(&members).map(|_| labels)
 }
 
 /// Returns an object's metadata and the result of [`field`] for each path, in one pass. The first duplicate field wins.
@@ -70,83 +80,93 @@ pub fn metadata_and_fields<'a, S: AsRef<str>>(
     bytes: &'a [u8],
     paths: &[&[S]],
 ) -> Option<(MetaRef<'a>, Vec<Option<&'a [u8]>>)> {
-    let mut found: Vec<Option<Range<usize>>> = vec![None; paths.len()];
-    let mut meta = None;
-    // Track the outstanding paths so that the scan can stop early.
-    let mut wanted: Vec<usize> = (0..paths.len()).filter(|i| !paths[*i].is_empty()).collect();
-    let mut top = Members::of(bytes, 0)?;
+    let (mut meta, mut found) = (None, vec![None; paths.len()]);
+    let mut all = Vec::with_capacity(paths.len());
+    all.extend(paths.iter().enumerate().map(|(index, &rest)| Wanted { index, next: None, rest }));
+    all.retain_mut(Wanted::advance);
+    let (mut top, mut wanted) = (Members::of(bytes, 0)?, &mut all[..]);
     while meta.is_none() || !wanted.is_empty() {
-        let Some((name, value)) = top.next()? else { break };
-        if name == "metadata" && meta.is_none() {
-            meta = Some(metadata_at(bytes, value.clone())?);
-        }
-        let leads = |i: &usize| paths[*i][0].as_ref() == name;
-        if wanted.iter().any(leads) {
-            let below = wanted.extract_if(.., |i| leads(i)).collect();
-            find(bytes, value, paths, below, 1, &mut found);
+        let Some(name) = top.name()? else { break };
+        let below = take_leading(&mut wanted, Some(&name));
+        if meta.is_none() && *name == *b"metadata" {
+            if !below.is_empty() {
+                find(&mut top.clone(), below, &mut found)?;
+            }
+            meta = Some(read_metadata(&mut top)?);
+        } else {
+            find(&mut top, below, &mut found)?;
         }
     }
-    let fields = found.into_iter().map(|range| bytes.get(range?)).collect();
-    Some((meta?, fields))
+    Some((meta?, found))
 }
 
-/// Searches the value at `range` for the `wanted` paths, whose first `depth` steps lead to it.
-fn find<S: AsRef<str>>(
-    bytes: &[u8],
-    range: Range<usize>,
-    paths: &[&[S]],
-    mut wanted: Vec<usize>,
-    depth: usize,
-    found: &mut [Option<Range<usize>>],
-) -> Option<()> {
-    wanted.retain(|i| {
-        let here = paths[*i].len() == depth;
-        if here {
-            found[*i] = Some(range.clone());
-        }
-        !here
-    });
-    if wanted.is_empty() {
-        return Some(());
+/// What is left of a path that has not been found yet.
+struct Wanted<'p, S> {
+    index: usize,
+    next: Option<&'p [u8]>,
+    rest: &'p [S],
+}
+
+impl<S: AsRef<str>> Wanted<'_, S> {
+    /// Takes a step, and returns whether there was one.
+    fn advance(&mut self) -> bool {
+        self.next = self.rest.split_off_first().map(|step| step.as_ref().as_bytes());
+        self.next.is_some()
     }
-    let mut members = Members::of(bytes, range.start)?;
-    while !wanted.is_empty() {
-        let Some((name, value)) = members.next()? else { break };
-        let leads = |i: &usize| paths[*i][depth].as_ref() == name;
-        if wanted.iter().any(leads) {
-            let below = wanted.extract_if(.., |i| leads(i)).collect();
-            find(bytes, value, paths, below, depth + 1, found);
+}
+
+/// Removes the paths with this next step, and returns them without it.
+#[inline]
+fn take_leading<'w, 'p, S: AsRef<str>>(
+    wanted: &mut &'w mut [Wanted<'p, S>],
+    step: Option<&[u8]>,
+) -> &'w mut [Wanted<'p, S>] {
+    let mut count = 0;
+    for i in 0..wanted.len() {
+        if wanted[i].next == step {
+            wanted[i].advance();
+            wanted.swap(count, i);
+            count += 1;
         }
+    }
+    wanted.split_off_mut(..count).unwrap_or_default()
+}
+
+/// Reads a value, and finds the paths that have led to it.
+fn find<'a, S: AsRef<str>>(
+    outer: &mut Members<'a>,
+    mut wanted: &mut [Wanted<'_, S>],
+    found: &mut [Option<&'a [u8]>],
+) -> Option<()> {
+    let ended = take_leading(&mut wanted, None);
+    let range = if !wanted.is_empty()
+        && let Some(mut members) = Members::of(outer.bytes, outer.pos)
+    {
+        while !wanted.is_empty()
+            && let Some(name) = members.name()?
+        {
+            match take_leading(&mut wanted, Some(&name)) {
+                [] => _ = members.value()?,
+                below => find(&mut members, below, found)?,
+            }
+        }
+        outer.leave(&members)?
+    } else {
+        outer.value()?
+    };
+    for path in ended {
+        found[path.index] = outer.bytes.get(range.clone());
     }
     Some(())
 }
 
-fn labels(bytes: &[u8], range: Range<usize>) -> Option<Vec<(Cow<'_, str>, Cow<'_, str>)>> {
-    if bytes.get(range.start) != Some(&b'{') {
-        return Some(Vec::new()); // null
-    }
-    let mut labels = Vec::new();
-    let mut members = Members::of(bytes, range.start)?;
-    while let Some((name, value)) = members.next()? {
-        labels.push((name, text_at(bytes, value)?));
-    }
-    Some(labels)
-}
-
 /// Returns the raw JSON of the field at a path of object keys: `"node-1"`, `12`, `{…}`.
 pub fn field<'a>(bytes: &'a [u8], path: &[&str]) -> Option<&'a [u8]> {
-    let mut range = 0..bytes.len();
-    for step in path {
-        let mut members = Members::of(bytes, range.start)?;
-        range = loop {
-            match members.next()? {
-                Some((name, value)) if name == *step => break value,
-                Some(_) => {}
-                None => return None,
-            }
-        };
+    if path.is_empty() {
+        return Some(bytes);
     }
-    bytes.get(range)
+    let start = path.iter().try_fold(0, |pos, step| Members::of(bytes, pos)?.seek(step))?;
+    bytes.get(start..skip_value(bytes, start)?)
 }
 
 /// One step of a path into a document.
@@ -241,6 +261,7 @@ pub fn with_resource_version(bytes: &[u8], meta: &MetaRef<'_>, version: u64) -> 
 }
 
 /// The members of one object, in input order. `None` from any method means malformed input.
+#[derive(Clone)]
 struct Members<'a> {
     bytes: &'a [u8],
     pos: usize,
@@ -257,6 +278,24 @@ impl<'a> Members<'a> {
 
     /// Returns the next member's name and value range; `Some(None)` at the end of the object.
     fn next(&mut self) -> Option<Option<(Cow<'a, str>, Range<usize>)>> {
+        let name = match self.name()? {
+            Some(Cow::Borrowed(name)) => Cow::Borrowed(str::from_utf8(name).ok()?),
+            Some(Cow::Owned(name)) => Cow::Owned(String::from_utf8(name).ok()?),
+            None => return Some(None),
+        };
+        Some(Some((name, self.value()?)))
+    }
+
+    /// Goes to the value of the first member with this name, and returns its position.
+    fn seek(&mut self, name: &str) -> Option<usize> {
+        while *self.name()?? != *name.as_bytes() {
+            self.value()?;
+        }
+        Some(self.pos)
+    }
+
+    /// Reads the next member's name, and stops at its value; `Some(None)` at the end of the object.
+    fn name(&mut self) -> Option<Option<Cow<'a, [u8]>>> {
         match self.peek()? {
             b'}' => return Some(None),
             b',' if !self.first => self.pos += 1,
@@ -264,15 +303,36 @@ impl<'a> Members<'a> {
             _ => {}
         }
         self.first = false;
-        self.peek()?;
-        let start = self.pos;
-        self.pos = skip_string(self.bytes, start)?;
-        let name = text_at(self.bytes, start..self.pos)?;
+        self.eat(b'"')?;
+        let (start, end) = (self.pos, plain_end(self.bytes, self.pos));
+        let name = if self.bytes.get(end) == Some(&b'"') {
+            self.pos = end + 1;
+            Cow::Borrowed(&self.bytes[start..end])
+        } else {
+            self.pos = skip_string(self.bytes, start - 1)?;
+            Cow::Owned(text_at(self.bytes, start - 1..self.pos)?.into_owned().into_bytes())
+        };
         self.eat(b':')?;
         self.peek()?;
+        Some(Some(name))
+    }
+
+    /// Skips the value whose name was just read, and returns its range.
+    #[inline]
+    fn value(&mut self) -> Option<Range<usize>> {
         let start = self.pos;
         self.pos = skip_value(self.bytes, start)?;
-        Some(Some((name, start..self.pos)))
+        Some(start..self.pos)
+    }
+
+    /// Like [`Members::value`], for an object of which `inner` has read some whole members already.
+    fn leave(&mut self, inner: &Members<'_>) -> Option<Range<usize>> {
+        let start = self.pos;
+        self.pos = match self.bytes.get(inner.pos)? {
+            b'}' => inner.pos + 1,
+            _ => container_end(self.bytes, inner.pos - 1)?,
+        };
+        Some(start..self.pos)
     }
 
     fn peek(&mut self) -> Option<u8> {

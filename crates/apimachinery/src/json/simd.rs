@@ -21,6 +21,7 @@ pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
 
 /// Returns the end of the object or list that begins at `start`, or `None` if it has none or one of its strings has a
 /// control character. Nothing else is validated.
+#[inline(never)] // keeps the skipping of strings and numbers cheap
 pub(super) fn container_end(bytes: &[u8], start: usize) -> Option<usize> {
     let (mut pos, mut depth, mut strings) = (start + 1, 1usize, Strings::default());
     while pos < bytes.len() {
@@ -45,6 +46,35 @@ pub(super) fn container_end(bytes: &[u8], start: usize) -> Option<usize> {
         pos += 64;
     }
     None
+}
+
+/// Returns whether the encoder is sure to write a string as it is: it has no control character, quote, backslash or
+/// HTML character, and not the first byte of U+2028 and U+2029.
+#[inline]
+pub(crate) fn needs_no_escape(text: &str) -> bool {
+    #[inline(always)]
+    fn is_plain(chunk: [u8; 16]) -> bool {
+        let lane = u8x16::new(chunk);
+        // One bit tells `"` from `&`, and `<` from `>`.
+        let paired = equal(lane | u8x16::new([4; 16]), b'&') | equal(lane | u8x16::new([2; 16]), b'>');
+        bits(controls(lane) | paired | equal(lane, b'\\') | equal(lane, 0xe2)) == 0
+    }
+    /// Returns the first and last `N` bytes, which may overlap, and spaces.
+    #[inline(always)]
+    fn ends<const N: usize>(bytes: &[u8]) -> [u8; 16] {
+        let mut chunk = [b' '; 16];
+        chunk[..N].copy_from_slice(&bytes[..N]);
+        chunk[N..2 * N].copy_from_slice(&bytes[bytes.len() - N..]);
+        chunk
+    }
+    let bytes = text.as_bytes();
+    match bytes.len() {
+        8..=16 => is_plain(ends::<8>(bytes)),
+        4..8 => is_plain(ends::<4>(bytes)),
+        2..4 => is_plain(ends::<2>(bytes)),
+        1 => is_plain([bytes[0]; 16]),
+        _ => bytes.as_chunks().0.iter().chain(bytes.last_chunk()).all(|chunk| is_plain(*chunk)),
+    }
 }
 
 /// Returns the `N` bytes at `pos`, padded with spaces.

@@ -57,7 +57,7 @@ fn is_label_1123(text: &str) -> bool {
 }
 
 fn is_subdomain(text: &str) -> bool {
-    text.split('.').all(is_label_1123)
+    text.as_bytes().split(|c| *c == b'.').all(|label| framed(label, alnum_lower, |c| c == b'-'))
 }
 
 /// Validates an RFC 1123 DNS label of at most 63 bytes, as used for namespace and container names.

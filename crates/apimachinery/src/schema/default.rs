@@ -46,13 +46,15 @@ fn default_of(schema: &Schema) -> Option<&Value> {
 }
 
 /// Returns a member's default. A Go zero value has no effect in a built-in type that omits zero values.
+#[inline]
 fn member_default<'a>(object: &Object, field: &'a Field) -> Option<&'a Value> {
+    let default = default_of(&field.schema)?;
     let left_out = object.definition.is_some() && !field.pointer && !field.keep;
     let is_zero = |default: &Value| match default {
         Value::Int(0) | Value::Bool(false) => true,
         other => other.as_str() == Some(""),
     };
-    default_of(&field.schema).filter(|default| !(left_out && is_zero(default)))
+    (!(left_out && is_zero(default))).then_some(default)
 }
 
 fn lacks(schema: &Schema, value: &Value) -> bool {
@@ -140,7 +142,7 @@ fn has_nulls(schema: &Schema, value: &Value) -> bool {
     let member = |s: &Schema, v: &Value| if v.is_null() { stray(s) } else { has_nulls(s, v) };
     match (&schema.resolve().shape, value) {
         (Shape::Object(object), Value::Object(members)) => {
-            object.join(members).filter(|(_, v, _)| is_open(v)).any(|(_, v, field)| match field {
+            members.iter().filter(|(_, v)| is_open(v)).any(|(name, v)| match object.field(name) {
                 Some(field) => member(&field.schema, v),
                 None => object.additional.as_ref().is_some_and(|s| member(s, v)),
             })

@@ -35,9 +35,10 @@ fn align_members<'s>(members: &Map, models: &Map, schema_of: impl Fn(&str) -> Op
         return None;
     }
     let mut aligned: Option<Map> = None;
+    let mut model_of = models.in_order();
     for (name, value) in members {
-        let pair = models.get(name).zip(schema_of(name));
-        if let Some(value) = pair.and_then(|(model, schema)| align_quantities(schema, value, model)) {
+        let model = model_of(name).filter(|model| !model.is_identical(value));
+        if let Some(value) = model.and_then(|model| align_quantities(schema_of(name)?, value, model)) {
             *aligned.get_or_insert_with(|| members.clone()).entry(name) = value;
         }
     }

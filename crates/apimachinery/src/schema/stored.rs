@@ -9,6 +9,7 @@ use super::{Schema, Shape};
 use crate::{
     Map, Str, Value,
     json::{self, JsonError, simd::plain_end},
+    stacks::make_room,
     value::{MAX_DEFERRED_DEPTH, Source},
 };
 
@@ -233,6 +234,7 @@ impl Cursor<'_> {
         self.pos += usize::from(bytes[self.pos + 1] == b']');
         while bytes[self.pos] != b']' {
             self.pos += 1; // the bracket or a comma
+            make_room(&mut items);
             items.push(self.value(|| of_items));
         }
         self.pos += 1;

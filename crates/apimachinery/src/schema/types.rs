@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use super::Pattern;
-use crate::{Map, Str, Value, value::order};
+use crate::{
+    Map, Str, Value,
+    value::name::{is_same, search},
+};
 
 /// The values of `type` that a structural schema allows.
 pub(super) const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
@@ -290,7 +293,7 @@ impl Object {
 
     /// Returns the member called `name`.
     pub fn field(&self, name: &str) -> Option<&Field> {
-        self.fields.binary_search_by(|f| order(&f.name, name)).ok().map(|i| &self.fields[i])
+        position(&self.fields, name).map(|i| &self.fields[i])
     }
 }
 
@@ -305,12 +308,15 @@ impl<'a> FieldsInOrder<'a> {
 
     /// Returns the member called `name`, which must sort after the previous name looked up.
     pub(crate) fn find(&mut self, name: &str) -> Option<&'a Field> {
-        let is_before = |field: &Field| order(&field.name, name).is_lt();
-        if self.0.first().is_some_and(is_before) {
-            self.0 = &self.0[self.0.partition_point(is_before)..];
-        }
-        let field = self.0.first().filter(|f| f.name == name)?;
-        self.0 = &self.0[1..];
+        let is_next = is_same(&self.0.first()?.name, name);
+        let at = if is_next { 0 } else { position(self.0, name)? };
+        let (field, rest) = self.0[at..].split_first()?;
+        self.0 = rest;
         Some(field)
     }
+}
+
+/// Returns the index of the field called `name`.
+pub(super) fn position(fields: &[Field], name: &str) -> Option<usize> {
+    search(fields, name, |field| &field.name)
 }

@@ -1,20 +1,13 @@
 //! `Map`: the fields of an object, sorted by key and copied on write.
 
-use std::{cmp::Ordering, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use super::{
     Str, Value,
     deferred::{Deferred, Source},
+    name::{self, order},
 };
-
-/// The size up to which linear search beats binary search.
-const FEW: usize = 16;
-
-/// Compares two keys. The first byte usually decides, which avoids a call.
-#[inline]
-pub(crate) fn order(a: &str, b: &str) -> Ordering {
-    a.as_bytes().first().cmp(&b.as_bytes().first()).then_with(|| a.cmp(b))
-}
+use crate::stacks::make_room;
 
 /// An object's fields, sorted by key. Lookups use binary search; clones share storage.
 ///
@@ -107,9 +100,13 @@ impl Map {
         self.source()?.sent()
     }
 
-    /// Returns the member's index, or its insertion point.
-    fn find(&self, key: &str) -> Result<usize, usize> {
-        self.entries().binary_search_by(|(k, _)| order(k, key))
+    /// Adds a member that is absent.
+    fn add(&mut self, key: Str, value: Value) -> &mut Value {
+        let entries = self.entries_mut();
+        let i = entries.partition_point(|(k, _)| order(k, &key).is_lt());
+        make_room(entries);
+        entries.insert(i, (key, value));
+        &mut entries[i].1
     }
 
     /// Returns the member's index.
@@ -136,27 +133,23 @@ impl Map {
 
     /// Returns the member `key` mutably, inserting `null` if absent.
     pub fn entry(&mut self, key: &str) -> &mut Value {
-        let entries = self.entries_mut();
-        let i = match entries.binary_search_by(|(k, _)| order(k, key)) {
-            Ok(i) => i,
-            Err(i) => {
-                entries.insert(i, (Str::from(key), Value::Null));
-                i
-            }
-        };
-        &mut entries[i].1
+        match self.position(key) {
+            Some(i) => &mut self.entries_mut()[i].1,
+            None => self.add(key.into(), Value::Null),
+        }
     }
 
     /// Sets a member and returns its previous value.
     pub fn insert(&mut self, key: impl Into<Str>, value: impl Into<Value>) -> Option<Value> {
-        let (key, value) = (key.into(), value.into());
-        match self.find(&key) {
-            Ok(i) => Some(std::mem::replace(&mut self.entries_mut()[i].1, value)),
-            Err(i) => {
-                self.entries_mut().insert(i, (key, value));
-                None
-            }
+        self.set(key.into(), value.into())
+    }
+
+    fn set(&mut self, key: Str, value: Value) -> Option<Value> {
+        if let Some(member) = self.get_mut(&key) {
+            return Some(std::mem::replace(member, value));
         }
+        self.add(key, value);
+        None
     }
 
     /// Removes a member. A miss does not unshare the map.
@@ -174,11 +167,15 @@ impl Map {
 
     /// Sets many members in O(n log n).
     pub fn extend(&mut self, more: impl IntoIterator<Item = (Str, Value)>) {
-        let mut entries = std::mem::take(self.entries_mut());
-        let more = more.into_iter();
-        entries.reserve_exact(more.size_hint().0);
-        entries.extend(more);
-        *self = Map::from_entries(entries);
+        self.append(more.into_iter().collect());
+    }
+
+    fn append(&mut self, mut more: Vec<(Str, Value)>) {
+        let entries = self.entries_mut();
+        let mut all = Vec::with_capacity(entries.len() + more.len());
+        all.append(entries);
+        all.append(&mut more);
+        *entries = Map::sorted(all);
     }
 
     /// Returns the number of members.
@@ -211,6 +208,17 @@ impl Map {
         self.entries().iter().map(|(_, v)| v)
     }
 
+    /// Returns a function like [`Map::get`], which is faster for keys that come in the map's order.
+    pub(crate) fn in_order<'a>(&'a self) -> impl FnMut(&str) -> Option<&'a Value> {
+        let (entries, mut next) = (self.entries(), 0);
+        move |key| {
+            let is_next = entries.get(next).is_some_and(|(own, _)| name::is_same(own, key));
+            let at = if is_next { next } else { search(entries, key)? };
+            next = at + 1;
+            Some(&entries[at].1)
+        }
+    }
+
     /// Returns whether two maps share an allocation, which implies equality.
     pub fn shares(&self, other: &Map) -> bool {
         match (&self.0, &other.0) {
@@ -230,14 +238,8 @@ impl Map {
     }
 }
 
-/// Returns a key's index. Most maps are small, and most keys differ in length or in their first byte.
-#[inline]
 fn search(entries: &[(Str, Value)], key: &str) -> Option<usize> {
-    if entries.len() > FEW {
-        return entries.binary_search_by(|(k, _)| order(k, key)).ok();
-    }
-    let first = key.as_bytes().first();
-    entries.iter().position(|(k, _)| k.len() == key.len() && k.as_bytes().first() == first && k == key)
+    name::search(entries, key, |(name, _)| name)
 }
 
 impl Default for Map {
@@ -275,7 +277,7 @@ impl FromIterator<(Str, Value)> for Map {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{name::FEW, *};
 
     fn map(entries: &[(&str, i64)]) -> Map {
         entries.iter().map(|(k, v)| (Str::from(*k), Value::Int(*v))).collect()

@@ -2,6 +2,7 @@
 
 mod deferred;
 mod map;
+pub(crate) mod name;
 mod number;
 mod path;
 mod seen;
@@ -10,7 +11,6 @@ mod tree;
 
 pub(crate) use deferred::{MAX_DEFERRED_DEPTH, Source};
 pub use map::Map;
-pub(crate) use map::order;
 pub use number::write_float;
 pub(crate) use path::clipped;
 pub use path::{Path, Segment};

@@ -29,6 +29,7 @@ impl<T: Eq + Hash + Copy> Seen<T> {
             return false;
         }
         if self.few.len() < FEW {
+            self.few.reserve_exact(FEW - self.few.len());
             self.few.push(value);
         } else {
             self.many.insert(value);

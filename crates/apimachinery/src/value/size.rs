@@ -41,20 +41,35 @@ impl Size {
     /// # Errors
     /// The sum is over the limit. The rest of the tree is not visited.
     pub fn add(&mut self, value: &Value) -> Result<(), TooLarge> {
-        match value {
+        let mut bytes = 0;
+        let values = match value {
             Value::Array(items) => {
-                self.add_items(items.len())?;
-                items.iter().try_for_each(|item| self.add(item))
+                for item in items.iter() {
+                    bytes += 1 + self.add_unless_scalar(item)?;
+                }
+                items.len()
             }
             Value::Object(members) => {
                 if let Some(source) = members.source() {
                     return self.grow(source.values(), source.text().len());
                 }
-                self.add_members(members.iter().as_slice())?;
-                members.values().try_for_each(|value| self.add(value))
+                for (name, value) in members {
+                    bytes += name.len() + 4 + self.add_unless_scalar(value)?;
+                }
+                members.len()
             }
-            Value::String(text) => self.grow(0, text.len() + 2),
-            _ => self.grow(0, 1),
+            scalar => return self.add_unless_scalar(scalar).and_then(|bytes| self.grow(0, bytes)),
+        };
+        self.grow(values, bytes.max(1) + 1)
+    }
+
+    /// Adds a container. For a scalar it returns the length instead, so that the limit is checked once for many.
+    #[inline(always)]
+    fn add_unless_scalar(&mut self, value: &Value) -> Result<usize, TooLarge> {
+        match value {
+            Value::String(text) => Ok(text.len() + 2),
+            Value::Array(_) | Value::Object(_) => self.add(value).map(|()| 0),
+            _ => Ok(1),
         }
     }
 

@@ -213,6 +213,17 @@ impl Value {
         }
     }
 
+    /// Returns whether two values are equal scalars, or containers that share their storage.
+    #[inline]
+    pub(crate) fn is_identical(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::String(a), Value::String(b)) => a == b,
+            (Value::Array(a), Value::Array(b)) => Arc::ptr_eq(a, b),
+            (Value::Object(a), Value::Object(b)) => a.shares(b),
+            _ => self == other,
+        }
+    }
+
     /// Returns whether two values are equal, comparing numbers numerically.
     pub(crate) fn json_eq(&self, other: &Value) -> bool {
         match (self, other) {

@@ -5,5 +5,6 @@ mod meta;
 mod patch;
 mod schema;
 mod semantic_equality;
+mod shortcuts;
 mod transcode;
 mod typed;

@@ -1,15 +1,15 @@
 //! Computes the differences between two objects of the same type.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use super::{
     element::field_key,
     field_set::{FieldSet, next_pair, node},
-    items::item_key,
+    items::{item_key, repeated_keys},
     types::{Atom, ListAtom, MapAtom, Type},
     validate::scalar_problem,
 };
-use crate::{Map, Str, Value, schema::ListType};
+use crate::{Map, Str, Value, schema::ListType, stacks::make_room};
 
 /// Three disjoint field sets.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,18 +20,6 @@ pub(super) struct Comparison {
     pub(super) modified: FieldSet,
     /// In the new object only.
     pub(super) added: FieldSet,
-}
-
-impl Comparison {
-    /// Returns whether there are no differences.
-    pub(super) fn is_same(&self) -> bool {
-        self.removed.is_empty() && self.modified.is_empty() && self.added.is_empty()
-    }
-
-    /// Applies a function to each of the three sets.
-    pub(super) fn map(&self, change: impl Fn(&FieldSet) -> FieldSet) -> Comparison {
-        Comparison { removed: change(&self.removed), modified: change(&self.modified), added: change(&self.added) }
-    }
 }
 
 /// Compares two objects. Fails with upstream's message if a list's items cannot be keyed.
@@ -65,9 +53,7 @@ struct Found {
 impl Part {
     fn push(&mut self, key: &Key<'_>, inner: Part) {
         if let Some(node) = node(inner.member, inner.below) {
-            if self.below.is_empty() {
-                self.below.reserve_exact(2); // the smallest node: one child and the membership marker
-            }
+            make_room(&mut self.below);
             self.below.push((key.text(), node));
         }
     }
@@ -116,15 +102,6 @@ impl Key<'_> {
     }
 }
 
-/// Returns whether two values share storage and are therefore equal.
-fn shared(a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        (Value::Object(a), Value::Object(b)) => a.shares(b),
-        (Value::Array(a), Value::Array(b)) => Arc::ptr_eq(a, b),
-        _ => false,
-    }
-}
-
 struct Walk {
     error: Option<String>,
 }
@@ -132,81 +109,97 @@ struct Walk {
 impl Walk {
     /// Compares the values at one path; at least one must be present.
     fn value(&mut self, old: Option<&Value>, new: Option<&Value>, ty: Type<'_>) -> Found {
-        if let (Some(a), Some(b)) = (old, new)
-            && shared(a, b)
-        {
-            return Found::default();
-        }
-        let after = ty.atom(new.or(old));
-        let before = if ty.is_open() { ty.atom(old) } else { after };
         let mut found = Found::default();
-        let leaf = match (old, new) {
-            (_, None) => self.atom(old, new, after, &mut found),
-            (Some(_), Some(_)) if !before.same_kind(&after) => {
-                // The value changed kind, so compare it as both kinds.
-                let mut other = Found::default();
-                self.atom(old, new, before, &mut other);
-                let leaf = self.atom(old, new, after, &mut found);
-                found.merge(other);
-                leaf
+        match (old, new) {
+            (None, None) => {}
+            (None, Some(new)) => found.added = Part { member: true, below: self.all_below(new, ty) },
+            (Some(old), None) => found.removed = Part { member: true, below: self.all_below(old, ty) },
+            (Some(old @ (Value::Array(_) | Value::Object(_))), Some(new)) if old.is_identical(new) => {}
+            (Some(old), Some(new)) => {
+                let after = ty.atom(Some(new));
+                // A value that changed kind is compared as both kinds.
+                let before = ty.is_open().then(|| ty.atom(Some(old))).filter(|before| !before.same_kind(&after));
+                let other = before.map(|before| self.atom(old, new, before));
+                found = self.atom(old, new, after);
+                if let Some(other) = other {
+                    found.merge(other);
+                }
             }
-            _ => self.atom(old, new, after, &mut found),
-        };
-        if !leaf {
-            found.added.member |= old.is_none();
-            found.removed.member |= new.is_none();
         }
         found
     }
 
-    /// Compares the values as the given atom. Returns whether it is a leaf.
-    fn atom(&mut self, old: Option<&Value>, new: Option<&Value>, atom: Atom<'_>, found: &mut Found) -> bool {
-        match atom {
-            Atom::Scalar(scalar) => {
-                let problem = |v: Option<&Value>| v.and_then(|v| scalar_problem(scalar, v));
-                if let (Some(a), Some(b)) = (problem(old), problem(new)) {
-                    self.error.get_or_insert(format!("lhs: {a}, rhs: {b}"));
-                    return true;
-                }
-                self.leaf(old, new, found)
-            }
-            Atom::List(list) => {
-                let (a, b) = (old.and_then(Value::as_array), new.and_then(Value::as_array));
-                let empty = |l: Option<&[Value]>| l.is_none_or(<[Value]>::is_empty);
-                if *list.list_type == ListType::Atomic || (empty(a) && empty(b)) {
-                    return self.leaf(old, new, found);
-                }
-                self.items(a.unwrap_or_default(), b.unwrap_or_default(), &list, found);
-                false
-            }
-            Atom::Map(map) => {
-                let (a, b) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
-                let empty = |m: Option<&Map>| m.is_none_or(Map::is_empty);
-                if map.atomic || (empty(a) && empty(b)) {
-                    return self.leaf(old, new, found);
-                }
-                let none = Map::new();
-                self.members(a.unwrap_or(&none), b.unwrap_or(&none), &map, found);
-                false
-            }
+    /// Returns the nodes of all fields below a value that only one side has, as in every create.
+    #[inline]
+    fn all_below(&mut self, value: &Value, ty: Type<'_>) -> Vec<(Str, Value)> {
+        match value {
+            Value::Object(members) if let Atom::Map(map) = ty.atom(Some(value)) => self.all_members(members, &map),
+            Value::Array(items) if let Atom::List(list) = ty.atom(Some(value)) => self.all_items(items, &list),
+            _ => Vec::new(),
         }
     }
 
-    fn leaf(&mut self, old: Option<&Value>, new: Option<&Value>, found: &mut Found) -> bool {
-        match (old, new) {
-            (None, _) => found.added.member = true,
-            (_, None) => found.removed.member = true,
-            (Some(a), Some(b)) => found.modified.member |= !a.json_eq(b),
+    fn all_members(&mut self, members: &Map, map: &MapAtom<'_>) -> Vec<(Str, Value)> {
+        if map.atomic || members.is_empty() {
+            return Vec::new();
         }
-        true
+        let mut nodes = Vec::with_capacity(members.len() + 1); // with the membership marker
+        let mut types = map.in_order();
+        for (name, value) in members {
+            if let Some((ty, _)) = types.member(name)
+                && let Some(node) = node(true, self.all_below(value, ty))
+            {
+                nodes.push((field_key(name), node));
+            }
+        }
+        nodes
+    }
+
+    fn all_items(&mut self, items: &[Value], list: &ListAtom<'_>) -> Vec<(Str, Value)> {
+        if *list.list_type == ListType::Atomic {
+            return Vec::new();
+        }
+        let keys = self.keys(items, list).unwrap_or_default();
+        let (repeated, mut nodes) = (repeated_keys(keys.iter()), Vec::with_capacity(keys.len() + 1));
+        for (key, item) in keys.iter().zip(items) {
+            let below = if repeated.contains(key) { Vec::new() } else { self.all_below(item, list.items) };
+            nodes.extend(node(true, below).map(|node| (key.clone(), node)));
+        }
+        nodes
+    }
+
+    /// Compares two values as the given atom.
+    fn atom(&mut self, old: &Value, new: &Value, atom: Atom<'_>) -> Found {
+        let (mut found, none) = (Found::default(), Map::new());
+        match atom {
+            Atom::Scalar(scalar) => match (scalar_problem(scalar, old), scalar_problem(scalar, new)) {
+                (Some(a), Some(b)) => _ = self.error.get_or_insert(format!("lhs: {a}, rhs: {b}")),
+                _ => found.modified.member = !old.json_eq(new),
+            },
+            Atom::List(list) => {
+                let (a, b) = (old.as_array().unwrap_or_default(), new.as_array().unwrap_or_default());
+                match *list.list_type == ListType::Atomic || (a.is_empty() && b.is_empty()) {
+                    true => found.modified.member = !old.json_eq(new),
+                    false => self.items(a, b, &list, &mut found),
+                }
+            }
+            Atom::Map(map) => {
+                let (a, b) = (old.as_object().unwrap_or(&none), new.as_object().unwrap_or(&none));
+                match map.atomic || (a.is_empty() && b.is_empty()) {
+                    true => found.modified.member = !old.json_eq(new),
+                    false => self.members(a, b, &map, &mut found),
+                }
+            }
+        }
+        found
     }
 
     fn members(&mut self, old: &Map, new: &Map, map: &MapAtom<'_>, found: &mut Found) {
-        let (mut a, mut b) = (old.iter().peekable(), new.iter().peekable());
+        let (mut a, mut b) = (old.iter(), new.iter());
         let mut types = map.in_order();
         while let Some((name, va, vb)) = next_pair(&mut a, &mut b) {
             if let (Some(x), Some(y)) = (va, vb)
-                && (shared(x, y) || (!matches!(x, Value::Object(_) | Value::Array(_)) && x == y))
+                && x.is_identical(y)
             {
                 continue;
             }

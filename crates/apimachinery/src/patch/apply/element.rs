@@ -6,7 +6,10 @@ use std::{cmp::Ordering, fmt};
 use smol_str::SmolStrBuilder;
 
 use super::field_set::FieldSetError;
-use crate::{Str, Value, json};
+use crate::{
+    Str, Value,
+    json::{self, simd::needs_no_escape},
+};
 
 /// A parsed path element. The order is upstream's: fields, keys, values, indexes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,9 +113,25 @@ impl Element {
 
 /// `f:name`
 pub(super) fn field_key(name: &str) -> Str {
+    concat(["f:", name])
+}
+
+/// `k:{"name":"x"}`, for a key of one member.
+pub(super) fn single_key(name: &str, value: &Value) -> Str {
+    match value.as_str().filter(|text| needs_no_escape(text) && needs_no_escape(name)) {
+        Some(text) => concat([r#"k:{""#, name, r#"":""#, text, r#""}"#]),
+        None => key_of(std::iter::once((name, value))),
+    }
+}
+
+#[inline]
+fn concat<const N: usize>(parts: [&str; N]) -> Str {
+    // The builder would grow its heap buffer for each part.
+    if parts.iter().map(|part| part.len()).sum::<usize>() >= size_of::<Str>() {
+        return parts.concat().into();
+    }
     let mut text = SmolStrBuilder::new();
-    text.push_str("f:");
-    text.push_str(name);
+    parts.iter().for_each(|part| text.push_str(part));
     text.finish()
 }
 

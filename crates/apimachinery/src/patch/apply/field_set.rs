@@ -3,8 +3,10 @@
 //!
 //! All operations preserve that form and share unchanged subtrees, so managers unaffected by an update cost nothing.
 
+use std::cmp::Ordering;
+
 use super::element::Element;
-use crate::{Map, Str, Value, json::JsonError, value::order};
+use crate::{Map, Str, Value, json::JsonError, stacks::make_room, value::name::is_same};
 
 const SELF: &str = ".";
 
@@ -43,17 +45,16 @@ impl FieldSet {
 
     /// Creates a set from paths of member names: `&[&["metadata"], &["spec", "replicas"]]`.
     pub fn of_fields(paths: &[&[&str]]) -> Self {
-        let mut set = FieldSet::new();
-        for path in paths {
-            let mut node = leaf();
-            for name in path.iter().rev() {
-                node = Value::Object(Map::from_entries(vec![(super::element::field_key(name), node)]));
-            }
-            if let Value::Object(one) = node {
-                set = set.union(&FieldSet(one));
-            }
+        fn below(sorted: &[&[&str]], depth: usize) -> Vec<(Str, Value)> {
+            let nodes = sorted.chunk_by(|a, b| a.get(depth) == b.get(depth)).filter_map(|paths| {
+                let key = super::element::field_key(paths[0].get(depth)?);
+                Some((key, node(paths[0].len() == depth + 1, below(paths, depth + 1))?))
+            });
+            nodes.collect()
         }
-        set
+        let mut paths = paths.to_vec();
+        paths.sort_unstable();
+        FieldSet(Map::from_sorted(below(&paths, 0)))
     }
 
     /// Wraps `fieldsV1` unchecked, for data this server has written or validated.
@@ -105,7 +106,7 @@ impl FieldSet {
         if self.is_empty() && !other.0.contains_key(SELF) {
             return other.clone();
         }
-        self.changed(union(&self.0, &other.0))
+        self.combined(Operation::Union, other)
     }
 
     /// Returns the union of all sets. They are merged pairwise, since merging in sequence would cost the size of the
@@ -127,21 +128,21 @@ impl FieldSet {
 
     /// Returns the fields in both sets.
     pub fn intersection(&self, other: &FieldSet) -> FieldSet {
-        self.changed(intersection(&self.0, &other.0))
+        self.combined(Operation::Intersection, other)
     }
 
     /// Returns the fields not in the other set, keeping descendants of its fields.
     pub fn difference(&self, other: &FieldSet) -> FieldSet {
-        self.changed(difference(&self.0, &other.0))
+        self.combined(Operation::Difference, other)
     }
 
     /// Returns the fields that are neither in the other set nor descendants of its fields.
     pub fn recursive_difference(&self, other: &FieldSet) -> FieldSet {
-        self.changed(recursive_difference(&self.0, &other.0))
+        self.combined(Operation::RecursiveDifference, other)
     }
 
-    fn changed(&self, to: Option<Map>) -> FieldSet {
-        to.map_or_else(|| self.clone(), FieldSet)
+    fn combined(&self, operation: Operation, other: &FieldSet) -> FieldSet {
+        operation.children(&self.0, &other.0).map_or_else(|| self.clone(), |below| FieldSet(Map::from_sorted(below)))
     }
 
     /// Returns all field paths as serialized elements, in upstream's order: at each level the fields first, then their
@@ -168,7 +169,8 @@ pub(super) fn leaf() -> Value {
 
 /// Returns whether a node's own field is in the set.
 pub(super) fn is_member(node: &Map) -> bool {
-    node.is_empty() || node.contains_key(SELF)
+    // The marker sorts before every element.
+    node.keys().next().is_none_or(|first| first == SELF || (!first.starts_with(['f', 'k']) && node.contains_key(SELF)))
 }
 
 /// Returns whether a node has children.
@@ -186,96 +188,122 @@ pub(super) fn children(node: &Map) -> impl Iterator<Item = (&Str, &Map)> {
 }
 
 /// Builds a node, unless it would be empty. `below` may be in any order.
-pub(super) fn node(member: bool, mut below: Vec<(Str, Value)>) -> Option<Value> {
-    match (member, below.is_empty()) {
-        (false, true) => None,
-        (true, true) => Some(leaf()),
-        (true, false) => {
-            below.insert(0, (Str::new_static(SELF), leaf()));
-            Some(Value::Object(Map::from_entries(below)))
-        }
-        (false, false) => Some(Value::Object(Map::from_entries(below))),
+#[inline]
+pub(super) fn node(member: bool, below: Vec<(Str, Value)>) -> Option<Value> {
+    if below.is_empty() { member.then(leaf) } else { Some(branch(member, below)) }
+}
+
+fn branch(member: bool, mut below: Vec<(Str, Value)>) -> Value {
+    if member {
+        make_room(&mut below);
+        below.insert(0, (Str::new_inline(SELF), leaf()));
     }
+    Value::Object(Map::from_entries(below))
 }
 
 fn with_member(below: Map, member: bool) -> Option<Value> {
     node(member, below.into_entries())
 }
 
-/// Rebuilds node `a` with the given membership and children (`None` keeps the existing ones).
-fn rebuilt(a: &Map, below: Option<Map>, member: bool) -> Option<Value> {
-    match below {
-        None if member == is_member(a) => Some(Value::Object(a.clone())),
-        None => {
-            let mut below = a.clone();
-            below.remove(SELF);
-            with_member(below, member)
-        }
-        Some(below) => with_member(below, member),
-    }
-}
-
-/// A function that combines both sides' nodes at one key; returning none drops it.
-type Combine<'f> = &'f dyn Fn(Option<&Map>, Option<&Map>) -> Option<Value>;
-
 /// The size ratio above which the larger set is searched instead of traversed.
 const FAR_LARGER: usize = 16;
 
-/// Runs [`zip`] for the keys of `a`, so that a small set stays cheap however large the other is.
-fn zip_into(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
-    if b.len() / FAR_LARGER <= a.len() {
-        return zip(a, b, combine);
-    }
-    let found = a.iter().filter_map(|(key, _)| Some((key.clone(), b.get(key)?.clone())));
-    zip(a, &Map::from_sorted(found.collect()), combine)
+/// An operation on two sets, `a` and `b`.
+#[derive(Clone, Copy, PartialEq)]
+enum Operation {
+    Union,
+    Intersection,
+    Difference,
+    RecursiveDifference,
 }
 
-/// Traverses two sets in lockstep, skipping membership markers. Returns `None` if `a` is unchanged.
-fn zip(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
-    let mut out: Vec<(Str, Value)> = Vec::new();
-    let mut changed = false;
-    let (mut left, mut right) = (a.iter().peekable(), b.iter().peekable());
-    let mut seen = 0; // unchanged nodes of `a`, copied on the first change
-    while let Some((key, va, vb)) = next_pair(&mut left, &mut right) {
-        if key == SELF {
-            seen += usize::from(va.is_some());
-            continue;
+/// What becomes of the node that `a` has, or lacks, at one key.
+enum Edit {
+    Keep,
+    Replace(Option<Value>),
+}
+
+impl Operation {
+    /// Returns the children of the result, in order; `None` if they are those of `a`.
+    fn children(self, a: &Map, b: &Map) -> Option<Vec<(Str, Value)>> {
+        match self {
+            Operation::Union | Operation::Intersection if a.shares(b) => None,
+            Operation::Intersection if b.is_empty() => Some(Vec::new()),
+            _ if b.is_empty() => None,
+            Operation::Union => self.zip(a, b),
+            _ if a.is_empty() => None,
+            _ if b.len() / FAR_LARGER <= a.len() => self.zip(a, b),
+            // A small set stays cheap however large the other is.
+            _ => self.zip(a, &a.keys().filter_map(|key| Some((key.clone(), b.get(key)?.clone()))).collect()),
         }
-        let combined = combine(va.and_then(Value::as_object), vb.and_then(Value::as_object));
-        let same = match (&combined, va) {
-            (Some(Value::Object(new)), Some(Value::Object(old))) => new.shares(old),
-            (None, None) => true,
-            _ => false,
+    }
+
+    /// Traverses two nodes in lockstep, skipping membership markers.
+    fn zip(self, a: &Map, b: &Map) -> Option<Vec<(Str, Value)>> {
+        let (mut out, mut changed) = (Vec::new(), false);
+        let room = a.len() + 1 + if self == Operation::Union { b.len() } else { 0 };
+        let mut push = |key: &Str, node: Value| {
+            out.reserve_exact(room - out.len()); // not before, because most intersections are empty
+            out.push((key.clone(), node));
         };
-        if !same && !changed {
-            changed = true;
-            // Most intersections are empty, and need no room.
-            if seen > 0 || combined.is_some() {
-                out.reserve(a.len() + 1);
+        let (mut left, mut right) = (a.iter(), b.iter());
+        while let Some((key, va, vb)) = next_pair(&mut left, &mut right) {
+            let edit = match (va, vb) {
+                _ if key == SELF => continue,
+                (Some(Value::Object(a)), Some(Value::Object(b))) => self.edit(a, b),
+                (Some(Value::Object(_)), _) if self != Operation::Intersection => Edit::Keep,
+                (_, Some(Value::Object(_))) if self == Operation::Union => Edit::Replace(vb.cloned()),
+                (Some(_), _) => Edit::Replace(None),
+                (None, _) => continue,
+            };
+            let node = match edit {
+                Edit::Keep if !changed => continue,
+                Edit::Keep => va.cloned(),
+                Edit::Replace(node) => node,
+            };
+            if !std::mem::replace(&mut changed, true) {
+                let kept = a.iter().take(a.len() - left.len() - usize::from(va.is_some()));
+                kept.filter(|(key, _)| key != SELF).for_each(|(key, node)| push(key, node.clone()));
             }
-            out.extend(a.iter().take(seen).filter(|(k, _)| k != SELF).cloned());
+            if let Some(node) = node {
+                push(key, node);
+            }
         }
-        seen += usize::from(va.is_some());
-        if changed && let Some(value) = combined {
-            out.push((key.clone(), value));
+        changed.then_some(out)
+    }
+
+    /// Combines the nodes that both sets have at one key.
+    fn edit(self, a: &Map, b: &Map) -> Edit {
+        let (in_a, in_b) = (is_member(a), is_member(b));
+        let member = match self {
+            Operation::Union => in_a || in_b,
+            Operation::Intersection => in_a && in_b,
+            Operation::RecursiveDifference if in_b => return Edit::Replace(None),
+            Operation::Difference | Operation::RecursiveDifference => in_a && !in_b,
+        };
+        match self.children(a, b) {
+            Some(below) => Edit::Replace(node(member, below)),
+            None if member == in_a => Edit::Keep,
+            None if a.is_empty() => Edit::Replace(None),
+            None => Edit::Replace(node(member, a.iter().filter(|(key, _)| key != SELF).cloned().collect())),
         }
     }
-    changed.then(|| Map::from_sorted(out))
 }
 
-type Entries<'m> = std::iter::Peekable<std::slice::Iter<'m, (Str, Value)>>;
+type Entries<'m> = std::slice::Iter<'m, (Str, Value)>;
 
 /// Returns the next key of two sorted lists, and its value in each.
+#[inline(always)]
 pub(super) fn next_pair<'m>(
     a: &mut Entries<'m>,
     b: &mut Entries<'m>,
 ) -> Option<(&'m Str, Option<&'m Value>, Option<&'m Value>)> {
-    match (a.peek(), b.peek()) {
+    match (a.as_slice().first(), b.as_slice().first()) {
         (None, None) => None,
-        (Some((ka, _)), Some((kb, _))) => match order(ka, kb) {
-            std::cmp::Ordering::Less => a.next().map(|(k, v)| (k, Some(v), None)),
-            std::cmp::Ordering::Greater => b.next().map(|(k, v)| (k, None, Some(v))),
-            std::cmp::Ordering::Equal => {
+        (Some((ka, _)), Some((kb, _))) => match if is_same(ka, kb) { Ordering::Equal } else { ka.as_str().cmp(kb) } {
+            Ordering::Less => a.next().map(|(k, v)| (k, Some(v), None)),
+            Ordering::Greater => b.next().map(|(k, v)| (k, None, Some(v))),
+            Ordering::Equal => {
                 let right = b.next().map(|(_, v)| v);
                 a.next().map(|(k, v)| (k, Some(v), right))
             }
@@ -283,57 +311,6 @@ pub(super) fn next_pair<'m>(
         (Some(_), None) => a.next().map(|(k, v)| (k, Some(v), None)),
         (None, Some(_)) => b.next().map(|(k, v)| (k, None, Some(v))),
     }
-}
-
-fn union(a: &Map, b: &Map) -> Option<Map> {
-    if b.is_empty() || a.shares(b) {
-        return None;
-    }
-    zip(a, b, &|a, b| match (a, b) {
-        (Some(a), Some(b)) => rebuilt(a, union(a, b), is_member(a) || is_member(b)),
-        (Some(one), None) | (None, Some(one)) => Some(Value::Object(one.clone())),
-        (None, None) => None,
-    })
-}
-
-fn intersection(a: &Map, b: &Map) -> Option<Map> {
-    if a.is_empty() || a.shares(b) {
-        return None;
-    }
-    if b.is_empty() {
-        return Some(Map::new());
-    }
-    zip_into(a, b, &|a, b| {
-        let (a, b) = (a?, b?);
-        rebuilt(a, intersection(a, b), is_member(a) && is_member(b))
-    })
-}
-
-fn difference(a: &Map, b: &Map) -> Option<Map> {
-    if a.is_empty() || b.is_empty() {
-        return None;
-    }
-    zip_into(a, b, &|a, b| {
-        let a = a?;
-        match b {
-            None => Some(Value::Object(a.clone())),
-            Some(b) => rebuilt(a, difference(a, b), is_member(a) && !is_member(b)),
-        }
-    })
-}
-
-fn recursive_difference(a: &Map, b: &Map) -> Option<Map> {
-    if b.is_empty() {
-        return None;
-    }
-    zip_into(a, b, &|a, b| {
-        let a = a?;
-        match b {
-            None => Some(Value::Object(a.clone())),
-            Some(b) if is_member(b) => None,
-            Some(b) => rebuilt(a, recursive_difference(a, b), is_member(a)),
-        }
-    })
 }
 
 fn include(set: &Map, patterns: &[&[Str]]) -> Map {

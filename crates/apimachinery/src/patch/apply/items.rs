@@ -1,10 +1,16 @@
 //! Computes the keys that identify list items.
 
 use super::{
-    element::{key_of, value_key},
+    element::{key_of, single_key, value_key},
     types::{Atom, ListAtom, key_default},
 };
-use crate::{Str, Value, go_text::quote, schema::ListType};
+use crate::{Str, Value, go_text::quote, schema::ListType, value::Seen};
+
+/// Returns the keys that occur more than once.
+pub(super) fn repeated_keys<'k>(keys: impl Iterator<Item = &'k Str>) -> Seen<&'k Str> {
+    let mut seen = Seen::default();
+    keys.filter(|key| !seen.insert(*key)).collect()
+}
 
 /// Returns an item's serialized path element, or upstream's error message.
 pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Result<Str, String> {
@@ -21,6 +27,11 @@ pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Resul
                 let Atom::Map(map) = list.items.atom(Some(item)) else {
                     return Err("associative list with keys may not have non-map elements".into());
                 };
+                if let [name] = &names[..]
+                    && let Some(value) = members.get(name)
+                {
+                    return Ok(single_key(name, value));
+                }
                 let mut key: Vec<(&str, Value)> = Vec::with_capacity(names.len());
                 // Missing members without a default are omitted from the key, unless that leaves it empty.
                 for name in names {

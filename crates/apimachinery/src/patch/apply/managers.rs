@@ -129,11 +129,12 @@ impl Entry {
     }
 
     fn to_value(&self) -> Value {
-        let mut members = vec![
+        let mut members = Vec::with_capacity(7);
+        members.extend([
             (Str::new_static("apiVersion"), Value::from(&self.version)),
             (Str::new_static("fieldsType"), Value::from("FieldsV1")),
             (Str::new_static("fieldsV1"), self.set.to_value()),
-        ];
+        ]);
         if !self.manager.is_empty() {
             members.push((Str::new_static("manager"), Value::from(&self.manager)));
         }
@@ -144,7 +145,7 @@ impl Entry {
         if let Some(time) = &self.time {
             members.push((Str::new_static("time"), Value::from(time)));
         }
-        Value::Object(Map::from_entries(members))
+        Value::Object(Map::from_sorted(members))
     }
 
     fn from_value(index: usize, value: &Value, trusted: bool) -> Result<Self, ManagedFieldsError> {
@@ -193,10 +194,13 @@ impl Managers {
     fn read(fields: Option<&Value>, trusted: bool) -> Result<Self, ManagedFieldsError> {
         let values = fields.and_then(Value::as_array).unwrap_or_default();
         let mut managers: Vec<Entry> = Vec::with_capacity(values.len());
-        let mut places = HashMap::with_capacity(values.len());
+        let mut places = HashMap::new();
         for (i, value) in values.iter().enumerate() {
             let entry = Entry::from_value(i, value, trusted)?;
-            let place = *places.entry(entry.identity()).or_insert(managers.len());
+            let place = match values.len() <= MAX_UPDATE_MANAGERS {
+                true => managers.iter().take_while(|other| !other.same_manager(&entry)).count(),
+                false => *places.entry(entry.identity()).or_insert(managers.len()),
+            };
             match managers.get_mut(place) {
                 Some(before) => *before = entry,
                 None => managers.push(entry),
@@ -271,6 +275,17 @@ impl Managers {
             }
             entry
         }));
+    }
+}
+
+/// Replaces the entries that are as they were stored by the stored ones, which later passes skip and the encoder copies.
+pub(super) fn reuse_stored(object: &mut Value, live: Option<&Value>) {
+    let entries = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("managedFields")?.as_array_mut());
+    for (entry, stored) in entries.into_iter().flatten().zip(live.and_then(Value::as_array).unwrap_or_default()) {
+        let has_same_set = entry.get("fieldsV1").zip(stored.get("fieldsV1")).is_some_and(|(a, b)| a.is_identical(b));
+        if has_same_set && stored.as_object().is_some_and(Map::is_stored) && entry == stored {
+            *entry = stored.clone();
+        }
     }
 }
 

@@ -10,69 +10,89 @@ use super::{
 };
 use crate::{Map, Str, Value, schema::ListType};
 
-/// Merges `config` into `live`. Errors use upstream's messages.
+/// Merges `config`, which has been validated, into `live`. Errors use upstream's messages.
 pub(super) fn merge(live: &Value, config: &Value, ty: Type<'_>) -> Result<Value, String> {
-    Ok(merge_value(Some(live), Some(config), ty)?.unwrap_or_default())
+    Ok(merge_value(live, config, ty)?.value)
 }
 
-fn merge_value(live: Option<&Value>, config: Option<&Value>, ty: Type<'_>) -> Result<Option<Value>, String> {
-    let (live, config) = match (live, config) {
-        (Some(live), Some(config)) => (live, config),
-        (one, other) => return Ok(one.or(other).cloned()),
-    };
-    let atom = ty.atom(Some(config));
-    if let Atom::Scalar(scalar) = atom
-        && let (Some(l), Some(r)) = (scalar_problem(scalar, live), scalar_problem(scalar, config))
-    {
-        return Err(format!("errors:\n  lhs: {l}\n  rhs: {r}"));
-    }
-    match atom {
-        Atom::Scalar(_) => Ok(Some(config.clone())),
+struct Merged {
+    value: Value,
+    /// Whether it equals the live value. Comparing at each level instead would be quadratic in the depth.
+    is_unchanged: bool,
+}
+
+fn merge_value(live: &Value, config: &Value, ty: Type<'_>) -> Result<Merged, String> {
+    let replaced = |value: Value| Ok(Merged { is_unchanged: value == *live, value });
+    match ty.atom(Some(config)) {
+        Atom::Scalar(scalar) => match (scalar_problem(scalar, live), scalar_problem(scalar, config)) {
+            (Some(l), Some(r)) => Err(format!("errors:\n  lhs: {l}\n  rhs: {r}")),
+            _ => replaced(config.clone()),
+        },
         Atom::List(list) => {
             let (before, wanted) = (live.as_array().unwrap_or_default(), config.as_array().unwrap_or_default());
             if *list.list_type == ListType::Atomic || (before.is_empty() && wanted.is_empty()) {
-                return Ok(Some(config.clone()));
+                replaced(config.clone())
+            } else if have_same_keys(before, wanted, &list) {
+                merge_pairs(before, wanted, list.items)
+            } else {
+                replaced(merge_items(before, wanted, &list)?.into())
             }
-            let items = merge_items(before, wanted, &list)?;
-            Ok((!items.is_empty()).then(|| items.into_iter().collect()))
         }
         Atom::Map(map) => {
             let none = Map::new();
             let (before, wanted) = (live.as_object().unwrap_or(&none), config.as_object().unwrap_or(&none));
             if map.atomic || (before.is_empty() && wanted.is_empty()) {
-                return Ok(Some(config.clone()));
+                return replaced(config.clone());
             }
-            merge_members(before, wanted, &map).map(Some)
+            let value = Value::Object(merge_members(before, wanted, &map)?);
+            Ok(Merged { is_unchanged: value.is_identical(live), value })
         }
     }
 }
 
-fn merge_members(live: &Map, config: &Map, map: &MapAtom<'_>) -> Result<Value, String> {
+/// The result shares its storage with `live` if nothing changes.
+fn merge_members(live: &Map, config: &Map, map: &MapAtom<'_>) -> Result<Map, String> {
     let mut out = live.clone();
     let mut new: Vec<(Str, Value)> = Vec::new();
-    let mut gone: HashSet<&str> = HashSet::new();
+    let (mut types, mut live_value) = (map.in_order(), live.in_order());
     for (name, value) in config {
-        let Some((ty, _)) = map.member(name) else { continue };
-        match live.get(name) {
-            Some(before) => {
-                let merged = merge_value(Some(before), Some(value), ty)
-                    .map_err(|e| if e.starts_with("errors:") { e } else { format!(".{name}{e}") })?;
-                match merged {
-                    Some(merged) if merged == *before => {}
-                    Some(merged) => *out.entry(name) = merged,
-                    None => drop(gone.insert(name.as_str())),
-                }
-            }
-            None => new.push((name.clone(), value.clone())),
+        let before = live_value(name);
+        if before.is_some_and(|before| before.is_identical(value)) {
+            continue;
         }
-    }
-    if !gone.is_empty() {
-        out.retain(|name, _| !gone.contains(name));
+        let Some((ty, _)) = types.member(name) else { continue };
+        let Some(before) = before else {
+            new.push((name.clone(), value.clone()));
+            continue;
+        };
+        let merged = merge_value(before, value, ty)
+            .map_err(|e| if e.starts_with("errors:") { e } else { format!(".{name}{e}") })?;
+        if !merged.is_unchanged {
+            *out.entry(name) = merged.value;
+        }
     }
     if !new.is_empty() {
         out.extend(new);
     }
-    Ok(Value::Object(out))
+    Ok(out)
+}
+
+/// Returns whether two lists plainly have the same keys in the same order, as when an applier repeats itself.
+fn have_same_keys(live: &[Value], config: &[Value], list: &ListAtom<'_>) -> bool {
+    let ListType::Map(names) = list.list_type else { return false };
+    let is_same = |a: Option<&Value>, b: Option<&Value>| matches!(a, Some(Value::String(_) | Value::Int(_))) && a == b;
+    live.len() == config.len()
+        && live.iter().zip(config).all(|(a, b)| names.iter().all(|name| is_same(a.get(name), b.get(name))))
+}
+
+fn merge_pairs(live: &[Value], config: &[Value], ty: Type<'_>) -> Result<Merged, String> {
+    let (mut items, mut is_unchanged) = (Vec::with_capacity(live.len()), true);
+    for (live, config) in live.iter().zip(config) {
+        let merged = merge_value(live, config, ty)?;
+        is_unchanged &= merged.is_unchanged;
+        items.push(merged.value);
+    }
+    Ok(Merged { value: items.into(), is_unchanged })
 }
 
 struct Indexed<'v> {
@@ -110,8 +130,8 @@ fn merge_items(live: &[Value], config: &[Value], list: &ListAtom<'_>) -> Result<
     // An item duplicated in the live list is replaced by the configuration's rather than merged.
     let combine = |key: &Str| {
         let theirs = wanted.by_key[key];
-        match before.by_key.get(key) {
-            Some(Some(mine)) => merge_value(Some(mine), theirs, list.items),
+        match (before.by_key.get(key), theirs) {
+            (Some(Some(mine)), Some(theirs)) => merge_value(mine, theirs, list.items).map(|item| Some(item.value)),
             _ => Ok(theirs.cloned()),
         }
     };

@@ -379,6 +379,7 @@ fn track(
         Ok(()) => {
             managers.cap();
             set_managers(new, managers);
+            managers::reuse_stored(new, live);
         }
         // This does not pass by itself, and the other version's entries would make later applies fail too.
         Err(Failure::Mismatch(_)) => drop(take_managers(new)),

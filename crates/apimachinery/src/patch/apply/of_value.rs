@@ -1,11 +1,9 @@
 //! Computes the set of all fields present in a value.
 
-use std::collections::HashMap;
-
 use super::{
     element::field_key,
     field_set::{FieldSet, leaf, node},
-    items::item_key,
+    items::{item_key, repeated_keys},
     types::{Atom, ListAtom, MapAtom, Type},
 };
 use crate::{Map, Str, Value, schema::ListType};
@@ -46,14 +44,11 @@ fn of_members(members: &Map, map: &MapAtom<'_>) -> Vec<(Str, Value)> {
 
 fn of_items(items: &[Value], list: &ListAtom<'_>) -> Vec<(Str, Value)> {
     let keys: Vec<Option<Str>> = items.iter().enumerate().map(|(i, v)| item_key(list, i, v).ok()).collect();
-    let mut times: HashMap<&Str, usize> = HashMap::with_capacity(items.len());
-    for key in keys.iter().flatten() {
-        *times.entry(key).or_default() += 1;
-    }
+    let repeated = repeated_keys(keys.iter().flatten());
     let mut out: Vec<(Str, Value)> = Vec::with_capacity(items.len() + 1);
     for (item, key) in items.iter().zip(&keys) {
         let Some(key) = key else { continue };
-        if times[key] > 1 {
+        if repeated.contains(key) {
             // A duplicated item is owned as a whole, without its children.
             out.push((key.clone(), leaf()));
             continue;

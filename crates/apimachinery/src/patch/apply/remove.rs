@@ -40,16 +40,13 @@ fn remove_items(items: &[Value], fields: &Map, list: &ListAtom<'_>) -> Value {
 }
 
 fn remove_members(members: &Map, fields: &Map, map: &MapAtom<'_>) -> Value {
-    let mut left = members.clone();
-    for (name, value) in members {
-        let Some(Value::Object(node)) = fields.get(&field_key(name)) else { continue };
-        if is_member(node) {
-            left.remove(name);
-        } else if has_children(node)
-            && let Some((ty, _)) = map.member(name)
-        {
-            *left.entry(name) = remove_value(value, node, ty);
-        }
-    }
-    Value::Object(left)
+    let left = members.iter().filter_map(|(name, value)| {
+        let value = match fields.get(&field_key(name)).and_then(Value::as_object) {
+            Some(node) if is_member(node) => return None,
+            Some(node) if let Some((ty, _)) = map.member(name) => remove_value(value, node, ty),
+            _ => value.clone(),
+        };
+        Some((name.clone(), value))
+    });
+    Value::Object(Map::from_sorted(left.collect()))
 }

@@ -60,10 +60,14 @@ struct Changes {
 }
 
 impl Changes {
-    fn of(found: Comparison, claim: Claim) -> Self {
-        let set = found.modified.union(&found.added);
-        let set = if claim == Claim::AlsoRemoved { set.union(&found.removed) } else { set };
-        Changes { set, removed: found.removed }
+    fn of(found: Comparison) -> Self {
+        Changes { set: found.modified.union(&found.added), removed: found.removed }
+    }
+
+    /// Returns the part of them that counts for a write through an endpoint.
+    fn claimed(&self, reset: &ResetFields, claim: Claim) -> Self {
+        let (set, removed) = (reset.filter(&self.set), reset.filter(&self.removed));
+        Changes { set: if claim == Claim::AlsoRemoved { set.union(&removed) } else { set }, removed }
     }
 }
 
@@ -141,8 +145,8 @@ impl<'a> Updater<'a> {
         });
     }
 
-    fn compare(&self, old: &Value, new: &Value) -> Result<Comparison, String> {
-        compare(old, new, self.ty()).map_err(|e| format!("failed to compare objects: {e}"))
+    fn compare(&self, old: &Value, new: &Value) -> Result<Changes, String> {
+        compare(old, new, self.ty()).map(Changes::of).map_err(|e| format!("failed to compare objects: {e}"))
     }
 
     /// Removes the fields `found` to be changed from all managers except `workflow`, and returns those that the writer
@@ -150,19 +154,18 @@ impl<'a> Updater<'a> {
     fn update(
         &self,
         (old, new): (&Value, &Value),
-        found: &Comparison,
+        found: &Changes,
         managers: &mut Managers,
         workflow: Option<&Entry>,
         claim: Claim,
     ) -> Result<FieldSet, Failure> {
-        if found.is_same() {
+        if found.set.is_empty() && found.removed.is_empty() {
             managers.0.retain(|e| workflow.is_some_and(|w| w.same_manager(e)) || !e.set.is_empty());
             return Ok(FieldSet::new());
         }
         let unknown = self.migrate((old, new), managers);
-        let own = Changes::of(found.map(|s| self.reset.filter(s)), claim);
-        let gained = own.set.clone();
-        let mut changes: HashMap<Str, Option<Changes>> = HashMap::from([(self.version.into(), Some(own))]);
+        let own = found.claimed(self.reset, claim);
+        let mut changes: HashMap<Str, Option<Changes>> = HashMap::new();
         let mut room = MAX_CONFLICT_BYTES;
         let mut conflicts = Vec::new();
         let mut gone = HashSet::new();
@@ -170,11 +173,15 @@ impl<'a> Updater<'a> {
             if workflow.is_some_and(|w| w.same_manager(entry)) || unknown.contains(&entry.version) {
                 continue;
             }
-            let changes = match changes.entry(entry.version.clone()) {
-                hash_map::Entry::Occupied(known) => known.into_mut(),
-                hash_map::Entry::Vacant(free) => {
-                    free.insert(self.compare_in(old, new, &entry.version)?.map(|found| Changes::of(found, claim)))
+            let changes = if entry.version == self.version {
+                Some(&own)
+            } else {
+                if let hash_map::Entry::Vacant(free) = changes.entry(entry.version.clone()) {
+                    free.insert(
+                        self.compare_in(old, new, &entry.version)?.map(|found| found.claimed(self.reset, claim)),
+                    );
                 }
+                changes[&entry.version].as_ref()
             };
             let Some(changes) = changes else {
                 gone.insert(i);
@@ -203,7 +210,7 @@ impl<'a> Updater<'a> {
             i += 1;
             !gone.contains(&(i - 1)) && !e.set.is_empty()
         });
-        Ok(gained)
+        Ok(own.set)
     }
 
     /// Returns a translator for the live object's fields in another version.
@@ -257,7 +264,7 @@ impl<'a> Updater<'a> {
         (Managers(owned.collect()), here(translate(&last.set, &last.version)))
     }
 
-    fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Comparison>, Failure> {
+    fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Changes>, Failure> {
         let Some(ty) = self.at(version) else { return Ok(None) };
         let convert = |v: &Value, which: &str| -> Result<Value, Failure> {
             let failed = |why: String| format!("failed to convert {which} object: {why}");
@@ -267,7 +274,7 @@ impl<'a> Updater<'a> {
         };
         let (old, new) = (convert(old, "old")?, convert(new, "new")?);
         let found = compare(&old, &new, ty).map_err(|e| format!("failed to compare objects: {e}"))?;
-        Ok(Some(found.map(|s| self.reset.filter(s))))
+        Ok(Some(Changes::of(found)))
     }
 
     /// Returns whether two objects have equal fields.
@@ -285,7 +292,7 @@ impl<'a> Updater<'a> {
         writer: &Entry,
     ) -> Result<FieldSet, Failure> {
         let found = self.compare(old, new)?;
-        let changed = found.modified.union(&found.added).union(&found.removed);
+        let changed = found.set.union(&found.removed);
         self.reconcile(managers, Some(&changed));
         let set = self.update((old, new), &found, managers, Some(writer), Claim::Forced)?;
         if let Some(own) = managers.0.iter_mut().find(|entry| entry.same_manager(writer)) {

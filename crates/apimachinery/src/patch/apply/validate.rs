@@ -1,14 +1,17 @@
 //! Validates a value against a type, with upstream's messages: `.spec.replicas: expected numeric (int or float), got
 //! string`.
 
-use std::collections::HashSet;
-
 use super::{
     element::{display, field_key},
     items::item_key,
     types::{Atom, ListAtom, MapAtom, Scalar, Type},
 };
-use crate::{Map, Str, Value, go_text::go_type, schema::ListType, value::clipped};
+use crate::{
+    Map, Value,
+    go_text::go_type,
+    schema::ListType,
+    value::{Seen, clipped},
+};
 
 /// Messages with their paths, which are built from the leaf up.
 pub(super) struct Problems(Vec<(String, String)>);
@@ -117,18 +120,20 @@ impl Walk {
             }
             return;
         }
-        let mut seen: HashSet<Str> = HashSet::new();
-        for (i, item) in items.iter().enumerate() {
-            let key = match item_key(list, i, item) {
-                Ok(key) => key,
-                Err(e) => return problems.add(format!("element {i}: {e}")),
-            };
-            if !seen.insert(key.clone()) && !self.allow_duplicates {
-                problems.add(format!("duplicate entries for key {}", display(&key)));
+        let mut keys = Vec::with_capacity(items.len());
+        let keyed =
+            items.iter().enumerate().try_for_each(|(i, item)| item_key(list, i, item).map(|key| keys.push(key)));
+        let mut seen = Seen::default();
+        for (key, item) in keys.iter().zip(items) {
+            if !self.allow_duplicates && !seen.insert(key) {
+                problems.add(format!("duplicate entries for key {}", display(key)));
             }
             let start = problems.0.len();
             self.value(item, list.items, problems);
-            problems.prefix(start, &key);
+            problems.prefix(start, key);
+        }
+        if let Err(e) = keyed {
+            problems.add(format!("element {}: {e}", keys.len()));
         }
     }
 }

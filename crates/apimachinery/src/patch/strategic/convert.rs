@@ -17,7 +17,7 @@ pub(in crate::patch) fn to_type(value: &mut Value, before: Option<&Value>, schem
 }
 
 fn convert(value: &mut Value, before: Option<&Value>, schema: &Schema, name: TypeName<'_>) -> Result<(), String> {
-    if before.is_some_and(|b| same(value, b)) {
+    if before.is_some_and(|b| value.is_identical(b)) {
         return Ok(());
     }
     let schema = schema.resolve();
@@ -66,12 +66,17 @@ fn convert(value: &mut Value, before: Option<&Value>, schema: &Schema, name: Typ
 fn to_struct(members: &mut Map, before: Option<&Value>, object: &Object) -> Result<(), String> {
     let embedded = object.embedded.first().map_or(0, |embedded| embedded.number);
     let mut first: Option<(u32, String)> = None;
+    let mut old_value = before.and_then(Value::as_object).map(Map::in_order);
     for (key, member) in members.iter_mut() {
+        let before = old_value.as_mut().and_then(|of| of(key));
+        if before.is_some_and(|before| before.is_identical(member)) {
+            continue;
+        }
         let Some(field) = object.field(key) else { continue };
         let number = field.proto.as_ref().map_or(embedded, |proto| proto.number);
         let name = || named_go_type(object.definition?, &field.name);
         if first.as_ref().is_none_or(|(earliest, _)| number < *earliest)
-            && let Err(error) = convert(member, before.and_then(|b| b.get(key)), &field.schema, &name)
+            && let Err(error) = convert(member, before, &field.schema, &name)
         {
             first = Some((number, error));
         }
@@ -140,14 +145,6 @@ fn integer_name(format: IntFormat) -> &'static str {
         IntFormat::Int32 => "int32",
         IntFormat::Uint32 => "uint32",
         IntFormat::Uint8 => "uint8",
-    }
-}
-
-fn same(a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        (Value::Array(a), Value::Array(b)) => Arc::ptr_eq(a, b),
-        (Value::Object(a), Value::Object(b)) => a.shares(b),
-        _ => a == b,
     }
 }
 

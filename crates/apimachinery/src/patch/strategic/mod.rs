@@ -97,7 +97,9 @@ impl<'p> Change<'p> {
     }
 
     fn remove(&mut self, key: &'p str) {
-        self.removed.insert(key);
+        if self.members.contains_key(key) {
+            self.removed.insert(key);
+        }
     }
 
     fn made(mut self) -> Map {

@@ -110,7 +110,7 @@ pub(super) fn arrange(
     before: &Places<'_>,
     merge_key: Option<&str>,
 ) -> Result<Vec<Value>, PatchError> {
-    let (mut named, mut others) = (Vec::new(), Vec::new());
+    let (mut named, mut others) = (Vec::with_capacity(merged.len()), Vec::new());
     for item in merged {
         let key = Key::of_item(&item, merge_key)?;
         let (place, was) = (wanted.get(&key), before.get(&key));

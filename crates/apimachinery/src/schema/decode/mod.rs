@@ -14,12 +14,14 @@ pub use self::{
     empty::{is_zero_time, normalize_empty, omit_empty},
     source::{Origin, check_text},
 };
-use super::{Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, stored::is_normalized};
+use super::{
+    Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, stored::is_normalized, types::position,
+};
 use crate::{
     Map, Str, Value,
     json::scan,
     meta::{Quantity, TimeForm, Timestamp},
-    value::{Size, TooLarge, order},
+    value::{Size, TooLarge},
 };
 
 /// The maximum number of unknown members that upstream records.
@@ -177,26 +179,27 @@ impl<'t> Decoder<'t> {
         for i in 0..entries.len() {
             // Both are sorted by name, so one pass matches them.
             let name = entries[i].0.as_str();
-            let skipped = fields.iter().take_while(|f| order(&f.name, name).is_lt()).count();
-            let (absent, rest) = fields.split_at(skipped);
-            let field = rest.first().filter(|f| f.name == name);
-            fields = &rest[usize::from(field.is_some())..];
-            for field in absent {
-                added.extend(self.absent(field, object, place)?);
-            }
-            let Some(field) = field else {
+            let Some(at) = position(fields, name) else {
                 self.unknown_member(name, object, place);
                 continue;
             };
-            let value = std::mem::take(&mut entries[i].1);
-            if let Some(value) = self.member(field, value, &place.child(Step::Field(&field.name, object)))? {
-                entries[i].1 = value;
-                entries.swap(kept, i); // preserves order: the members in between are dropped
-                kept += 1;
+            for absent in fields[..at].iter().filter(|field| field.keep) {
+                added.extend(self.absent(absent, object, place)?);
             }
+            let field = &fields[at];
+            fields = &fields[at + 1..];
+            if !stays_as_it_is(&field.schema, &entries[i].1) {
+                let place = place.child(Step::Field(&field.name, object));
+                let Some(value) = self.member(field, entries[i].1.take(), &place)? else { continue };
+                entries[i].1 = value;
+            }
+            if kept < i {
+                entries.swap(kept, i); // preserves order: the members in between are dropped
+            }
+            kept += 1;
         }
         entries.truncate(kept);
-        for field in fields {
+        for field in fields.iter().filter(|field| field.keep) {
             added.extend(self.absent(field, object, place)?);
         }
         if !added.is_empty() {
@@ -223,9 +226,6 @@ impl<'t> Decoder<'t> {
         object: &Object,
         place: &Place<'_>,
     ) -> Result<Option<(Str, Value)>, DecodeError> {
-        if !field.keep {
-            return Ok(None);
-        }
         let value = self.member(field, Value::Null, &place.child(Step::Field(&field.name, object)))?;
         Ok(value.map(|v| (field.name.clone(), v)))
     }
@@ -344,6 +344,11 @@ impl<'t> Decoder<'t> {
         self.unknown.truncate(noted);
         value
     }
+}
+
+/// Returns whether a member is of the commonest kind, which needs no decoding: a plain string that is not empty.
+fn stays_as_it_is(schema: &Schema, value: &Value) -> bool {
+    matches!((&schema.shape, value), (Shape::String(StringFormat::Plain), Value::String(text)) if !text.is_empty())
 }
 
 /// Returns the type of the schemas in CRDs.

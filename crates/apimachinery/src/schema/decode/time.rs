@@ -10,13 +10,11 @@ pub(super) fn normalise(text: &str, form: TimeForm) -> Result<Option<String>, St
 
 /// Returns whether the format alone shows that [`normalise`] would change nothing, as for most timestamps.
 pub(super) fn is_normal(text: &str, form: TimeForm) -> bool {
-    let pattern: &[u8] = match form {
-        TimeForm::Seconds => b"dddd-dd-ddTdd:dd:ddZ",
-        TimeForm::Micros => b"dddd-dd-ddTdd:dd:dd.ddddddZ",
-    };
     let bytes = text.as_bytes();
-    let formed = bytes.len() == pattern.len()
-        && bytes.iter().zip(pattern).all(|(b, p)| if *p == b'd' { b.is_ascii_digit() } else { b == p });
+    let formed = match form {
+        TimeForm::Seconds => is_between(bytes, b"0000-00-00T00:00:00Z", b"9999-99-99T99:99:99Z"),
+        TimeForm::Micros => is_between(bytes, b"0000-00-00T00:00:00.000000Z", b"9999-99-99T99:99:99.999999Z"),
+    };
     if !formed {
         return false;
     }
@@ -28,6 +26,12 @@ pub(super) fn is_normal(text: &str, form: TimeForm) -> bool {
         && two(11) < 24
         && two(14) < 60
         && two(17) < 60
+}
+
+/// Returns whether each byte is within its bounds. Without branches, many are compared at once.
+#[inline]
+fn is_between<const N: usize>(bytes: &[u8], low: &[u8; N], high: &[u8; N]) -> bool {
+    bytes.len() == N && (0..N).fold(true, |all, i| all & (bytes[i].wrapping_sub(low[i]) <= high[i] - low[i]))
 }
 
 #[cfg(test)]

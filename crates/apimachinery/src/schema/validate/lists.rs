@@ -1,6 +1,6 @@
 //! Validates that items are unique in lists whose `x-kubernetes-list-type` is set or map.
 
-use std::{collections::HashMap, hash::Hash};
+use std::hash::Hash;
 
 use crate::{
     Map, Str, Value, json,
@@ -9,7 +9,7 @@ use crate::{
         field_error::{collect, is_full},
     },
     schema::{ListType, Schema, Shape},
-    value::Path,
+    value::{Path, Seen},
 };
 
 /// Validates the set and map lists of a custom resource.
@@ -35,7 +35,8 @@ fn walk(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldErr
                 let others = members.iter().filter(|(name, _)| object.field(name).is_none());
                 others.for_each(|(name, value)| walk(values, value, &at.key(name), errors));
             }
-            for (name, value) in members {
+            for (name, value) in members.iter().filter(|(_, value)| matches!(value, Value::Array(_) | Value::Object(_)))
+            {
                 if let Some(field) = object.field(name) {
                     walk(&field.schema, value, &at.field(name), errors);
                 }
@@ -79,13 +80,11 @@ pub(super) fn duplicates(array: &[Value]) -> impl Iterator<Item = usize> {
 }
 
 fn second_occurrences<T: Eq + Hash>(items: impl ExactSizeIterator<Item = T>) -> impl Iterator<Item = usize> {
-    let compared = if items.len() < 2 { 0 } else { items.len() };
-    let mut counts = HashMap::<T, usize>::with_capacity(compared);
-    items.take(compared).enumerate().filter_map(move |(i, item)| {
-        let count = counts.entry(item).or_default();
-        *count += 1;
-        (*count == 2).then_some(i)
-    })
+    let items: Vec<T> = if items.len() < 2 { Vec::new() } else { items.collect() };
+    let (mut once, mut twice) = (Seen::default(), Seen::default());
+    let seconds: Vec<usize> =
+        (0..items.len()).filter(|&i| !once.insert(&items[i]) && twice.insert(&items[i])).collect();
+    seconds.into_iter()
 }
 
 /// What upstream tells items apart by. As scalars, `1` and `1.0` differ.

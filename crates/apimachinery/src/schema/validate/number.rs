@@ -26,6 +26,8 @@ pub(super) fn is_whole(f: f64) -> bool {
 /// representation parses as one, which holds for limits up to 9223372036854774784 but not for the next double.
 fn in_range(number: &Value, type_name: &str, format: &str) -> bool {
     let text = match number {
+        Value::Int(i) if i32::try_from(*i).is_ok() => return true,
+        Value::Float(f) if f64::from(*f as i32) == *f => return true,
         Value::Int(i) => i.to_string(),
         Value::Float(f) => f.to_string(),
         _ => return false,
@@ -47,9 +49,10 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
     let format = validation.and_then(|v| v.format.as_deref());
     let format = format.filter(|format| is_number_format(format, type_name)).unwrap_or_default();
     let range = |number: &Value, prefix: &str| {
-        let kind = if format.is_empty() { "(default format)".to_owned() } else { format!("with format {format}") };
-        (!in_range(number, type_name, format))
-            .then(|| walk.plain(format!("{prefix} value must be of type {type_name} {kind} in {path}")))
+        (!in_range(number, type_name, format)).then(|| {
+            let kind = if format.is_empty() { "(default format)".to_owned() } else { format!("with format {format}") };
+            walk.plain(format!("{prefix} value must be of type {type_name} {kind} in {path}"))
+        })
     };
     let mut outcome = Outcome::default();
     if let Some(fault) = range(value, "Checked") {

@@ -33,6 +33,15 @@ impl ListType {
     /// is empty for other lists.
     pub fn correlate<'a>(&self, old: &'a [Value], new: &[Value]) -> Vec<Option<&'a Value>> {
         let ListType::Map(keys) = self else { return Vec::new() };
+        // For the usual list, hashing would cost more than it saves.
+        if let ([key], ..=16) = (&keys[..], old.len()) {
+            let known: Vec<_> = old.iter().map(|item| Identity::of_scalar(item.get(key)?)).collect();
+            let find = |item: &Value| {
+                let wanted = Identity::of_scalar(item.get(key)?)?;
+                old.get(known.iter().position(|own| own.as_ref() == Some(&wanted))?)
+            };
+            return new.iter().map(find).collect();
+        }
         let by_key: HashMap<_, _> = old.iter().rev().filter_map(|item| Some((key_of(item, keys)?, item))).collect();
         new.iter().map(|item| by_key.get(&key_of(item, keys)?).copied()).collect()
     }
