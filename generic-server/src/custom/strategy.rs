@@ -207,6 +207,12 @@ impl CustomVersion {
         schema::validate_lists(&self.schema, object, &Path::ROOT)
     }
 
+    /// Returns the errors of the new object's lists, unless the old one has some too.
+    fn ratcheted_lists(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let errors = self.lists(new);
+        if errors.is_empty() || self.lists(old).is_empty() { errors } else { Vec::new() }
+    }
+
     fn scale_errors(&self, object: &Value) -> Vec<FieldError> {
         let scale = self.scale.iter();
         scale.flat_map(|scale| scale.spec_errors(object).into_iter().chain(scale.status_errors(object))).collect()
@@ -253,9 +259,7 @@ impl CustomVersion {
         let mut errors = ratchet(pass.schema, &self.schema, old, new, &Path::ROOT);
         errors.extend(self.scale_errors(new));
         errors.extend(self.embedded(new));
-        if self.lists(old).is_empty() {
-            errors.extend(self.lists(new));
-        }
+        errors.extend(self.ratcheted_lists(new, old));
         self.run_rules(pass.rules, new, Some(old), &mut errors);
         errors
     }
@@ -268,9 +272,7 @@ impl CustomVersion {
             errors.extend(ratchet(pass.schema, schema, old.get("status").unwrap_or(&Value::Null), status, &at));
         }
         errors.extend(self.scale.iter().flat_map(|scale| scale.status_errors(new)));
-        if self.lists(old).is_empty() {
-            errors.extend(self.lists(new));
-        }
+        errors.extend(self.ratcheted_lists(new, old));
         self.run_rules(pass.rules, new, Some(old), &mut errors);
         errors
     }

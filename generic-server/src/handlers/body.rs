@@ -84,7 +84,7 @@ fn values(document: &[u8]) -> usize {
     const OF_A_MESSAGE: usize = 8;
     match document.starts_with(b"k8s\0") {
         true => document.len() / OF_A_MESSAGE,
-        false => document.iter().filter(|byte| matches!(byte, b',' | b'\n')).count(),
+        false => memory::count_any(document, b",\n"),
     }
 }
 

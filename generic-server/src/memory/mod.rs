@@ -53,9 +53,16 @@ fn estimate(size: Size) -> usize {
 pub(crate) fn of_document(document: &[u8], is_binary: bool) -> usize {
     let values = match is_binary {
         true => document.len() / 8,
-        false => document.iter().filter(|byte| matches!(byte, b',' | b'\n' | b'[' | b'{' | b'-')).count(),
+        false => count_any(document, b",\n[{-"),
     };
     estimate(Size { values, bytes: document.len() })
+}
+
+/// Counts the bytes that are among `wanted`.
+pub(crate) fn count_any(document: &[u8], wanted: &[u8]) -> usize {
+    // Sums that fit a byte are computed many at a time.
+    let count = |chunk: &[u8], one: u8| usize::from(chunk.iter().map(|byte| u8::from(*byte == one)).sum::<u8>());
+    document.chunks(224).map(|chunk| wanted.iter().map(|one| count(chunk, *one)).sum::<usize>()).sum()
 }
 
 /// Waits until there is memory for a write. Its body leaves the budget for bodies then.

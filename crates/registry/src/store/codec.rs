@@ -14,6 +14,7 @@ mod seal;
 
 use std::{
     borrow::Cow,
+    cell::Cell,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -23,7 +24,6 @@ use apimachinery::{
     meta::GroupVersion,
     schema,
     schema::LazySchema,
-    value::Size,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use storage::{
@@ -198,7 +198,9 @@ impl StoredForm {
         if served.len() != stored.len() + splice.len() {
             return false;
         }
-        let same = stored.iter().zip(served).take_while(|(a, b)| a == b).count();
+        let same =
+            32 * stored.as_chunks::<32>().0.iter().zip(served.as_chunks::<32>().0).take_while(|(a, b)| a == b).count();
+        let same = same + stored[same..].iter().zip(&served[same..]).take_while(|(a, b)| a == b).count();
         served[same..].strip_prefix(splice.as_bytes()) == Some(&stored[same..])
     }
 
@@ -365,13 +367,32 @@ pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> 
     json_after(head, object, with_revision).into()
 }
 
+/// Returns the JSON with room for a seal and no more, because the store keeps the buffer.
 fn json_after(head: &[u8], object: &Value, with_revision: bool) -> Vec<u8> {
-    // Measuring is much cheaper than growing, and the store keeps the buffer.
-    let mut out = Vec::with_capacity(Size::of(object).map_or(0, |size| size.bytes + size.bytes / 16 + 128));
+    /// The capacity in bytes of each thread's buffer. Copying from it is much cheaper than measuring or growing.
+    const KEPT: usize = 32 << 10;
+    thread_local! {
+        static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    }
+    let mut buffer = BUFFER.take();
+    buffer.reserve_exact(KEPT);
+    write_after(&mut buffer, head, object, with_revision);
+    if buffer.capacity() > KEPT {
+        buffer.reserve_exact(seal::LEN);
+        buffer.shrink_to(buffer.len() + seal::LEN);
+        return buffer;
+    }
+    let mut json = Vec::with_capacity(buffer.len() + seal::LEN);
+    json.append(&mut buffer);
+    BUFFER.set(buffer);
+    json
+}
+
+fn write_after(out: &mut Vec<u8>, head: &[u8], object: &Value, with_revision: bool) {
     out.extend_from_slice(head);
     let members = object.as_object().into_iter().flatten();
     for (key, value) in members.filter(|(k, _)| k != "kind" && k != "apiVersion") {
-        json::write_string(&mut out, key);
+        json::write_string(out, key);
         out.push(b':');
         match value {
             Value::Object(metadata)
@@ -379,15 +400,14 @@ fn json_after(head: &[u8], object: &Value, with_revision: bool) -> Vec<u8> {
             {
                 let mut metadata = metadata.clone();
                 metadata.remove("resourceVersion");
-                json::encode_into(&mut out, &Value::Object(metadata));
+                json::encode_into(out, &Value::Object(metadata));
             }
-            value => json::encode_into(&mut out, value),
+            value => json::encode_into(out, value),
         }
         out.push(b',');
     }
     out.pop(); // the trailing comma after a member or the head
     out.push(b'}');
-    out
 }
 
 /// Builds the prefix `{"kind":"K","apiVersion":"V",`.
@@ -420,7 +440,8 @@ fn metadata_and_fields<'a>(
     fields: &[SelectableField],
     bytes: &'a [u8],
 ) -> Result<(scan::MetaRef<'a>, Fields), DecodeError> {
-    let paths: Vec<&[Str]> = fields.iter().flat_map(|field| &field.paths).map(Vec::as_slice).collect();
+    let mut paths: Vec<&[Str]> = Vec::with_capacity(fields.iter().map(|field| field.paths.len()).sum());
+    paths.extend(fields.iter().flat_map(|field| &field.paths).map(Vec::as_slice));
     let (metadata, found) =
         scan::metadata_and_fields(bytes, &paths).ok_or_else(|| DecodeError("no metadata".into()))?;
     let mut found = found.into_iter();

@@ -246,6 +246,10 @@ const BEYOND_YAML: &str = "the Go kube-apiserver refuses this apply, because it 
 
 /// Returns whether JSON has a control character or an escaped surrogate, neither of which upstream's YAML parser takes.
 fn has_character_beyond_yaml(mut json: &[u8]) -> bool {
+    // Without a branch, many bytes are tested at once.
+    if !json.iter().fold(false, |any, &byte| any | (byte >= 0x7f) | (byte == b'\\')) {
+        return false;
+    }
     while let Some(at) = json.iter().position(|byte| matches!(byte, 0x7f | 0xc2 | b'\\')) {
         json = match &json[at..] {
             [0x7f, ..] | [0xc2, 0x80..=0x84 | 0x86..=0x9f, ..] | [b'\\', b'u', b'd' | b'D', b'8'..=b'f', ..] => {
