@@ -6,16 +6,62 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value,
     meta::{GroupVersion, ip::Family},
+    schema::{Schema, Shape, builtin},
 };
 use aws_lc_rs::digest;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use registry::{
     RegistrySettings,
-    features::Features,
+    features::{BINARY, Features, Versions},
     resource::{Conversion, Converter, Resource, compare_versions},
 };
 
 use crate::{conversion::renamed, groups::core::services::SERVICES, strategy::KindStrategy};
+
+/// The storage versions that later releases chose: the release, the resource, and a version that differs from the
+/// declared one only in name.
+const MOVED: &[(u32, &str, &str)] = &[
+    (37, "devicetaintrules", "resource.k8s.io/v1beta2"),
+    (37, "mutatingadmissionpolicies", "admissionregistration.k8s.io/v1"),
+    (37, "mutatingadmissionpolicybindings", "admissionregistration.k8s.io/v1"),
+];
+
+/// Returns the rows of a release's server, with its default features and the declared storage versions.
+pub fn resources_of(release: u32) -> Vec<Resource> {
+    let (mut rows, features) = (declared_in(release), Features::of_release(release));
+    for row in &mut rows {
+        row.strategy = row.strategy.with_features(&features).unwrap_or_else(|| row.strategy.clone());
+    }
+    rows
+}
+
+/// Returns the rows that a release has, with its types and deprecations. The one that emulates earlier versions also
+/// has their rows.
+fn declared_in(release: u32) -> Vec<Resource> {
+    let mut rows = crate::groups::declared();
+    rows.retain(|row| {
+        row.availability.introduced <= release && (release == BINARY || !row.availability.is_gone(release))
+    });
+    for row in &mut rows {
+        if let Shape::Ref(id) = row.schema.shape {
+            row.schema = Schema::of(Shape::Ref(builtin::in_release(id, release))).into();
+        }
+        row.deprecation.take_if(|it| crate::row::deprecated_in(it) > Some(release));
+    }
+    rows
+}
+
+/// Applies [`MOVED`], where the oldest compatible server can read the result.
+fn move_storage(rows: &mut [Resource], versions: Versions) {
+    for (_, plural, api_version) in MOVED.iter().filter(|(since, ..)| *since <= versions.binary()) {
+        let all = || rows.iter().filter(|row| row.plural == *plural);
+        let from = all().find(|row| row.is_storage_version()).cloned();
+        let to = all().find(|row| row.api_version() == *api_version).cloned();
+        if let Some((from, to)) = from.zip(to).filter(|(_, to)| to.availability.introduced <= versions.compatible) {
+            rows.iter_mut().filter(|row| row.plural == *plural).for_each(|row| store_in(row, &from, &to));
+        }
+    }
+}
 
 /// Returns the rows for a server with the given settings, whose services prefer IPv4.
 pub fn resources_as(settings: &RegistrySettings) -> Vec<Resource> {
@@ -25,12 +71,13 @@ pub fn resources_as(settings: &RegistrySettings) -> Vec<Resource> {
 /// Returns the rows for a server with the given settings and primary family of service addresses. Headless services
 /// that were stored without a family are read with that one.
 pub fn resources_for(settings: &RegistrySettings, family: Family) -> Vec<Resource> {
-    let mut rows = crate::resources();
+    let mut rows = declared_in(settings.versions.binary());
     for row in rows.iter_mut().filter(|row| row.group.is_empty() && row.plural == "services") {
         let strategy = KindStrategy::new(SERVICES, row.schema.clone(), row.strategy.traits().metadata_revalidation);
         row.strategy = Arc::new(strategy.with_family(family));
     }
     let mut rows = stored_for(with_features(rows, &settings.features), settings.versions.compatible);
+    move_storage(&mut rows, settings.versions);
     rows.iter_mut().for_each(|row| row.show_hash(&settings.features));
     rows
 }

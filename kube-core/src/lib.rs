@@ -34,7 +34,7 @@ mod validation;
 #[doc(hidden)]
 pub mod workload_pods;
 
-pub use compatible::{resources_as, resources_for};
+pub use compatible::{resources_as, resources_for, resources_of};
 pub use groups::{
     coordination::{LeadershipTimers, server_name},
     resources,

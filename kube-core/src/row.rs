@@ -28,6 +28,14 @@ const PROXY: Verbs = Verbs::of(&[Verb::Create, Verb::Delete, Verb::Get, Verb::Pa
 /// The verbs for exec, attach and port-forward.
 const STREAM: Verbs = Verbs::of(&[Verb::Create, Verb::Get]);
 
+/// The number of releases from the deprecation of an alpha or beta version to its removal.
+const DEPRECATION_PERIOD: u32 = 3;
+
+/// Returns the minor version that was given to [`Row::deprecated_since`].
+pub(crate) fn deprecated_in(deprecation: &Deprecation) -> Option<u32> {
+    deprecation.removed_in.strip_prefix("1.")?.parse::<u32>().ok()?.checked_sub(DEPRECATION_PERIOD)
+}
+
 /// A group and version to build rows for.
 #[derive(Clone, Copy)]
 pub(crate) struct GroupVersion(pub(crate) &'static str, pub(crate) &'static str);
@@ -214,7 +222,7 @@ impl Row {
     /// the same kind, if any.
     pub(crate) fn deprecated_since(mut self, minor: u32, instead: Option<GroupVersion>) -> Self {
         let (api_version, kind) = (self.0.api_version(), &self.0.kind);
-        let gone = minor + 3;
+        let gone = minor + DEPRECATION_PERIOD;
         let other = instead.map(|GroupVersion(group, version)| format!("; use {group}/{version} {kind}"));
         let other = other.unwrap_or_default();
         let warning = format!("{api_version} {kind} is deprecated in v1.{minor}+, unavailable in v1.{gone}+{other}");

@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{field_error::FieldError, ip::Family, names::NameRule},
     object,
     patch::apply::ResetFields,
-    schema::{LazySchema, builtin, builtin::Gated, decode},
+    schema::{LazySchema, TypeId, builtin, builtin::Gated, decode},
 };
 use registry::{
     features::Features,
@@ -312,8 +312,15 @@ impl KindStrategy {
 
     /// Returns the status of an empty object, with the fields that Go always serializes.
     fn blank_status(&self) -> Option<Value> {
-        let made = || decode(&self.schema, object! {}).ok().and_then(|(object, _)| object.get("status").cloned());
+        let made = || {
+            let id = builtin::in_release(self.definition()?, self.features.release());
+            decode(builtin::schema(id), object! {}).ok()?.0.get("status").cloned()
+        };
         self.blank.get_or_init(made).clone()
+    }
+
+    fn definition(&self) -> Option<TypeId> {
+        self.schema.as_object()?.definition
     }
 
     fn subresource(&self, name: &str) -> Option<&'static SubresourceRules> {
@@ -324,8 +331,10 @@ impl KindStrategy {
     fn drop_disabled(&self, cx: &WriteContext<'_>, new: &mut Value, old: Option<&Value>) {
         let of_status = cx.subresource == "status";
         let gated = self.gated.get_or_init(|| {
-            let id = self.schema.resolve().as_object().and_then(|object| object.definition);
-            id.map(builtin::gated).unwrap_or_default()
+            // The fields of a later release's gates are unknown, so no request can have them.
+            let release = self.features.release().max(cx.features.release());
+            let is_known = |gate| registry::features::gates::find(gate).is_none_or(|gate| gate.at(release).is_some());
+            self.definition().into_iter().flat_map(builtin::gated).filter(|it| is_known(it.gate)).collect()
         });
         for gated in gated.iter().filter(|gated| !cx.features.is_on(gated.gate)) {
             if gated.is_in(new) && !old.is_some_and(|old| gated.is_used_in(old)) {

@@ -128,7 +128,7 @@ fn applied(row: &Resource, kind: &GroupVersionKind, object: &Value, value: &CelV
         config.set(&[member], object.get(member).cloned().unwrap_or_default());
     }
     let untyped = is_own_document(row, kind).then(|| Schema::of(Shape::Any));
-    let schema = if kind.kind == row.kind { Some(&*row.schema) } else { builtin::schema_of(kind.as_ref()) };
+    let schema = if kind.kind == row.kind { Some(&*row.schema) } else { builtin::current_schema(kind.as_ref()) };
     let schema = schema.or(untyped.as_ref());
     let schema = schema.ok_or_else(|| {
         let why = format!(

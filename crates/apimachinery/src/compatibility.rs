@@ -1,9 +1,36 @@
-//! The parts of schemas and of CEL that a server holds back while it stays compatible with an earlier release, which
-//! must understand whatever it stores.
+//! The release that a server acts as, and the parts of schemas and of CEL that it holds back while it stays compatible
+//! with an earlier one, which must understand whatever it stores.
+
+mod changes;
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+pub use changes::CHANGES;
 use server_local::ServerLocal;
+
+/// The minor version that a server has unless it is told another.
+pub const DEFAULT: u32 = 36;
+/// The oldest release whose server this one can act as. Earlier versions are emulated as that server does it.
+pub const BINARY: u32 = 36;
+/// The newest release whose server this one can act as.
+pub const NEWEST: u32 = 37;
+
+static RELEASE: ServerLocal<AtomicU32> = ServerLocal::new(|| AtomicU32::new(DEFAULT));
+
+/// Sets the release that the server acts as, from [`BINARY`] to [`NEWEST`].
+pub fn set_release(minor: u32) {
+    RELEASE.get().store(minor, Relaxed);
+}
+
+/// Returns the release that the server acts as.
+pub fn release() -> u32 {
+    RELEASE.get().load(Relaxed)
+}
+
+/// Returns whether the server's release has one of the [`CHANGES`]. Code that has the server's features asks those.
+pub fn has_change(name: &str) -> bool {
+    CHANGES.iter().any(|(change, since)| *change == name && *since <= release())
+}
 
 static MINIMUM: ServerLocal<AtomicU32> = ServerLocal::new(|| AtomicU32::new(u32::MAX));
 

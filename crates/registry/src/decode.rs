@@ -177,7 +177,7 @@ impl Expected<'_> {
             return Err(self.other_kind(found, || read.map_err(|e| DecodeError(e.to_string()))));
         }
         let no_message = || self.unhandled(no_message("unstructured.Unstructured"));
-        let id = builtin::by_gvk(found).ok_or_else(no_message)?;
+        let id = builtin::by_gvk(found).and_then(builtin::current).ok_or_else(no_message)?;
         protobuf::decode_raw(id, envelope.raw).map_err(|e| match e {
             protobuf::ProtoError::TooMany => Status::request_entity_too_large(TooLarge),
             e => self.unhandled(e),
@@ -303,7 +303,7 @@ impl Expected<'_> {
 
 /// Checks that a document decodes as the built-in type that it declares, returning the decoder's error if not.
 pub fn check_readable(found: GvkRef<'_>, document: &Value) -> Result<(), DecodeError> {
-    let Some(schema) = builtin::schema_of(found) else { return Ok(()) };
+    let Some(schema) = builtin::current_schema(found) else { return Ok(()) };
     schema::decode(schema, document.clone()).map(drop)
 }
 
@@ -355,7 +355,7 @@ fn in_order_of_text(bytes: &[u8], row: &Resource, kind: GvkRef<'_>) -> Vec<Strin
 
 /// Returns the type of a built-in kind's document: the row's own, or that of a subresource.
 fn go_type<'r>(row: &'r Resource, kind: GvkRef<'_>) -> Option<&'r Schema> {
-    if kind.kind == row.kind { Some(&*row.schema) } else { builtin::schema_of(kind) }
+    if kind.kind == row.kind { Some(&*row.schema) } else { builtin::current_schema(kind) }
 }
 
 fn unknown_field(path: &str) -> String {

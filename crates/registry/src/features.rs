@@ -11,7 +11,7 @@ use std::{
 };
 
 pub use state::{GateError, GateState, help_lines};
-pub use versions::{BINARY, Minor, OLDEST, Versions};
+pub use versions::{BINARY, DEFAULT, Minor, NEWEST, OLDEST, Versions};
 
 /// The set of enabled features. The default holds those enabled by default.
 #[derive(Clone, Debug)]
@@ -23,9 +23,22 @@ impl PartialEq for Features {
     }
 }
 
-static DEFAULT: LazyLock<Features> = LazyLock::new(|| GateState::default().features());
+static BY_DEFAULT: LazyLock<Features> = LazyLock::new(|| GateState::default().features());
 
 impl Features {
+    /// Returns the features that a minor version enables by default.
+    pub fn of_release(minor: u32) -> Self {
+        if minor == DEFAULT { Features::default() } else { GateState::unset(Versions::emulating(minor)).features() }
+    }
+
+    /// Returns the oldest release whose server has all these features.
+    pub fn release(&self) -> u32 {
+        let gates = gates::GATES.iter().map(|gate| (gate.name, gate.phases[0].0));
+        let later =
+            gates.chain(apimachinery::compatibility::CHANGES.iter().copied()).filter(|(_, since)| *since > BINARY);
+        later.filter(|(name, _)| self.is_on(name)).map(|(_, since)| since).max().unwrap_or(BINARY)
+    }
+
     /// Returns whether a feature is enabled. Unknown features are disabled.
     pub fn is_on(&self, gate: &str) -> bool {
         self.0.contains(gate)
@@ -34,7 +47,7 @@ impl Features {
 
 impl Default for Features {
     fn default() -> Self {
-        DEFAULT.clone()
+        BY_DEFAULT.clone()
     }
 }
 

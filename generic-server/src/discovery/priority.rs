@@ -10,7 +10,7 @@ pub struct Priority {
 }
 
 /// Groups and versions with their priorities. Unlisted groups hold custom resources.
-const LOCAL: [(&str, &str, i64, i64); 36] = [
+const LOCAL: [(&str, &str, i64, i64); 40] = [
     ("", "v1", 18000, 1),
     ("apiregistration.k8s.io", "v1", 20000, 15),
     ("apps", "v1", 17800, 15),
@@ -47,6 +47,10 @@ const LOCAL: [(&str, &str, i64, i64); 36] = [
     ("storage.k8s.io", "v1beta1", 16800, 9),
     ("storagemigration.k8s.io", "v1beta1", 15800, 9),
     ("resource.k8s.io", "v1beta2", 16200, 15),
+    ("lifecycle.k8s.io", "v1alpha1", 15700, 1),
+    ("scheduling.k8s.io", "v1alpha3", 16600, 3),
+    ("scheduling.k8s.io", "v1beta1", 16600, 9),
+    ("storagemigration.k8s.io", "v1", 15800, 15),
 ];
 
 /// Returns the priorities of a local group version, or those of custom resources if it is not built in.

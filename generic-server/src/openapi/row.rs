@@ -133,6 +133,7 @@ pub(crate) fn hash_with(parts: impl FnOnce(&mut digest::Context)) -> Str {
     });
     let mut context = digest::Context::new(&digest::SHA512);
     context.update(facts.as_ref());
+    context.update(&apimachinery::compatibility::release().to_be_bytes());
     parts(&mut context);
     hex(context.finish().as_ref())
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use apimachinery::{
-    Str, Value,
+    Str, Value, compatibility,
     meta::{GroupVersion, GvkRef},
     object,
     schema::{
@@ -13,7 +13,7 @@ use apimachinery::{
 };
 use registry::{
     docs,
-    resource::{REGISTERED, Resource},
+    resource::{Resource, registered_in},
 };
 
 use super::{envelope::Described, members::Members};
@@ -71,7 +71,7 @@ impl Schemas {
 
     /// Returns a reference to a built-in kind, or to a custom kind that is added to the document separately.
     pub(crate) fn kind(&mut self, kind: GvkRef<'_>) -> Value {
-        match builtin::by_gvk(kind) {
+        match builtin::by_gvk(kind).and_then(builtin::current) {
             Some(id) => self.built_in(id),
             None => self.reference(&custom(kind, "", "").definition_name(kind.kind)),
         }
@@ -110,10 +110,9 @@ impl Schemas {
         if let "DeleteOptions" | "WatchEvent" = kind {
             // The single v2 document covers all servers.
             let elsewhere = if self.flavor == Flavor::V2 { ELSEWHERE } else { &[] };
-            let all = REGISTERED.iter().chain(elsewhere);
-            let all = all.flat_map(|(group, versions)| versions.iter().map(move |v| (*group, *v)));
+            let all = elsewhere.iter().flat_map(|(group, versions)| versions.iter().map(move |v| (*group, *v)));
             let mut all: Vec<(&str, &str)> = match &self.about {
-                None => all.collect(),
+                None => all.chain(registered_in(compatibility::release())).collect(),
                 Some(about) => vec![("", "v1"), (&about.group, &about.version)],
             };
             all.sort_unstable();
@@ -145,6 +144,7 @@ impl Schemas {
     }
 
     fn need(&mut self, id: TypeId) {
+        let id = builtin::in_release(id, compatibility::release());
         if self.built_in.insert(id) {
             for id in openapi::references(id) {
                 self.need(id);

@@ -27,8 +27,13 @@ pub use batch::schedule::CronSchedule;
 use registry::resource::Resource;
 
 /// Returns the rows of all built-in groups except apiextensions.k8s.io and apiregistration.k8s.io, which have their own
-/// servers.
+/// servers, in the default release.
 pub fn resources() -> Vec<Resource> {
+    crate::resources_of(registry::features::DEFAULT)
+}
+
+/// Returns the rows of all releases.
+pub(crate) fn declared() -> Vec<Resource> {
     [
         core::resources,
         admissionregistration::resources,

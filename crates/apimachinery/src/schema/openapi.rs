@@ -138,7 +138,7 @@ pub fn definition(id: TypeId, telling: impl Into<Telling>, prose: Prose<'_>) -> 
         }
         shape => out.extend(special(id, shape, telling.flavor)),
     }
-    let kinds = builtin::kinds().iter().filter(|k| k.id == id);
+    let kinds = builtin::kinds().iter().filter(|k| k.id == builtin::in_all_releases(id));
     let kinds: Vec<Value> = kinds.map(|k| gvk(GvkRef::new(k.group, k.version, k.kind))).collect();
     if !kinds.is_empty() {
         out.insert("x-kubernetes-group-version-kind", kinds);

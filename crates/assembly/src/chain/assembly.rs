@@ -106,6 +106,7 @@ impl<'a> Assembly<'a> {
         if config.features.is_on("NativeHistograms") {
             histograms::enable_native();
         }
+        apimachinery::compatibility::set_release(config.versions.binary());
         apimachinery::compatibility::set_minimum(config.versions.compatible);
         kube_core::capabilities::allow_privileged(config.allow_privileged);
         generic_server::handlers::set_uncached(uncached::resources(config));
@@ -171,7 +172,13 @@ impl<'a> Assembly<'a> {
         let policies = if environment.collector.is_some() { policies.offline() } else { policies };
         policies.register(registry);
         let configs = config.admission.configs.clone();
-        let manifests = Manifests::new(configs, kube_core::resources(), registry, server, stop.clone());
+        let manifests = Manifests::new(
+            configs,
+            kube_core::resources_of(self.config.versions.binary()),
+            registry,
+            server,
+            stop.clone(),
+        );
         let admission = admission_chain::chain(self, listers, (&policies, &manifests), (rbac, &authorizer))?;
         Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics) })
     }

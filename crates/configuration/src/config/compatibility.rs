@@ -1,6 +1,6 @@
 //! The Kubernetes version that the server emulates, and the versions it must stay compatible with.
 
-use registry::features::{BINARY, Minor, OLDEST, Versions};
+use registry::features::{DEFAULT, Minor, NEWEST, OLDEST, Versions};
 
 use super::Findings;
 use crate::{flags::Parsed, version};
@@ -14,7 +14,7 @@ pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {
         })
     };
     let (emulated, compatible) = (version("emulated-version"), version("min-compatibility-version"));
-    let mut versions = Versions::emulating(emulated.unwrap_or(BINARY));
+    let mut versions = Versions::emulating(emulated.unwrap_or(DEFAULT));
     versions.compatible = compatible.unwrap_or(versions.compatible);
     versions.check().into_iter().for_each(|why| findings.error(why));
     for (flag, option) in [
@@ -47,7 +47,7 @@ fn of_kube(list: &[String]) -> Result<Option<u32>, String> {
         let minor = match numbers[..] {
             [1, minor, ..] => u32::try_from(minor).unwrap_or(u32::MAX),
             [major, minor, ..] => {
-                let range = format!("[{}, {}.0]", Minor(OLDEST), Minor(BINARY));
+                let range = format!("[{}, {}.0]", Minor(OLDEST), Minor(NEWEST));
                 return Err(format!("emulation version {major}.{minor} is not between {range}"));
             }
             _ => unreachable!("a version has two numbers at least"),
@@ -77,7 +77,7 @@ mod tests {
         check(&["foo=1.35"], Err("component not registered: foo"));
         check(&["x"], Err("could not parse \"x\" as version"));
         check(&["1"], Err("illegal version string \"1\""));
-        check(&["2.0"], Err("emulation version 2.0 is not between [1.33, 1.36.0]"));
+        check(&["2.0"], Err("emulation version 2.0 is not between [1.33, 1.37.0]"));
         check(&["1.35", "kube=1.34"], Err("duplicate version flag, kube=1.35 and kube=1.34"));
     }
 }

@@ -16,10 +16,14 @@ pub(super) fn gates(flags: &Parsed, versions: Versions, findings: &mut Findings)
     let is_true = |value: String| matches!(value.as_bytes()[0], b'1' | b't' | b'T');
     let wanted: BTreeMap<String, bool> =
         flags.map("feature-gates").into_iter().map(|(name, value)| (name, is_true(value))).collect();
-    GateState::new(versions, &wanted).unwrap_or_else(|why| {
+    let state = GateState::new(versions, &wanted).unwrap_or_else(|why| {
         why.iter().for_each(|why| findings.error(why.to_string()));
         GateState::default()
-    })
+    });
+    for gate in state.unimplemented() {
+        findings.error(format!("cannot set feature gate {gate} to true, this server does not implement the feature"));
+    }
+    state
 }
 
 /// Resolves `--runtime-config`: which of the emulated version's API versions are served.
@@ -29,11 +33,12 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
         forward: flags.bool("emulation-forward-compatible"),
         named_forward: flags.bool("runtime-config-emulation-forward-compatible"),
     };
-    let apis = Enablement::parse(&flags.map("runtime-config"));
+    let apis = Enablement::parse_for(versions.binary(), &flags.map("runtime-config"));
     // Going through the rows is expensive, and only emulation needs them.
     let apis = apis.map_err(|error| error.to_string());
     let apis = match versions.emulates() {
-        true => apis.and_then(|apis| apis.emulating(emulation, &rows(features)).map_err(|error| error.to_string())),
+        true => apis
+            .and_then(|apis| apis.emulating(emulation, &rows(versions, features)).map_err(|error| error.to_string())),
         false => apis,
     };
     apis.unwrap_or_else(|error| {
@@ -43,7 +48,7 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
 }
 
 /// Returns the rows of built-in resources whose features are enabled.
-fn rows(features: &GateState) -> Vec<Resource> {
+fn rows(versions: Versions, features: &GateState) -> Vec<Resource> {
     let is_on = |row: &Resource| row.availability.gate.is_none_or(|gate| features.is_on(gate));
-    kube_core::resources().into_iter().filter(is_on).collect()
+    kube_core::resources_of(versions.binary()).into_iter().filter(is_on).collect()
 }

@@ -52,7 +52,7 @@ pub use requests::Requests;
 pub use serving::Serving;
 pub use storage::{Etcd, Override, Storage};
 
-use crate::{VERSION, flags::Parsed};
+use crate::{flags::Parsed, version};
 
 /// The server configuration.
 #[derive(Clone, Debug)]
@@ -196,7 +196,7 @@ impl Config {
             },
             allow_privileged: flags.bool("allow-privileged"),
             shown_metrics: metrics::shown(flags, &mut findings),
-            version: Some(flags.text("version")).filter(|v| !v.is_empty()).unwrap_or_else(|| VERSION.to_owned()),
+            version: version::reported(&flags.text("version"), versions.binary()),
             egress: egress::selections(flags, &mut findings),
             tracing: features.is_on("APIServerTracing").then(|| values::tracing(flags, &mut findings)).flatten(),
             features,

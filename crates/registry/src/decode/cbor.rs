@@ -39,7 +39,7 @@ impl Expected<'_> {
         let checked = self.check_kind(said, bytes, Media::Cbor, validation)?;
         let schema = match own {
             true => Some(&*self.row.schema),
-            false => builtin::schema_of(self.gvk),
+            false => builtin::current_schema(self.gvk),
         };
         let schema = schema.ok_or_else(|| self.unhandled("no kind is registered"))?;
         let read = cbor::decode_as(schema, bytes).map_err(|error| self.unhandled(error));

@@ -52,7 +52,7 @@ pub fn conform_from(
     let shape = if own {
         &*row.schema
     } else {
-        builtin = builtin::schema_of(kind);
+        builtin = builtin::current_schema(kind);
         builtin.ok_or_else(|| DecodeError(format!("no kind {:?} is registered", kind.kind)))?
     };
     if !row.built_in && own {

@@ -26,7 +26,7 @@ impl Expected<'_> {
         if found == self.gvk || !self.row.built_in || OLDER.contains(&(api_version, kind)) {
             return Ok(());
         }
-        let Some(shape) = builtin::schema_of(found) else { return Ok(()) };
+        let Some(shape) = builtin::current_schema(found) else { return Ok(()) };
         if other_kind(self.gvk, found, || check_readable(found, value)).is_some() {
             return Ok(());
         }

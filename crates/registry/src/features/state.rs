@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use apimachinery::compatibility::CHANGES;
 use prometheus::{IntGaugeVec, Opts, Registry};
 
 use super::{
     Features,
     dependencies::DEPENDENCIES,
-    gates::{self, GATES, Gate, Spec, Stage},
-    versions::{BINARY, Minor, Versions},
+    gates::{self, GATES, Gate, HELD_BACK, MERGED, Spec, Stage, UNIMPLEMENTED},
+    versions::{DEFAULT, Minor, Versions},
 };
 
 /// An invalid gate setting. Displays upstream's message.
@@ -64,7 +65,8 @@ impl GateState {
         let mut wrong = Vec::new();
         let mut set = BTreeMap::new();
         for (name, value) in wanted {
-            match gates::find(name).map(|gate| (gate.name, refusal(gate, *value, versions))) {
+            let gate = gates::find(name).filter(|gate| gate.is_in(versions.binary()));
+            match gate.map(|gate| (gate.name, refusal(gate, *value, versions))) {
                 None => wrong.push(GateError::Unknown(name.clone())),
                 Some((_, Some(why))) => wrong.push(why),
                 Some((name, None)) => {
@@ -79,20 +81,41 @@ impl GateState {
         if wrong.is_empty() { Ok(state) } else { Err(wrong) }
     }
 
-    /// Returns whether a feature is enabled. Unknown features are disabled.
+    /// Returns a version's defaults.
+    pub(super) fn unset(versions: Versions) -> Self {
+        GateState { versions, set: BTreeMap::new() }
+    }
+
+    /// Returns the gates that were enabled by name, and whose features this server lacks.
+    pub fn unimplemented(&self) -> Vec<&'static str> {
+        self.set
+            .iter()
+            .filter(|(name, on)| **on && self.is_listed(UNIMPLEMENTED, name))
+            .map(|(name, _)| *name)
+            .collect()
+    }
+
+    /// Returns whether a table has this name, for the emulated version or an earlier one.
+    fn is_listed(&self, table: &[(&str, u32)], name: &str) -> bool {
+        table.iter().any(|(listed, since)| *since <= self.versions.emulated && *listed == name)
+    }
+
+    /// Returns whether a feature is enabled, or an ungated change applies. Unknown features are disabled.
     pub fn is_on(&self, name: &str) -> bool {
-        gates::find(name).is_some_and(|gate| self.is_wanted(gate))
+        gates::find(name).map_or_else(|| self.is_listed(CHANGES, name), |gate| self.is_wanted(gate))
     }
 
     /// Returns the enabled features, for callers that do not care how they were set.
     pub fn features(&self) -> Features {
-        GATES.iter().map(|gate| gate.name).filter(|name| self.is_on(name)).collect()
+        let changes = CHANGES.iter().map(|(name, _)| *name).filter(|name| self.is_listed(CHANGES, name));
+        GATES.iter().filter(|gate| self.is_wanted(gate)).map(|gate| gate.name).chain(changes).collect()
     }
 
     /// Returns all gates in the emulated version, with their maturity and whether they are enabled.
     pub fn known(&self) -> impl Iterator<Item = (&'static Gate, Spec, bool)> {
         let spec = |gate: &'static Gate| Some((gate, gate.at(self.versions.emulated)?));
-        GATES.iter().filter_map(spec).map(|(gate, spec)| (gate, spec, self.is_on(gate.name)))
+        let gates = GATES.iter().filter(|gate| gate.is_in(self.versions.binary()));
+        gates.filter_map(spec).map(|(gate, spec)| (gate, spec, self.is_on(gate.name)))
     }
 
     /// Exports each feature and whether it is enabled as a metric.
@@ -108,6 +131,13 @@ impl GateState {
     /// Returns whether a feature is enabled explicitly, through its group, or by default.
     fn is_wanted(&self, gate: &Gate) -> bool {
         let spec = gate.at(self.versions.emulated);
+        if !gate.is_in(self.versions.binary()) {
+            let merged = MERGED.iter().find(|(name, _)| *name == gate.name);
+            return merged.map_or(spec.is_some_and(|spec| spec.default), |(_, into)| self.is_on(into));
+        }
+        if self.is_listed(UNIMPLEMENTED, gate.name) {
+            return self.set.get(gate.name) == Some(&true);
+        }
         let group = match spec.map(|spec| spec.stage) {
             _ if is_group(gate) => None,
             Some(Stage::Alpha) => self.set.get("AllAlpha"),
@@ -115,7 +145,9 @@ impl GateState {
             Some(Stage::Stable | Stage::Deprecated) | None => None,
         };
         let set = self.set.get(gate.name).or(group).copied();
-        set.unwrap_or_else(|| spec.is_some_and(|spec| spec.default))
+        let is_held_back =
+            HELD_BACK.iter().any(|(name, until)| *name == gate.name && self.versions.compatible < *until);
+        set.unwrap_or_else(|| !is_held_back && spec.is_some_and(|spec| spec.default))
     }
 
     fn unmet_dependencies(&self) -> Vec<GateError> {
@@ -144,7 +176,7 @@ fn refusal(gate: &Gate, value: bool, versions: Versions) -> Option<GateError> {
 /// Returns one `--help` line per settable gate, in upstream's format.
 pub fn help_lines() -> Vec<String> {
     let line = |gate: &Gate| {
-        let spec = gate.at(BINARY)?;
+        let spec = gate.at(DEFAULT).filter(|_| gate.is_in(DEFAULT))?;
         let may_be_set = is_group(gate) || matches!(spec.stage, Stage::Alpha | Stage::Beta);
         let (name, stage, default) = (gate.name, spec.stage.label(), spec.default);
         may_be_set.then(|| format!("kube:{name}=true|false ({stage} - default={default})"))

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The minor version of this binary.
-pub const BINARY: u32 = 36;
+pub use apimachinery::compatibility::{BINARY, DEFAULT, NEWEST};
+
 /// The oldest minor version that this server can emulate or stay compatible with.
 pub const OLDEST: u32 = BINARY - 3;
 
@@ -33,17 +33,22 @@ impl Versions {
         Versions { emulated, compatible: emulated.saturating_sub(1).max(OLDEST) }
     }
 
-    /// Returns whether the server emulates a version other than its own.
+    /// Returns the release whose server this one acts as.
+    pub fn binary(&self) -> u32 {
+        self.emulated.clamp(BINARY, NEWEST)
+    }
+
+    /// Returns whether the server emulates a version other than that release.
     pub fn emulates(&self) -> bool {
-        self.emulated != BINARY
+        self.emulated != self.binary()
     }
 
     /// Validates the versions, returning upstream's messages.
     pub fn check(&self) -> Vec<String> {
         let (emulated, compatible, oldest) = (Minor(self.emulated), Minor(self.compatible), Minor(OLDEST));
         let mut wrong = Vec::new();
-        if !(OLDEST..=BINARY).contains(&self.emulated) {
-            wrong.push(format!("emulation version {emulated} is not between [{oldest}, {}.0]", Minor(BINARY)));
+        if !(OLDEST..=NEWEST).contains(&self.emulated) {
+            wrong.push(format!("emulation version {emulated} is not between [{oldest}, {}.0]", Minor(NEWEST)));
         }
         if !(OLDEST..=self.emulated).contains(&self.compatible) {
             let of = "minCompatibilityVersion version";
@@ -55,7 +60,7 @@ impl Versions {
 
 impl Default for Versions {
     fn default() -> Self {
-        Versions::emulating(BINARY)
+        Versions::emulating(DEFAULT)
     }
 }
 
@@ -64,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_within_three_of_the_servers_own_and_in_order() {
+    fn versions_are_supported_and_in_order() {
         let check = |emulated: u32, compatible: Option<u32>, expect: &[&str]| {
             let default = Versions::emulating(emulated);
             let versions = Versions { emulated, compatible: compatible.unwrap_or(default.compatible) };
@@ -75,12 +80,13 @@ mod tests {
         check(33, None, &[]);
         check(34, Some(35), &["minCompatibilityVersion version 1.35 is not between [1.33, 1.34]"]);
         check(36, Some(32), &["minCompatibilityVersion version 1.32 is not between [1.33, 1.36]"]);
-        check(37, None, &["emulation version 1.37 is not between [1.33, 1.36.0]"]);
+        check(37, None, &[]);
+        check(38, None, &["emulation version 1.38 is not between [1.33, 1.37.0]"]);
         check(
             32,
             None,
             &[
-                "emulation version 1.32 is not between [1.33, 1.36.0]",
+                "emulation version 1.32 is not between [1.33, 1.37.0]",
                 "minCompatibilityVersion version 1.33 is not between [1.33, 1.32]",
             ],
         );

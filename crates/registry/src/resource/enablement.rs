@@ -7,8 +7,8 @@ use apimachinery::{
     meta::{GroupVersion, GroupVersionResource, GvrRef},
 };
 
-use super::{REGISTERED, Resource, emulation::Emulated};
-use crate::features::BINARY;
+use super::{Resource, emulation::Emulated, registered_in};
+use crate::features::{BINARY, DEFAULT};
 
 /// A class of versions: its key and membership predicate.
 type Class = (&'static str, fn(&str) -> bool);
@@ -89,6 +89,14 @@ impl Enablement {
     /// # Errors
     /// A pair is invalid.
     pub fn parse(pairs: &BTreeMap<String, String>) -> Result<Self, EnablementError> {
+        Self::parse_for(DEFAULT, pairs)
+    }
+
+    /// Like [`Enablement::parse`], with the group versions of a release.
+    ///
+    /// # Errors
+    /// A pair is invalid.
+    pub fn parse_for(release: u32, pairs: &BTreeMap<String, String>) -> Result<Self, EnablementError> {
         let pairs = &complete(pairs);
         if pairs.len() == 1 && pairs.get("api/all").is_some_and(|value| value == "false") {
             return Err(EnablementError::Nothing);
@@ -98,12 +106,12 @@ impl Enablement {
         for (key, value) in pairs.iter().filter(|(key, _)| !CLASSES.iter().any(|(class, _)| key == class)) {
             match key.split('/').collect::<Vec<_>>()[..] {
                 [group, version] => {
-                    if check_version(group, version, &mut unknown)? {
+                    if check_version(release, group, version, &mut unknown)? {
                         found.versions.insert(GroupVersion::new(group, version), switch(key, value)?);
                     }
                 }
                 [group, version, resource] => {
-                    if check_version(group, version, &mut unknown)? {
+                    if check_version(release, group, version, &mut unknown)? {
                         let on = switch(key, value)?;
                         if resource.to_lowercase() != resource {
                             let (key, resource) = (key.clone(), resource.to_owned());
@@ -183,13 +191,20 @@ fn complete(pairs: &BTreeMap<String, String>) -> BTreeMap<String, String> {
 }
 
 /// Returns whether the version belongs to Kubernetes, and records those of unknown groups.
-fn check_version(group: &str, version: &str, unknown: &mut BTreeSet<String>) -> Result<bool, EnablementError> {
+fn check_version(
+    release: u32,
+    group: &str,
+    version: &str,
+    unknown: &mut BTreeSet<String>,
+) -> Result<bool, EnablementError> {
     let shown = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-    let Some((_, versions)) = REGISTERED.iter().chain(&OTHERS).find(|(known, _)| *known == group) else {
+    let mut known = registered_in(release);
+    known.extend(OTHERS.iter().flat_map(|(group, versions)| versions.iter().map(|version| (*group, *version))));
+    if known.iter().all(|(known, _)| *known != group) {
         unknown.insert(shown);
         return Ok(false);
-    };
-    if versions.contains(&version) {
+    }
+    if known.contains(&(group, version)) {
         return Ok(true);
     }
     Err(EnablementError::UnknownVersion(shown))

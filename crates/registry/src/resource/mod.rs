@@ -15,7 +15,7 @@ pub use columns::{Column, Printer};
 pub use conversion::{Conversion, Converter, RemoteConversion};
 pub use emulation::Emulation;
 pub use enablement::{Enablement, EnablementError};
-pub use registered::REGISTERED;
+pub use registered::{REGISTERED, registered_in};
 pub use row::{Availability, Deprecation, Resource, SelectableField, Subresource, SubresourceKind, UnknownField};
 pub use strategy::{Strategy, WriteContext};
 pub use traits::{Generation, KindTraits, MetadataRevalidation};

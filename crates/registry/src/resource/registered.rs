@@ -1,6 +1,6 @@
 //! The group versions registered in Kubernetes.
 
-/// Every group version registered in upstream's core API server, served or not.
+/// Every group version registered in the core API server of [`crate::features::BINARY`], served or not.
 pub const REGISTERED: &[(&str, &[&str])] = &[
     ("", &["v1"]),
     ("admissionregistration.k8s.io", &["v1", "v1alpha1", "v1beta1"]),
@@ -25,3 +25,20 @@ pub const REGISTERED: &[(&str, &[&str])] = &[
     ("storage.k8s.io", &["v1", "v1alpha1", "v1beta1"]),
     ("storagemigration.k8s.io", &["v1beta1"]),
 ];
+
+/// The group versions that later releases added.
+const ADDED: &[(u32, (&str, &str))] = &[
+    (37, ("lifecycle.k8s.io", "v1alpha1")),
+    (37, ("scheduling.k8s.io", "v1alpha3")),
+    (37, ("storagemigration.k8s.io", "v1")),
+];
+
+/// The group versions that later releases removed.
+const REMOVED: &[(u32, (&str, &str))] = &[(37, ("scheduling.k8s.io", "v1alpha2"))];
+
+/// Returns the groups and versions that a release's core API server registers, in no particular order.
+pub fn registered_in(release: u32) -> Vec<(&'static str, &'static str)> {
+    let first = REGISTERED.iter().flat_map(|(group, versions)| versions.iter().map(|version| (*group, *version)));
+    let all = first.chain(ADDED.iter().filter(|(since, _)| *since <= release).map(|(_, added)| *added));
+    all.filter(|known| !REMOVED.iter().any(|(since, removed)| *since <= release && removed == known)).collect()
+}

@@ -154,7 +154,7 @@ pub(super) fn place(reference: &str) -> (Part, &str) {
 /// Returns the built-in definition with this reference.
 pub(super) fn built_in(reference: &str) -> Option<TypeId> {
     let name = reference.strip_prefix(DEFINITIONS)?;
-    builtin::by_name(name).filter(|id| builtin::name(*id) == name)
+    builtin::by_name(name).filter(|id| builtin::name(*id) == name).and_then(builtin::current)
 }
 
 /// Iterates over the members of an object, if it is one.

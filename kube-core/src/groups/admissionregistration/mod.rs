@@ -28,7 +28,7 @@ pub(crate) fn resources() -> Vec<Resource> {
     });
     let mutating = [policies, bindings].into_iter().flat_map(|row| {
         let alpha = row(V1ALPHA1).stored_as(V1BETA1, conversion::V1Alpha1).deprecated_since(35, None);
-        [row(V1).renamed_from(V1BETA1).since(36), row(V1BETA1).since(34), alpha]
+        [row(V1).renamed_from(V1BETA1).since(36), row(V1BETA1).since(34).deprecated_since(37, Some(V1)), alpha]
     });
     let webhooks = |plural, kind, hash, rules| {
         V1.cluster(plural, kind, hash).table(printers::WEBHOOKS).strategy(rules).category("api-extensions")

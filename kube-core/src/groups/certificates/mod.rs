@@ -27,7 +27,6 @@ const V1ALPHA1: GroupVersion = GroupVersion("certificates.k8s.io", "v1alpha1");
 
 /// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
-    let requests = [Field::new("spec.signerName"), Field::new("spec.podName"), Field::new("spec.nodeName").indexed()];
     [
         V1.cluster("certificatesigningrequests", "CertificateSigningRequest", "95fRKMXA+00=")
             .table(printer::SIGNING_REQUESTS)
@@ -36,16 +35,11 @@ pub(crate) fn resources() -> Vec<Resource> {
             .sub("approval", Verbs::STATUS)
             .status()
             .fields(Unsupported, [Field::new("spec.signerName")]),
-        trust_bundles(V1BETA1),
-        V1BETA1
-            .namespaced("podcertificaterequests", "PodCertificateRequest", "wYA9yXQH8fg=")
-            .table(pod_request::TABLE)
-            .strategy(pod_request::RULES)
-            .status()
-            .fields(Unsupported, requests)
-            .gated("PodCertificateRequest")
-            .since(35),
-        trust_bundles(V1ALPHA1).renamed_from(V1BETA1).deprecated_since(34, None),
+        trust_bundles(V1).renamed_from(V1BETA1).since(37),
+        pod_requests(V1).renamed_from(V1BETA1).since(37),
+        trust_bundles(V1BETA1).deprecated_since(37, Some(V1)),
+        pod_requests(V1BETA1).since(35).deprecated_since(37, Some(V1)),
+        trust_bundles(V1ALPHA1).renamed_from(V1BETA1).deprecated_since(34, None).until(37),
     ]
     .into_iter()
     .map(Row::build)
@@ -59,4 +53,15 @@ fn trust_bundles(version: GroupVersion) -> Row {
         .strategy(trust_bundle::RULES)
         .fields(Unsupported, [Field::new("spec.signerName")])
         .gated("ClusterTrustBundle")
+}
+
+fn pod_requests(version: GroupVersion) -> Row {
+    let requests = [Field::new("spec.signerName"), Field::new("spec.podName"), Field::new("spec.nodeName").indexed()];
+    version
+        .namespaced("podcertificaterequests", "PodCertificateRequest", "wYA9yXQH8fg=")
+        .table(pod_request::TABLE)
+        .strategy(pod_request::RULES)
+        .status()
+        .fields(Unsupported, requests)
+        .gated("PodCertificateRequest")
 }

@@ -30,8 +30,8 @@ pub(crate) fn resources() -> Vec<Resource> {
             .strategy(rules::NETWORK_POLICIES)
             .short(&["netpol"]),
         ranges(V1),
-        addresses(V1BETA1).renamed_from(V1).deprecated_since(34, None),
-        ranges(V1BETA1).renamed_from(V1).deprecated_since(34, None),
+        addresses(V1BETA1).renamed_from(V1).deprecated_since(34, None).until(37),
+        ranges(V1BETA1).renamed_from(V1).deprecated_since(34, None).until(37),
     ]
     .into_iter()
     .map(Row::build)

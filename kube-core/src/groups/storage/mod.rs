@@ -26,7 +26,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .strategy(rules::ATTACHMENTS)
             .status(),
         attributes_classes(V1).since(34),
-        attributes_classes(V1BETA1).renamed_from(V1).deprecated_since(34, Some(V1)),
+        attributes_classes(V1BETA1).renamed_from(V1).deprecated_since(34, Some(V1)).until(37),
     ]
     .into_iter()
     .map(Row::build)

@@ -10,20 +10,23 @@ use registry::{
 
 use crate::row::{GroupVersion, Row};
 
+const V1: GroupVersion = GroupVersion("storagemigration.k8s.io", "v1");
 const V1BETA1: GroupVersion = GroupVersion("storagemigration.k8s.io", "v1beta1");
 
 /// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
-    [V1BETA1
+    [migrations(V1).renamed_from(V1BETA1).since(37), migrations(V1BETA1).since(35).deprecated_since(37, Some(V1))]
+        .map(Row::build)
+        .into()
+}
+
+fn migrations(version: GroupVersion) -> Row {
+    version
         .cluster("storageversionmigrations", "StorageVersionMigration", "pCjmmKOkLy4=")
         .table(TABLE)
         .strategy(rules::RULES)
         .status()
         .gated("StorageVersionMigrator")
-        .since(35)]
-    .into_iter()
-    .map(Row::build)
-    .collect()
 }
 
 /// Table showing the migrated resource and its progress.

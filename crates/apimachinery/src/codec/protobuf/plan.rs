@@ -213,7 +213,7 @@ impl Kind {
 }
 
 static PLANS: LazyLock<Vec<OnceLock<Option<Plan>>>> =
-    LazyLock::new(|| builtin::definitions().map(|_| OnceLock::new()).collect());
+    LazyLock::new(|| (0..builtin::id_count()).map(|_| OnceLock::new()).collect());
 
 /// The plans of messages without a definition: fewer than a hundred, each built once.
 static MESSAGE_PLANS: RwLock<BTreeMap<&'static str, &'static Plan>> = RwLock::new(BTreeMap::new());

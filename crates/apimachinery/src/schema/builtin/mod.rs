@@ -1,6 +1,10 @@
-//! The facts table of every type that v1.36 serves by default. It is embedded as text, and each definition is parsed on
-//! first use. `tools/builtin-types/generate.py` generates `types.tsv`.
+//! The facts table of the built-in types. It is embedded as text, and each definition is parsed on first use.
+//! `tools/builtin-types/generate.py` generates `types.tsv`.
+//!
+//! Lookups return definitions with the fields of all releases, which read and write stored objects without loss.
+//! Requests and OpenAPI use one release's variant of them ([`in_release`]).
 
+pub mod foreign;
 mod gated;
 mod parse;
 mod scheme;
@@ -14,7 +18,11 @@ pub use gated::{Gated, gated, gates};
 pub use scheme::Scheme;
 
 use super::{ProtoField, Schema, TypeId};
-use crate::{Str, meta::GvkRef};
+use crate::{
+    Str,
+    compatibility::{self, BINARY, NEWEST},
+    meta::GvkRef,
+};
 
 static TEXT: &str = include_str!("types.tsv");
 
@@ -26,6 +34,8 @@ struct Row {
 
 struct Table {
     definitions: Vec<Row>,
+    /// Each definition that differs between releases, with each release; sorted. Their IDs follow the definitions'.
+    variants: Vec<(TypeId, u32)>,
     messages: Vec<Row>,
     kinds: Vec<BuiltinKind>,
     schemas: Vec<OnceLock<Schema>>,
@@ -59,6 +69,7 @@ pub struct Message {
 impl Table {
     fn read() -> Self {
         let (mut definitions, mut messages, mut kinds) = (Vec::new(), Vec::new(), Vec::new());
+        let mut variants = Vec::new();
         for line in TEXT.lines() {
             let (name, rest) = line.split_once('\t').expect("a row has three columns");
             let (kinds_of, json) = rest.split_once('\t').expect("a row has three columns");
@@ -72,12 +83,15 @@ impl Table {
                 let mut next = || parts.next().expect("group/version/kind");
                 kinds.push(BuiltinKind { group: next(), version: next(), kind: next(), id });
             }
+            if json.ends_with(r#""varies":true}"#) {
+                variants.extend((BINARY..=NEWEST).map(|release| (id, release)));
+            }
             definitions.push(Row { name, json });
         }
         kinds.sort_unstable();
-        let schemas = definitions.iter().map(|_| OnceLock::new()).collect();
+        let schemas = (0..definitions.len() + variants.len()).map(|_| OnceLock::new()).collect();
         let message_cells = messages.iter().map(|_| OnceLock::new()).collect();
-        Table { definitions, messages, kinds, schemas, message_cells }
+        Table { definitions, variants, messages, kinds, schemas, message_cells }
     }
 }
 
@@ -173,13 +187,49 @@ pub(crate) fn named_go_type(id: TypeId, field: &str) -> Option<&'static str> {
 }
 
 fn short_name(id: TypeId) -> &'static str {
-    TABLE.definitions[id.0 as usize].name
+    row(id).name
 }
 
 /// Returns a definition's schema, parsing it on first use.
 pub fn schema(id: TypeId) -> &'static Schema {
     TABLE.schemas[id.0 as usize]
-        .get_or_init(|| parse::schema(id, short_name(id), TABLE.definitions[id.0 as usize].json))
+        .get_or_init(|| parse::schema(id, short_name(id), row(id).json, variant(id).map(|(_, release)| release)))
+}
+
+fn row(id: TypeId) -> &'static Row {
+    &TABLE.definitions[usize::from(in_all_releases(id).0)]
+}
+
+/// Returns a variant's definition and release.
+fn variant(id: TypeId) -> Option<(TypeId, u32)> {
+    Some(TABLE.variants[usize::from(id.0).checked_sub(TABLE.definitions.len())?])
+}
+
+/// Returns the number of IDs, including those of variants.
+pub(crate) fn id_count() -> usize {
+    TABLE.schemas.len()
+}
+
+/// Returns a definition as one release has it. Most are the same in all.
+pub fn in_release(id: TypeId, release: u32) -> TypeId {
+    let found = TABLE.variants.binary_search(&(in_all_releases(id), release.clamp(BINARY, NEWEST)));
+    found.map_or(id, |index| TypeId((TABLE.definitions.len() + index) as u16))
+}
+
+/// Returns a definition with the fields of all releases.
+pub fn in_all_releases(id: TypeId) -> TypeId {
+    variant(id).map_or(id, |(definition, _)| definition)
+}
+
+/// Returns a definition as the server's release has it, or `None` if that release lacks it.
+pub fn current(id: TypeId) -> Option<TypeId> {
+    let release = compatibility::release();
+    parse::is_in(row(id).json, release).then(|| in_release(id, release))
+}
+
+/// Returns the schema of a kind in the server's release.
+pub fn current_schema(kind: GvkRef<'_>) -> Option<&'static Schema> {
+    by_gvk(kind).and_then(current).map(schema)
 }
 
 /// Returns the schema of a kind.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Message, by_short_name};
+use super::{Message, by_short_name, in_release};
 use crate::{
     Str, Value, json,
     schema::{
@@ -75,7 +75,37 @@ fn list(v: &Value, key: &str) -> Vec<Value> {
     v.get(key).and_then(Value::as_array).unwrap_or_default().to_vec()
 }
 
-pub(super) fn schema(id: TypeId, name: &str, json: &str) -> Schema {
+/// Returns whether a release has a definition. Its marks follow its fields, which are not parsed for this.
+pub(super) fn is_in(json: &str, release: u32) -> bool {
+    let marks = json.rsplit_once("}},").map_or(json, |(_, marks)| marks);
+    let mark = |key: &str| marks.split_once(key)?.1.split([',', '}']).next()?.parse::<u32>().ok();
+    json.ends_with("}}")
+        || mark("\"since\":").is_none_or(|since| since <= release)
+            && mark("\"until\":").is_none_or(|until| release < until)
+}
+
+/// Returns a field's facts in a release, if it has the field. For all releases together, a field that only some of them
+/// have is optional, so that it appears only where it was stored.
+fn as_of(facts: &Value, release: Option<u32>) -> Option<Value> {
+    let [since, until] = ["since", "until"].map(|key| facts.get(key).and_then(Value::as_i64));
+    let Some(release) = release.map(i64::from) else {
+        let mut facts = facts.clone();
+        if since.or(until).is_some() && flag(&facts, "keep") {
+            let pointer = !is_collection(&facts);
+            facts.set(&["pointer"], pointer);
+            facts.remove_at(&["keep"]);
+            facts.remove_at(&["default"]);
+        }
+        return Some(facts);
+    };
+    let changes = facts.get("changed").and_then(Value::as_array).unwrap_or_default();
+    let change = changes.iter().filter_map(Value::as_array).rfind(|change| change[0].as_i64() <= Some(release));
+    let exists = since <= Some(release) && until.is_none_or(|until| release < until);
+    exists.then(|| change.map_or(facts, |change| &change[1]).clone())
+}
+
+/// Parses a definition as one release has it, or with the fields of all.
+pub(super) fn schema(id: TypeId, name: &str, json: &str, release: Option<u32>) -> Schema {
     let row = read(json);
     let Some(fields) = row.get("fields").and_then(Value::as_object) else {
         return Schema::of(special(name).unwrap_or(Shape::Any));
@@ -90,9 +120,10 @@ pub(super) fn schema(id: TypeId, name: &str, json: &str) -> Schema {
     let object = Object {
         fields: fields
             .iter()
+            .filter_map(|(member, facts)| Some((member, as_of(facts, release)?)))
             .map(|(member, facts)| Field {
-                tells_empty: name == TELLS_ALL && is_collection(facts) || TELL_EMPTY.contains(&(group, kind, member)),
-                ..field(member.clone(), facts)
+                tells_empty: name == TELLS_ALL && is_collection(&facts) || TELL_EMPTY.contains(&(group, kind, member)),
+                ..field(member.clone(), &facts, release)
             })
             .collect(),
         additional: None,
@@ -125,7 +156,7 @@ fn proto(v: &Value) -> Option<ProtoField> {
     Some(ProtoField { number: u32::try_from(number.as_i64()?).ok()?, type_name: type_name.as_shared_str()?.clone() })
 }
 
-fn field(name: Str, facts: &Value) -> Field {
+fn field(name: Str, facts: &Value, release: Option<u32>) -> Field {
     let list_type = match text(facts, "listType").as_deref() {
         Some("set") => ListType::Set,
         Some("map") => ListType::Map(list(facts, "keys").iter().filter_map(|k| k.as_shared_str().cloned()).collect()),
@@ -142,7 +173,7 @@ fn field(name: Str, facts: &Value) -> Field {
     });
     let atomic = flag(facts, "atomic") || text(facts, "listType").as_deref() == Some("atomic");
     let granular = flag(facts, "granular");
-    let schema = Schema { list_type, patch, atomic, granular, ..place(facts) };
+    let schema = Schema { list_type, patch, atomic, granular, ..place(facts, release) };
     Field {
         name,
         schema,
@@ -155,20 +186,23 @@ fn field(name: Str, facts: &Value) -> Field {
 }
 
 /// Parses a schema node's shape, default and enum values.
-fn place(facts: &Value) -> Schema {
+fn place(facts: &Value, release: Option<u32>) -> Schema {
     let (default, enumeration) = (facts.get("default").cloned(), list(facts, "enum"));
-    Schema { default, enumeration, ..Schema::of(shape(facts)) }
+    Schema { default, enumeration, ..Schema::of(shape(facts, release)) }
 }
 
-fn shape(facts: &Value) -> Shape {
+fn shape(facts: &Value, release: Option<u32>) -> Shape {
     if let Some(name) = text(facts, "ref") {
-        return special(&name).unwrap_or_else(|| Shape::Ref(by_short_name(&name).expect("a reference to a row")));
+        return special(&name).unwrap_or_else(|| {
+            let id = by_short_name(&name).expect("a reference to a row");
+            Shape::Ref(release.map_or(id, |release| in_release(id, release)))
+        });
     }
     if let Some(items) = facts.get("list") {
-        return Shape::List(Arc::new(place(items)));
+        return Shape::List(Arc::new(place(items, release)));
     }
     if let Some(values) = facts.get("map") {
-        return Shape::Map(Arc::new(place(values)));
+        return Shape::Map(Arc::new(place(values, release)));
     }
     match (text(facts, "type").as_deref(), text(facts, "format").as_deref()) {
         (Some("string"), Some("byte")) => Shape::String(StringFormat::Byte),
@@ -205,4 +239,19 @@ pub(super) fn message(name: &'static str, json: &str) -> Message {
     let mut fields: Vec<_> = fields.filter_map(|(name, v)| Some((name.clone(), proto(v)?))).collect();
     fields.sort_by_key(|(_, p)| p.number);
     Message { name, fields }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compatibility::{BINARY, NEWEST};
+
+    #[test]
+    fn marks_are_found_without_parsing() {
+        for row in &super::super::TABLE.definitions {
+            for release in BINARY..=NEWEST {
+                assert_eq!(is_in(row.json, release), as_of(&read(row.json), Some(release)).is_some(), "{}", row.name);
+            }
+        }
+    }
 }

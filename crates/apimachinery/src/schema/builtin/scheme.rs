@@ -114,7 +114,8 @@ impl Scheme {
 
     /// Returns the versions of a group that have the kind, in no particular order.
     pub fn versions_of(group: &str, kind: &str) -> Vec<&'static str> {
-        let served = super::kinds().iter().filter(|k| k.group == group && k.kind == kind).map(|k| k.version);
+        let served = super::kinds().iter().filter(|k| k.group == group && k.kind == kind);
+        let served = served.filter(|k| super::current(k.id).is_some()).map(|k| k.version);
         let others =
             OTHERS.iter().filter(|(g, v, _)| *g == group && is_other(GvkRef::new(g, v, kind))).map(|(_, v, _)| *v);
         let mut versions: Vec<&str> = served.chain(others).collect();
@@ -134,7 +135,8 @@ impl Scheme {
         let own = Scheme::of_group(group) == self && (self != Scheme::Core || group != "meta.k8s.io");
         match self {
             Scheme::Core => {
-                own && (super::find(gvk).is_some() || is_other(gvk)) || own && meta && is_group_version(group, version)
+                own && (super::find(gvk).and_then(super::current).is_some() || is_other(gvk))
+                    || own && meta && is_group_version(group, version)
             }
             Scheme::Extensions | Scheme::Aggregator => {
                 let known = super::by_gvk(gvk).is_some() || is_other(gvk);

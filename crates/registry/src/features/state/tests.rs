@@ -1,7 +1,7 @@
 //! Tests setting feature gates.
 
 use super::*;
-use crate::features::OLDEST;
+use crate::features::{BINARY, OLDEST};
 
 /// Upstream's gates: name, stage, default, and whether the help lists it.
 const FACTS: &str = include_str!("../facts.tsv");
@@ -12,14 +12,14 @@ fn state(minor: u32, set: &[(&str, bool)]) -> Result<GateState, Vec<String>> {
     state.map_err(|wrong| wrong.iter().map(ToString::to_string).collect())
 }
 
-/// Returns the entries of the gate table, for messages.
+/// Returns the gates of the release that was recorded.
 fn rows() -> impl Iterator<Item = &'static Gate> {
-    GATES.iter()
+    GATES.iter().filter(|gate| gate.is_in(BINARY))
 }
 
 #[test]
 fn the_table_is_sorted_and_holds_each_gate_once() {
-    let names: Vec<String> = rows().map(|gate| gate.name.to_ascii_lowercase()).collect();
+    let names: Vec<String> = GATES.iter().map(|gate| gate.name.to_ascii_lowercase()).collect();
     assert!(names.is_sorted_by(|a, b| a < b));
 }
 
@@ -62,7 +62,7 @@ fn versions_have_the_gates_that_the_real_server_has_when_it_emulates_them() {
 
 #[test]
 fn a_gates_life_goes_on_and_what_is_locked_stays_so() {
-    for gate in rows() {
+    for gate in GATES {
         assert!(!gate.phases.is_empty() && gate.phases.is_sorted_by(|a, b| a.0 < b.0), "{}", gate.name);
         let specs: Vec<Spec> = gate.phases.iter().filter_map(|(since, ..)| gate.at(*since)).collect();
         assert!(specs.is_sorted_by(|a, b| a != b && (b.locked || !a.locked)), "{}: {specs:?}", gate.name);
@@ -165,4 +165,30 @@ fn features_are_as_they_were_in_the_emulated_version() {
     check(35, "EnvFiles", true);
     let known = |minor: u32, name: &str| state(minor, &[]).expect("may be so").known().any(|(g, ..)| g.name == name);
     assert!(known(36, "ShardedListAndWatch") && !known(35, "ShardedListAndWatch"));
+}
+
+#[test]
+fn each_release_has_its_own_gates() {
+    let is_on = |minor: u32, set: &[(&str, bool)], name: &str| state(minor, set).expect("may be set").is_on(name);
+    for (minor, name) in [(36, "H2CContainerProbe"), (37, "SidecarContainers"), (37, "CSINodeStatus")] {
+        assert_eq!(state(minor, &[(name, true)]).err(), Some(vec![format!("unrecognized feature gate: {name}")]));
+        assert!(state(minor, &[]).expect("is valid").known().all(|(gate, ..)| gate.name != name));
+    }
+    assert!(is_on(37, &[("AllBeta", false)], "PreventStaticPodAPIReferences"));
+    assert!(is_on(37, &[("GenericWorkload", true)], "GangScheduling") && !is_on(37, &[], "GangScheduling"));
+    assert!(is_on(37, &[], "CSINodeStatus") && !is_on(36, &[], "CSINodeStatus"));
+    assert!(!is_on(36, &[("AllAlpha", true)], "H2CContainerProbe"));
+    assert!(!is_on(37, &[], "DRAFractionalCapacityRange"));
+    assert_eq!([33, 36, 37].map(|minor| Features::of_release(minor).release()), [36, 36, 37]);
+    assert!(CHANGES.iter().all(|(name, _)| gates::find(name).is_none()));
+}
+
+#[test]
+fn unimplemented_gates_are_only_enabled_by_name() {
+    let all = [("AllAlpha", true), ("AllBeta", true)];
+    for &(name, minor) in UNIMPLEMENTED {
+        let unnamed = state(minor, &all).expect("nothing depends on it");
+        assert!(!unnamed.is_on(name) && unnamed.unimplemented().is_empty(), "{name}");
+        assert_eq!(state(minor, &[all[0], all[1], (name, true)]).expect("is a gate").unimplemented(), [name]);
+    }
 }

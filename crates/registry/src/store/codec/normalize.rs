@@ -8,7 +8,10 @@ use apimachinery::{
     codec::{cbor, protobuf},
     meta::GvkRef,
     schema,
-    schema::{LazySchema, Schema, Shape, TypeId, builtin, builtin::Scheme},
+    schema::{
+        LazySchema, Schema, Shape, TypeId, builtin,
+        builtin::{Scheme, foreign},
+    },
 };
 use storage::cache::DecodeError;
 
@@ -117,7 +120,7 @@ impl Normalizer {
         let (version, is_retired) = self.version(envelope.api_version, envelope.kind)?;
         let own = is_retired.then(|| retired_type(envelope.api_version, envelope.kind)).flatten();
         match (own, &version.schema.shape) {
-            (Some(id), _) | (None, &Shape::Ref(id)) => protobuf::decode_as(id, stored),
+            (Some(id), _) | (None, &Shape::Ref(id)) => protobuf::decode_as(builtin::in_all_releases(id), stored),
             _ => protobuf::decode(stored),
         }
         .map_err(failed)
@@ -140,8 +143,9 @@ impl Normalizer {
             return Ok((version, false));
         }
         let (group, version) = split(api_version);
-        let is_known =
-            !self.typed || api_version == RENAMED || Scheme::of_group(group).knows(GvkRef::new(group, version, kind));
+        let gvk = GvkRef::new(group, version, kind);
+        let is_of_a_release = || builtin::by_gvk(gvk).is_some() || Scheme::of_group(group).knows(gvk);
+        let is_known = !self.typed || api_version == RENAMED || is_of_a_release();
         let successor = all().find(|version| group == EXTENSIONS || split(&version.api_version).0 == group);
         successor.filter(|_| is_known).map(|version| (version, true)).ok_or_else(unexpected)
     }
@@ -149,8 +153,9 @@ impl Normalizer {
 
 /// Gives an object the shape that a round trip through its Go type would, if it fits that type.
 fn conform(version: &Version, object: Value) -> Option<Value> {
-    let (mut object, _) = schema::decode(&version.schema, object).ok()?;
-    schema::omit_empty(&version.schema, &mut object);
+    let shape = foreign::widened(&version.schema);
+    let (mut object, _) = schema::decode(shape, object).ok()?;
+    schema::omit_empty(shape, &mut object);
     Some(object)
 }
 

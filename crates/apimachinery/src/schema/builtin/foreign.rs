@@ -1,0 +1,119 @@
+//! Foreign fields: those that another release stored, and that the server's own release lacks.
+//!
+//! An update runs on the object without them, as that release's server would see it. They are then put back, so that a
+//! start as another version loses nothing.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::{schema, variant};
+use crate::{
+    Str, Value, json,
+    schema::{ListType, Schema, Shape},
+};
+
+/// Returns whether a type is one release's variant, or a collection of one.
+pub fn varies(of: &Schema) -> bool {
+    match &of.shape {
+        Shape::Ref(id) => variant(*id).is_some(),
+        Shape::List(inner) | Shape::Map(inner) => varies(inner),
+        _ => false,
+    }
+}
+
+/// Returns a type with the fields of all releases.
+pub fn widened(of: &Schema) -> &Schema {
+    match of.shape {
+        Shape::Ref(id) => variant(id).map_or(of, |(all, _)| schema(all)),
+        _ => of,
+    }
+}
+
+/// Returns a value without its foreign fields, or `None` if it has none.
+pub fn without(of: &Schema, value: &Value) -> Option<Value> {
+    if !varies(of) {
+        return None;
+    }
+    let mut rest = None;
+    if let Shape::List(items) = &of.shape {
+        for (index, item) in value.as_array()?.iter().enumerate() {
+            if let Some(item) = without(items, item) {
+                rest.get_or_insert_with(|| value.clone()).as_array_mut()?[index] = item;
+            }
+        }
+        return rest;
+    }
+    for (name, member) in value.as_object()? {
+        match member_type(of, name).map(|of| without(of, member)) {
+            Some(Some(member)) => rest.get_or_insert_with(|| value.clone()).make_object().insert(name.clone(), member),
+            None if is_field(widened(of), name) => rest.get_or_insert_with(|| value.clone()).make_object().remove(name),
+            _ => None,
+        };
+    }
+    rest
+}
+
+/// Copies the foreign fields of `old` to `new`, wherever `new` still has the object that held them.
+pub fn carry_over(of: &Schema, new: &mut Value, old: &Value) {
+    if !varies(of) {
+        return;
+    }
+    if let Shape::List(items) = &of.shape {
+        let mut earlier = HashMap::<_, VecDeque<_>>::new();
+        for item in old.as_array().unwrap_or_default() {
+            earlier.entry(identity(of, without(items, item).as_ref().unwrap_or(item))).or_default().push_back(item);
+        }
+        for item in new.as_array_mut().into_iter().flatten() {
+            if let Some(old) = earlier.get_mut(&identity(of, item)).and_then(VecDeque::pop_front) {
+                carry_over(items, item, old);
+            }
+        }
+        return;
+    }
+    let (Some(new), Some(old)) = (new.as_object_mut(), old.as_object()) else { return };
+    for (name, old) in old {
+        match member_type(of, name) {
+            Some(of) => new.get_mut(name).into_iter().for_each(|new| carry_over(of, new, old)),
+            None if is_field(widened(of), name) => drop(new.insert(name.clone(), old.clone())),
+            None => {}
+        }
+    }
+}
+
+fn member_type<'a>(of: &'a Schema, name: &str) -> Option<&'a Schema> {
+    match &of.shape {
+        Shape::Map(values) => Some(values),
+        _ => Some(&of.as_object()?.field(name)?.schema),
+    }
+}
+
+fn is_field(of: &Schema, name: &str) -> bool {
+    of.as_object().is_some_and(|object| object.field(name).is_some())
+}
+
+/// Returns what tells an item from the others in its list: its keys, its name or path, or else all of it.
+fn identity(list: &Schema, item: &Value) -> Vec<u8> {
+    let of_key = |key: &Str| item.get(key).cloned().unwrap_or_default();
+    match &list.list_type {
+        ListType::Map(keys) => json::encode(&keys.iter().map(of_key).collect::<Value>()),
+        _ => json::encode(item.get("name").or_else(|| item.get("path")).unwrap_or(item)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::builtin::{by_name, in_release};
+
+    #[test]
+    fn foreign_fields_follow_their_items() {
+        let spec = |release| Schema::of(Shape::Ref(in_release(by_name("core.v1.PodSpec").expect("a type"), release)));
+        let volumes = |text: &str| json::decode(format!(r#"{{"volumes":[{text}]}}"#).as_bytes()).expect("JSON");
+        let old = volumes(r#"{"name":"a","emptyDir":{"mode":1}},{"name":"b","emptyDir":{"mode":2}}"#);
+        assert_eq!(without(&spec(37), &old), None);
+        assert_eq!(without(&spec(36), &old), Some(volumes(r#"{"name":"a","emptyDir":{}},{"name":"b","emptyDir":{}}"#)));
+        let mut new = volumes(r#"{"name":"b","emptyDir":{"medium":"M"}},{"name":"c","emptyDir":{}},{"name":"a"}"#);
+        carry_over(&spec(36), &mut new, &old);
+        let kept = r#"{"name":"b","emptyDir":{"medium":"M","mode":2}},{"name":"c","emptyDir":{}},{"name":"a"}"#;
+        assert_eq!(new, volumes(kept));
+    }
+}
