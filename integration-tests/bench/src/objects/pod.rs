@@ -56,7 +56,7 @@ impl Template {
         Template::new(pod, noise)
     }
 
-    /// A pod with two init containers and a sidecar, which is about 10 kB of protobuf once it is created.
+    /// A pod with two init containers and a sidecar, which is about 9 kB of protobuf once it is created.
     pub(crate) fn with_sidecars() -> Result<Self> {
         let fields = ["metadata.name", "metadata.namespace", "spec.nodeName", "status.podIP"];
         let variable = |i: usize| match fields.get(i) {
