@@ -75,6 +75,11 @@ endif
 	@echo "LEFT OUT: the long comparisons with the Go server, which make differential and make interop run"
 	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
 
+# Round-trips upstream's serialization fixtures, which are in KUBE_FIXTURES_DIR.
+.PHONY: fixtures
+fixtures:
+	cargo test --workspace --test suite -- --ignored fixtures::
+
 # Tests the Python package and its wheel, with the official client and a kopf operator, against the debug build.
 python: deps
 	$(BUILD_DEBUG)

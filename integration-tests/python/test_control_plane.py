@@ -31,6 +31,13 @@ class ControlPlaneTest(unittest.TestCase):
         path.write_text(content)
         return path
 
+    def test_version(self) -> None:
+        with ControlPlane(version="1.37") as prepared, prepared.fork() as plane:
+            self.assertEqual(client.VersionApi(plane.client).get_code().minor, "37")
+            api = client.ResourceV1Api(plane.client)
+            api.create_device_taint_rule({"metadata": {"name": "r"}, "spec": {"taint": {"key": "k", "effect": "None"}}})
+            self.assertEqual([rule.spec.taint.key for rule in api.list_device_taint_rule().items], ["k"])
+
     def test_crds_skip_other_kinds(self) -> None:
         self.assertEqual(self.plane.get("/apis/example.com/v1/sites")["items"], [])
         with self.assertRaises(ApiError) as raised:

@@ -53,8 +53,9 @@ class ControlPlane:
     """A ready server with RBAC and the built-in controllers, on a free port of 127.0.0.1.
 
     `flags` are further arguments of the binary. `crds` and `manifests` are files, directories or objects; other kinds
-    in `crds` are skipped. `nodes` is the number of simulated nodes. Relative paths start at `cwd`. The server and its
-    files are gone after `close()` or a `with` block, and also if the interpreter is killed.
+    in `crds` are skipped. `nodes` is the number of simulated nodes, and `version` is that of Kubernetes, such as
+    "1.37". Relative paths start at `cwd`. The server and its files are gone after `close()` or a `with` block, and also
+    if the interpreter is killed.
     """
 
     def __init__(
@@ -63,12 +64,14 @@ class ControlPlane:
         crds: Source | Iterable[Source] = (),
         manifests: Source | Iterable[Source] = (),
         nodes: int = 0,
+        version: str = "",
         cwd: str | os.PathLike[str] = ".",
     ) -> None:
         self._cwd = Path(cwd).absolute()
         objects = [found for source in several(crds) for found in read(source, self._cwd, CRD)]
         objects += [found for source in several(manifests) for found in read(source, self._cwd)]
-        self._start([*([f"--simulate-nodes={nodes}"] if nodes else []), *flags])
+        settings = {"simulate-nodes": nodes, "emulated-version": version}
+        self._start([*(f"--{name}={value}" for name, value in settings.items() if value), *flags])
         try:
             apply(self._api, objects, "default")
         except BaseException:

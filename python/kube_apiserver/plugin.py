@@ -18,6 +18,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("kube_manifests", "Files and directories with further objects of the test cluster", type="paths")
     parser.addini("kube_flags", "Further flags of the test cluster's kube-apiserver", type="args")
     parser.addini("kube_nodes", "The number of the test cluster's simulated nodes", default="0")
+    parser.addini("kube_version", "The test cluster's Kubernetes version, such as 1.37")
 
 
 @pytest.fixture(scope="session")
@@ -30,6 +31,7 @@ def kube_prepared(pytestconfig: pytest.Config) -> Iterator[ControlPlane]:
             crds=setting("kube_crds"),
             manifests=setting("kube_manifests"),
             nodes=setting("kube_nodes"),
+            version=setting("kube_version"),
             cwd=pytestconfig.inipath.parent if pytestconfig.inipath else pytestconfig.rootpath,
         ) as prepared,
         use_kubeconfig(prepared.kubeconfig),

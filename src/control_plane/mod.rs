@@ -145,6 +145,11 @@ impl Builder {
         self
     }
 
+    /// Selects the Kubernetes version, such as `1.37`, as `--emulated-version` does.
+    pub fn version(self, version: &str) -> Self {
+        self.flag(format!("--emulated-version={version}"))
+    }
+
     /// Installs the CustomResourceDefinitions in a file, or in a directory's `.yaml`, `.yml` and `.json` files. Other
     /// kinds there are skipped.
     pub fn crds(self, path: impl Into<PathBuf>) -> Self {

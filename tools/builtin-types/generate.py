@@ -1,8 +1,6 @@
-#!/usr/bin/env python3
 """Adds a Kubernetes release to apimachinery's tables of built-in types: types.tsv, gated.tsv and go-types.txt.
 
-OLD and NEW hold the Go modules of the previous release and of this one, each under its name without `k8s.io/`: api,
-apimachinery, apiextensions-apiserver and kube-aggregator. What the tables say of earlier releases is kept, and what
+next_release.py runs this on the Go modules. What the tables say of earlier releases is kept, and what
 they say of this one is replaced. What the modules do not say is beside this script, in gates.txt and retired.py.
 
 A line of types.tsv is `name TAB group/version/kind,… TAB JSON`. Definitions come first, sorted by name, which loses
@@ -17,7 +15,6 @@ column. The JSON has these members:
   of both          since and until: the minor versions that added and removed it
 """
 
-import argparse
 import json
 import re
 from collections.abc import Iterator
@@ -32,7 +29,7 @@ from definitions import Facts
 from gated import TABLES
 from protobuf import Message, message_of
 from releases import Definitions
-from retired import RETIRED, retired
+from retired import RETIRED, add_carried, retired
 
 
 def line(name: str, kinds: str, facts: Facts) -> str:
@@ -96,9 +93,15 @@ def go_types(root: Path, table: Definitions, minor: int) -> Iterator[str]:
 
 def generate(minor: int, old: Path, new: Path) -> None:
     table, kinds, listed = committed()
+    newest = max(facts.get("since", 0) for facts in table.values())
+    if minor not in (newest, newest + 1):
+        raise SystemExit(f"the tables end with 1.{newest}, so MINOR must be {newest} or {newest + 1}")
+    if not (old / "api/core/v1").is_dir():
+        raise SystemExit(f"{old} lacks the module api")
     table, added, messages = releases.before(table, minor), dict(new_kinds(old, new)), protobuf.messages(new)
     found = read(new, [*table, *added], messages)
     releases.add(table, found, minor)
+    add_carried(table)
     frozen = list(retired([line(name, "", facts) for name, facts in table.items()]))
     releases.mark_varying(table)
     kinds |= added
@@ -106,12 +109,5 @@ def generate(minor: int, old: Path, new: Path) -> None:
     types += [line(name, "message", message) for name, message in bare_messages(found, listed, messages).items()]
     named = sorted({*(TABLES / "go-types.txt").read_text().splitlines(), *go_types(new, table, minor)})
     for name, rows in {"types.tsv": types, "gated.tsv": list(gated.lines(types)), "go-types.txt": named}.items():
-        (TABLES / name).write_text("".join(f"{row}\n" for row in rows))
-
-
-if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("minor", metavar="MINOR", type=int, help="the release's minor version, such as 37")
-    parser.add_argument("old", metavar="OLD", type=Path)
-    parser.add_argument("new", metavar="NEW", type=Path)
-    generate(**vars(parser.parse_args()))
+        if (text := "".join(f"{row}\n" for row in rows)) != (TABLES / name).read_text():
+            (TABLES / name).write_text(text)

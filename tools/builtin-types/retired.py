@@ -105,6 +105,24 @@ RETIRED: dict[str, tuple[str | None, dict[str, Any]]] = {
     "rbac.v1alpha1.Subject": ("rbac.v1.Subject", {"apiGroup": None, "apiVersion": text(2)}),
 }
 
+# Fields of scheduling/v1beta1 that v1alpha2 lacks. Only storage has them there, so that 1.36 keeps what 1.37 wrote.
+# Their numbers are this server's own.
+CARRIED: dict[str, dict[str, Facts]] = {
+    "scheduling.v1alpha2.PodGroupSpec": {"parentCompositePodGroupName": text(100), "preemptionPolicy": text(101)},
+    "scheduling.v1alpha2.PodGroupTemplate": {"preemptionPolicy": text(101)},
+    "scheduling.v1alpha2.WorkloadSpec": {
+        "compositePodGroupTemplates": many(100, "scheduling.v1beta1.CompositePodGroupTemplate")
+    },
+}
+
+
+def add_carried(table: dict[str, Facts]) -> None:
+    """Adds those fields as of the release that removed their definition, so that no release shows them."""
+    for name, members in CARRIED.items():
+        for member, facts in members.items():
+            optional = {} if "list" in facts else {"pointer": True}
+            table[name]["fields"][member] = facts | optional | {"since": table[name]["until"]}
+
 
 def retired(lines: list[str]) -> Iterator[str]:
     """Yields the table's lines for the retired definitions, given those of the served ones."""

@@ -76,7 +76,8 @@ pub(super) struct Resources {
 
 impl Resources {
     pub(super) fn new(prefix: String) -> Self {
-        let rows = kube_core::resources().into_iter().filter(|row| row.is_stored());
+        let rows =
+            kube_core::resources_of(apimachinery::compatibility::NEWEST).into_iter().filter(|row| row.is_stored());
         let built_in = rows.map(|row| (row.storage_path, (row.storage_version.group, row.plural))).collect();
         Resources { prefix, built_in }
     }

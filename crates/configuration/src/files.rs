@@ -5,7 +5,7 @@ pub use generic_server::config_files::{read, warn, warn_of_skipped};
 
 /// Returns the names of the built-in resources.
 pub fn built_in() -> KnownResources {
-    kube_core::resources().iter().collect()
+    kube_core::resources_of(apimachinery::compatibility::release()).iter().collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Descriptions of the built-in types for `kubectl explain`, collected at build time.
 
-/// Records of the form `definition US member US text RS`, sorted bytewise.
+use apimachinery::compatibility::{BINARY, release};
+
+/// Records of the form `release:definition US member US text RS`, sorted bytewise.
 static DOCS: &str = include_str!(concat!(env!("OUT_DIR"), "/docs.txt"));
 
 const RECORD: char = '\u{1e}';
@@ -34,8 +36,13 @@ fn stable(definition: &str) -> Option<String> {
     definition.contains(".v1beta1.").then(|| definition.replace(".v1beta1.", ".v1."))
 }
 
-/// Binary searches the text. Each probe backs up to the start of its record.
+/// Returns the text of the server's release. A release has records only for what it changed.
 fn find(definition: &str, member: &str) -> Option<&'static str> {
+    (BINARY..=release()).rev().find_map(|release| record(&format!("{release}:{definition}"), member))
+}
+
+/// Binary searches the text. Each probe backs up to the start of its record.
+fn record(definition: &str, member: &str) -> Option<&'static str> {
     let (mut low, mut high) = (0, DOCS.len());
     while low < high {
         let middle = floor((low + high) / 2);
@@ -68,7 +75,7 @@ mod tests {
     fn every_kind_and_most_members_of_the_facts_table_are_described() {
         use apimachinery::schema::{Shape, builtin};
         let (mut members, mut described) = (0, 0);
-        for id in builtin::definitions() {
+        for id in builtin::definitions().filter_map(builtin::current) {
             let name = builtin::name(id);
             if let Shape::Object(object) = &builtin::schema(id).shape {
                 members += object.fields.len();

@@ -232,3 +232,17 @@ async fn mistakes_are_typed_errors() {
         assert!(matches!(error, ControlPlaneError::Crd { .. }) && error.to_string().contains(expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn releases_share_a_process() {
+    let _shared = PROCESS.read().await;
+    let planes = join_all(["1.37", "1.36"].map(|version| ControlPlane::builder().version(version).start())).await;
+    for (plane, is_new) in planes.iter().zip([true, false]) {
+        let client = client(plane.as_ref().expect("it starts")).await;
+        let document = get(&client, "/openapi/v3/apis/batch/v1", "application/json").await;
+        assert_eq!(String::from_utf8_lossy(&document).contains("bindMountOptions"), is_new);
+        let body = json!({"metadata": {"name": "n"}, "spec": {"podPreemptionPolicy": {}}}).to_string().into_bytes();
+        let request = http::Request::post("/api/v1/nodes?fieldValidation=Strict").body(body.into()).expect("a request");
+        assert_eq!(client.send(request).await.expect("a response").status(), if is_new { 201 } else { 400 });
+    }
+}

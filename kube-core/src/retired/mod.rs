@@ -5,6 +5,7 @@
 
 pub(crate) mod budgets;
 mod networking;
+mod pod_groups;
 mod workloads;
 
 use apimachinery::{
@@ -42,6 +43,8 @@ pub(crate) fn upgrade(object: &mut Value) {
         }),
         ("v1alpha1", "RuntimeClass") => runtime_class(object),
         ("v1alpha1", "RoleBinding" | "ClusterRoleBinding") => each(object, "subjects", subject),
+        ("v1alpha2", "PodGroup" | "Workload") => pod_groups::from_v1alpha2(object),
+        ("v1alpha3" | "v1beta1", "PodGroup" | "Workload") => pod_groups::to_v1alpha2(object),
         _ => {}
     }
 }

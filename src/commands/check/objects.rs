@@ -63,6 +63,7 @@ pub(super) async fn check(config: &Config, backing: &Backing, source: &str) -> R
 impl Scan<'_> {
     async fn all(&mut self, config: &Config) -> Result<(), Error> {
         let settings = &self.backing.settings;
+        apimachinery::compatibility::set_release(settings.versions.binary());
         let range = config.services.cluster_ip_ranges.first();
         let mut rows = kube_core::resources_for(settings, range.map_or(ip::Family::V4, |r| ip::family(r.network)));
         rows.extend([apiextensions::row(), aggregator::api_services()]);

@@ -20,7 +20,7 @@ use configuration::{
 };
 use flags::Parser;
 use generic_server::logging::escaped;
-use registry::features::{BINARY, Minor, OLDEST};
+use registry::features::{DEFAULT, Minor, NEWEST, OLDEST};
 use validate::{Totals, input::Reader, output::KubeconformReport};
 
 use super::{Invalid, json_thread, judge, settings};
@@ -44,7 +44,7 @@ const FLAGS: &[Flag] = &[
     Flag::new("ignore-filename-pattern", StringArray, "", "A regular expression for paths that are not read. Repeat the flag for several."),
     Flag::new("ignore-missing-schemas", Bool, "", "Skip the documents of kinds that have no schema."),
     Flag::new("insecure-skip-tls-verify", Bool, "", "Accept any certificate from the servers of schemas."),
-    Flag::new("kubernetes-version", Text, "master", "The cluster's version, such as 1.34.0. The nearest from 1.33 to 1.36 is used."),
+    Flag::new("kubernetes-version", Text, "master", "The cluster's version, such as 1.34.0. The nearest from 1.33 to 1.37 is used."),
     Flag::new("n", Int, "4", "The number of kubeconform's workers. One control plane takes the documents in turn, whatever it is."),
     Flag::new("output", Text, "text", "The format of the report: json, junit, pretty, tap or text."),
     Flag::new("reject", Strings, "", "Kinds that are errors, such as Secret or apps/v1/Deployment."),
@@ -90,7 +90,7 @@ fn minor(flags: &Parsed) -> Result<u32> {
     let text = flags.text("kubernetes-version");
     match text.split('.').map(|number| number.parse::<u32>().ok()).collect::<Vec<_>>()[..] {
         [Some(_), Some(minor), Some(_)] => Ok(minor),
-        _ if text == "master" => Ok(BINARY),
+        _ if text == "master" => Ok(DEFAULT),
         _ => bail!(
             "invalid value {text:?} for flag -kubernetes-version: {text} is not a valid version. Valid values are \
              \"master\" (default) or full version x.y.z (e.g. \"1.27.2\")"
@@ -115,7 +115,7 @@ fn run(given: &Parsed) -> Result<()> {
     let is_device = || fs::metadata("/dev/stdin").is_ok_and(|stdin| stdin.file_type().is_char_device());
     ensure!(given.operands.iter().any(|path| path != "-") || !is_device(), "failing to read data from stdin");
 
-    let version = Minor(minor.clamp(OLDEST, BINARY)).to_string();
+    let version = Minor(minor.clamp(OLDEST, NEWEST)).to_string();
     let shared = given
         .arguments()
         .filter(|(flag, _)| !["debug", "help", "kubernetes-version", "n", "output", "v"].contains(flag));

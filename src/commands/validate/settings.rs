@@ -17,7 +17,7 @@ use configuration::{
     },
 };
 use flags::Parser;
-use registry::features::{BINARY, Minor, OLDEST};
+use registry::features::{DEFAULT, Minor, NEWEST, OLDEST};
 use validate::{
     ApplyMode, ClusterFlag, Plan, Settings,
     engine::{self, Options},
@@ -40,7 +40,7 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("as", Text, "", "The user who applies the documents, such as system:serviceaccount:ci:deployer. Unset: an administrator."),
     Flag::new("as-group", StringArray, "", "A group of that user. Repeat the flag for several groups."),
     Flag::new("namespace", Text, "default", "The namespace of the documents that name none. Also -n."),
-    Flag::new("kubernetes-version", Text, "", "The cluster's version, from 1.33 to 1.36. A patch version is ignored. Unset: the newest."),
+    Flag::new("kubernetes-version", Text, "", "The cluster's version, from 1.33 to 1.37. A patch version is ignored. Unset: the server's default."),
     Flag::new("print", Bool, "", "Write the accepted objects as they would be stored, including Secrets. The report goes to standard error."),
     Flag::new("output", Text, "text", "The format of the report: text, json, junit, sarif or github. Also -o."),
     Flag::new("verbose", Bool, "", "Also list valid documents and skipped files."),
@@ -171,7 +171,7 @@ pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
     let version =
         flags.arguments().filter(|(flag, _)| ["kubernetes-version", "emulated-version"].contains(flag)).last();
     let version = version.and_then(|(_, version)| minor(version.trim_start_matches("kube=")).ok());
-    plan.version = format!("{}.0", version.unwrap_or_else(|| Minor(BINARY).to_string()));
+    plan.version = format!("{}.0", version.unwrap_or_else(|| Minor(DEFAULT).to_string()));
     let seconds = flags.int("schema-timeout-seconds");
     ensure!((1..=3600).contains(&seconds), "--schema-timeout-seconds: {seconds} is not between 1 and 3600");
     let catalogue = &mut plan.catalogue;
@@ -204,10 +204,10 @@ pub(super) fn config(flags: &Parsed) -> Result<Config> {
 fn minor(text: &str) -> Result<String> {
     let rest = text.trim_start_matches('v').strip_prefix("1.");
     let minor =
-        if text == "master" { Some(BINARY) } else { rest.and_then(|rest| rest.split('.').next()?.parse().ok()) };
-    let known = minor.filter(|minor| (OLDEST..=BINARY).contains(minor)).map(|minor| Minor(minor).to_string());
+        if text == "master" { Some(DEFAULT) } else { rest.and_then(|rest| rest.split('.').next()?.parse().ok()) };
+    let known = minor.filter(|minor| (OLDEST..=NEWEST).contains(minor)).map(|minor| Minor(minor).to_string());
     known
-        .ok_or_else(|| anyhow!("--kubernetes-version: {text:?} is not between {} and {}", Minor(OLDEST), Minor(BINARY)))
+        .ok_or_else(|| anyhow!("--kubernetes-version: {text:?} is not between {} and {}", Minor(OLDEST), Minor(NEWEST)))
 }
 
 pub(super) fn options(flags: &Parsed) -> Result<Options> {

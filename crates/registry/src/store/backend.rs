@@ -121,7 +121,14 @@ impl Backend for Stored {
     }
 
     async fn put(&self, lister: &Lister, subject: Subject<'_>, put: Put) -> Result<Attempt<Committed>, Status> {
-        let Put { value, then, expect, ttl } = put;
+        let Put { mut value, then, expect, ttl } = put;
+        // If this finds another revision than the expected one, the write fails anyway.
+        if lister.form.has_read_foreign()
+            && matches!(expect, Expect::Revision(_))
+            && let Some(found) = self.get(lister, subject).await?
+        {
+            value = lister.form.keeping_foreign(&value, &found.value);
+        }
         let written = if then.is_empty() {
             lister.store.put(subject.key, value, expect, ttl).await.map(|revision| (revision, revision))
         } else {
@@ -146,7 +153,9 @@ impl Backend for Stored {
     ) -> Result<bool, Status> {
         if !lister.form.is_verbatim() || !current.is_latest {
             let found = self.get(lister, subject).await?.filter(|found| found.mod_revision == current.revision);
-            if !found.is_some_and(|found| lister.form.same(&found.value, value)) {
+            if !found
+                .is_some_and(|found| lister.form.same(&found.value, &lister.form.keeping_foreign(value, &found.value)))
+            {
                 return Ok(false);
             }
         }

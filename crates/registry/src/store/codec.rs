@@ -89,7 +89,7 @@ impl StoredForm {
             normalizer: Normalizer::new(row, api_version.clone(), versions),
             api_version,
             fields: row.selectable_fields.clone(),
-            seal: row.built_in.then(|| Seal::new(&row.strategy.default_gates())),
+            seal: row.built_in.then(|| Seal::of_built_in(row)),
             has_read_unsealed: AtomicBool::new(false),
             has_read_encrypted: AtomicBool::new(false),
             custom: None,
@@ -205,6 +205,17 @@ impl StoredForm {
     /// Returns whether every object read so far is stored just as readers see it.
     pub(super) fn is_verbatim(&self) -> bool {
         self.seal.is_some() && !self.has_read_unsealed.load(Relaxed)
+    }
+
+    /// Returns whether any object read so far had fields that only another release knows. Readers do not see those.
+    pub(super) fn has_read_foreign(&self) -> bool {
+        self.normalizer.has_read_foreign.load(Relaxed)
+    }
+
+    /// Adds such fields of a stored value to the one that replaces it. It then has no seal, so that they stay hidden.
+    pub(super) fn keeping_foreign(&self, new: &Bytes, old: &[u8]) -> Bytes {
+        let whole = self.has_read_foreign().then(|| self.normalizer.with_foreign(new, old)).flatten();
+        whole.map_or_else(|| new.clone(), |whole| self.encode(&whole))
     }
 
     /// Encodes an unstored object for a response, keeping the version it came with.

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use apimachinery::{
     Str,
+    compatibility::{BINARY, NEWEST, release},
     config::nearest,
     go_text::quote,
     meta::{GroupVersionKind, Status},
@@ -22,8 +23,14 @@ use crate::outcome::{Finding, Rule, Severity};
 
 const REMOVED: &str = include_str!("removed.tsv");
 
-/// The rows of the built-in groups, served or not.
-static ROWS: LazyLock<Vec<Resource>> = LazyLock::new(kube_core::resources);
+/// The rows of the built-in groups in all releases, served or not.
+static ROWS: LazyLock<Vec<Resource>> = LazyLock::new(|| (BINARY..=NEWEST).flat_map(kube_core::resources_of).collect());
+
+/// Returns the rows of the cluster's release.
+fn current_rows() -> impl Iterator<Item = &'static Resource> {
+    let release = release();
+    ROWS.iter().filter(move |row| row.availability.introduced <= release && !row.availability.is_gone(release))
+}
 
 /// Why a kind is not served.
 pub(super) enum Unserved {
@@ -40,7 +47,7 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
     let served: Vec<Str> = served.iter().map(|entry| entry.row.api_version()).collect();
     let instead = served.first().map(|_| format!("; use {}", served.join(" or "))).unwrap_or_default();
     let emulated = cluster.listers.of("", "pods").settings().versions.emulated;
-    let row = ROWS.iter().find(|row| row.gvk() == kind.as_ref());
+    let row = ROWS.iter().find(|row| row.gvk() == kind.as_ref()).filter(|row| !is_custom(&row.group));
     let gone = row.filter(|row| row.availability.is_gone(emulated));
     let gone = gone.map(|row| format!("it was removed in v{}{instead}", Minor(row.availability.removed)));
     Ok(Unserved::Other(if let Some(why) = gone.or_else(|| removed(&api_version, &kind.kind)) {
@@ -54,7 +61,7 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
     } else if is_aggregated(cluster, kind).await? {
         let message = format!("{api_version} is served by an aggregated server, which was not called");
         Finding { field: "apiVersion".to_owned(), ..unchecked(Rule::Webhook, message, None) }
-    } else if let Some(row) = ROWS.iter().find(|row| row.kind == kind.kind).filter(|_| is_built_in(cluster, kind)) {
+    } else if let Some(row) = current_rows().find(|row| row.kind == kind.kind).filter(|_| is_built_in(cluster, kind)) {
         at("apiVersion", &format!("did you mean {}?", row.api_version()))
     } else if is_built_in(cluster, kind) {
         let kinds = cluster.built_in_kinds(&kind.group).unwrap_or_default();
@@ -76,7 +83,7 @@ pub(super) fn without_definition(kind: &GroupVersionKind) -> Finding {
 pub(super) fn is_custom(group: &str) -> bool {
     group.contains('.')
         && !["apiextensions.k8s.io", "apiregistration.k8s.io"].contains(&group)
-        && ROWS.iter().all(|row| row.group != group)
+        && current_rows().all(|row| row.group != group)
 }
 
 /// Returns whether no CRD can define a kind's group.

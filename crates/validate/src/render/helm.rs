@@ -5,11 +5,10 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
-    sync::LazyLock,
 };
 
 use apimachinery::{Value, json};
-use registry::fields::items;
+use registry::{features::Versions, fields::items};
 
 use super::unit::{Job, Method, Release, Unit, text};
 use crate::{document::ApplyMode, kustomization, program};
@@ -17,9 +16,11 @@ use crate::{document::ApplyMode, kustomization, program};
 /// How deeply local dependencies are followed.
 const MAX_DEPTH: usize = 8;
 
-/// The stable APIs, for a chart's `Capabilities`. Without a cluster, Helm knows no kinds, and not the aggregator.
-static API_VERSIONS: LazyLock<String> = LazyLock::new(|| {
-    let rows = kube_core::resources();
+/// Returns the stable APIs of a version such as `1.36.0`, for a chart's `Capabilities`. Without a cluster, Helm knows
+/// no kinds, and not the aggregator.
+fn api_versions(version: &str) -> String {
+    let minor = version.split('.').nth(1).and_then(|minor| minor.parse().ok());
+    let rows = kube_core::resources_of(minor.map(Versions::emulating).unwrap_or_default().binary());
     let stable = rows.iter().filter(|row| !row.version.contains("alpha") && !row.version.contains("beta"));
     let others = [
         "apiregistration.k8s.io/v1",
@@ -31,7 +32,7 @@ static API_VERSIONS: LazyLock<String> = LazyLock::new(|| {
         .chain(others.map(str::to_owned))
         .collect::<Vec<_>>()
         .join(",")
-});
+}
 
 /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
 pub(super) fn mode() -> Option<ApplyMode> {
@@ -70,7 +71,7 @@ pub(super) fn units(chart: &Path) -> Vec<Unit> {
 pub(super) fn job(unit: &Unit, release: &Release, namespace: &str, version: &str, scratch: &Path) -> io::Result<Job> {
     let mut job = Job { command: Command::new("helm"), base: unit.directory.clone(), omitted: Vec::new() };
     job.command.args(["template", "--include-crds", "--namespace", namespace, "--kube-version", version]);
-    job.command.args(["--api-versions", API_VERSIONS.as_str()]);
+    job.command.args(["--api-versions", &api_versions(version)]);
     let chart = scratch.join("chart");
     assemble(&unit.directory, &chart, &mut job, &mut Vec::new())?;
     let mut files = release.files.clone();

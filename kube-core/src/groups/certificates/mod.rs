@@ -1,6 +1,7 @@
 //! The certificates.k8s.io group: certificate requests and trust bundles.
 
 mod conditions;
+mod conversion;
 mod durations;
 mod permission;
 mod pod_request;
@@ -36,7 +37,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .status()
             .fields(Unsupported, [Field::new("spec.signerName")]),
         trust_bundles(V1).renamed_from(V1BETA1).since(37),
-        pod_requests(V1).renamed_from(V1BETA1).since(37),
+        pod_requests(V1).stored_as(V1BETA1, conversion::PodRequestV1).since(37),
         trust_bundles(V1BETA1).deprecated_since(37, Some(V1)),
         pod_requests(V1BETA1).since(35).deprecated_since(37, Some(V1)),
         trust_bundles(V1ALPHA1).renamed_from(V1BETA1).deprecated_since(34, None).until(37),

@@ -1,7 +1,7 @@
 //! Foreign fields: those that another release stored, and that the server's own release lacks.
 //!
-//! An update runs on the object without them, as that release's server would see it. They are then put back, so that a
-//! start as another version loses nothing.
+//! Clients, admission and strategies see an object without them. A write puts them back, so that a start as another
+//! version loses nothing.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -11,12 +11,12 @@ use crate::{
     schema::{ListType, Schema, Shape},
 };
 
-/// Returns whether a type is one release's variant, or a collection of one.
-pub fn varies(of: &Schema) -> bool {
+/// Returns the release of a type that differs between releases, or of a collection of one.
+pub fn release_of(of: &Schema) -> Option<u32> {
     match &of.shape {
-        Shape::Ref(id) => variant(*id).is_some(),
-        Shape::List(inner) | Shape::Map(inner) => varies(inner),
-        _ => false,
+        Shape::Ref(id) => variant(*id).map(|(_, release)| release),
+        Shape::List(inner) | Shape::Map(inner) => release_of(inner),
+        _ => None,
     }
 }
 
@@ -30,9 +30,7 @@ pub fn widened(of: &Schema) -> &Schema {
 
 /// Returns a value without its foreign fields, or `None` if it has none.
 pub fn without(of: &Schema, value: &Value) -> Option<Value> {
-    if !varies(of) {
-        return None;
-    }
+    release_of(of)?;
     let mut rest = None;
     if let Shape::List(items) = &of.shape {
         for (index, item) in value.as_array()?.iter().enumerate() {
@@ -54,7 +52,7 @@ pub fn without(of: &Schema, value: &Value) -> Option<Value> {
 
 /// Copies the foreign fields of `old` to `new`, wherever `new` still has the object that held them.
 pub fn carry_over(of: &Schema, new: &mut Value, old: &Value) {
-    if !varies(of) {
+    if release_of(of).is_none() {
         return;
     }
     if let Shape::List(items) = &of.shape {

@@ -1,7 +1,10 @@
 //! Turns a built-in object, in any encoding and version that upstream can decode, into what upstream serves for it:
 //! converted to the storage version, and with today's defaults.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use apimachinery::{
     Str, Value,
@@ -31,6 +34,8 @@ pub(super) struct Normalizer {
     pub(super) strategy: Arc<dyn Strategy>,
     stored: Version,
     others: Vec<Version>,
+    /// Whether any object has been read that had [`foreign`] fields.
+    pub(super) has_read_foreign: AtomicBool,
 }
 
 /// A version that has a row.
@@ -57,6 +62,7 @@ impl Normalizer {
             strategy: row.strategy.clone(),
             stored: Version { api_version, schema: row.schema.clone(), conversion: None },
             others: versions.iter().filter_map(other).collect(),
+            has_read_foreign: AtomicBool::new(false),
         }
     }
 
@@ -74,8 +80,26 @@ impl Normalizer {
         }
     }
 
-    /// Decodes, converts and defaults a stored value.
+    /// Decodes, converts and defaults a stored value, and hides its [`foreign`] fields.
     pub(super) fn read(&self, stored: &[u8]) -> Result<Value, DecodeError> {
+        let whole = self.read_whole(stored)?;
+        let Some(object) = self.typed.then(|| foreign::without(&self.stored.schema, &whole)).flatten() else {
+            return Ok(whole);
+        };
+        self.has_read_foreign.store(true, Relaxed);
+        Ok(object)
+    }
+
+    /// Returns a new value with the foreign fields of the one that it replaces, or `None` if it gets none.
+    pub(super) fn with_foreign(&self, new: &[u8], old: &[u8]) -> Option<Value> {
+        let old = self.read_whole(old).ok()?;
+        foreign::without(&self.stored.schema, &old)?;
+        let mut new = self.read_whole(new).ok()?;
+        foreign::carry_over(&self.stored.schema, &mut new, &old);
+        foreign::without(&self.stored.schema, &new).map(|_| new)
+    }
+
+    fn read_whole(&self, stored: &[u8]) -> Result<Value, DecodeError> {
         let (mut object, version, fits) = self.decode(stored)?;
         // An object that does not fit its type stays readable, so that it can be repaired or deleted.
         if !fits {

@@ -4,11 +4,14 @@
 //! and tabs. Every JSON reader skips it. Any other writer drops it, and an edit or a change of rules breaks it; such a
 //! value is merely normalized again.
 
+use apimachinery::schema::builtin::foreign;
 use crc32fast::Hasher;
+
+use crate::resource::Resource;
 
 /// Increment this when the built-in types, their defaults or their conversions change within a release, or the way that
 /// custom resources are pruned and defaulted.
-const EDITION: u8 = 2;
+const EDITION: u8 = 3;
 
 /// The length of a seal, in bytes.
 pub(super) const LEN: usize = u32::BITS as usize;
@@ -23,6 +26,14 @@ impl Seal {
     pub(super) fn new(gates: &[&str]) -> Self {
         let rules = format!("{} {EDITION} {}", env!("CARGO_PKG_VERSION"), gates.join(" "));
         Seal { rules: crc32fast::hash(rules.as_bytes()) }
+    }
+
+    /// Creates the seal of a built-in kind. If its type differs between releases, so does its seal.
+    pub(super) fn of_built_in(row: &Resource) -> Self {
+        let release = foreign::release_of(&row.schema).map(|release| release.to_string());
+        let mut rules: Vec<&str> = row.strategy.default_gates();
+        rules.extend(release.as_deref());
+        Seal::new(&rules)
     }
 
     /// Creates the seal of a custom resource, given a text that changes whenever one of its schemas does.

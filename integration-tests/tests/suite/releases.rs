@@ -1,0 +1,96 @@
+//! The server as 1.36 and as 1.37, and one store under both.
+
+use integration_tests::{Etcd, Reply, Server, send};
+use serde_json::{Value, json};
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+
+fn restart(server: &mut Server, version: &str, flags: &[&str]) {
+    server.kill();
+    let version = format!("--emulated-version={version}");
+    let always = [&*version, "--disable-admission-plugins=ServiceAccount"];
+    server.set_arguments(&[&always[..], flags].concat());
+    server.run();
+}
+
+fn ok(reply: Reply) -> Value {
+    assert!(reply.status < 300, "{}", reply.text());
+    reply.json()
+}
+
+fn get(server: &Server, path: &str) -> Value {
+    ok(server.request("GET", path, None))
+}
+
+fn patch(server: &Server, path: &str, kind: &str, body: &Value) -> Reply {
+    let path = format!("{path}?fieldValidation=Strict&fieldManager=test");
+    send(server.port(), "PATCH", &path, &format!("application/{kind}"), body.to_string().as_bytes()).expect("an answer")
+}
+
+fn pod() -> Value {
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "finalizers": ["example.com/f"]}, "spec": {
+        "containers": [{"name": "c", "image": "i"}], "volumes": [{"name": "v", "emptyDir": {"mode": 448}}],
+    }})
+}
+
+#[test]
+fn each_release_shows_only_its_own() {
+    let mut server = Server::prepare();
+    for (version, is_new) in [("1.36", false), ("1.37", true)] {
+        restart(&mut server, version, &["--runtime-config=api/beta=true"]);
+        let has = |path: &str, text: &str| server.request("GET", path, None).text().contains(text);
+        assert!(has("/version", &format!("\"v{version}.")));
+        assert_eq!(has("/metrics", "EmptyDirVolumeMode"), is_new);
+        assert_eq!(has("/metrics", "SidecarContainers"), !is_new);
+        assert_eq!(has("/apis", "networking.k8s.io/v1beta1"), !is_new);
+        assert_eq!(has("/apis/certificates.k8s.io/v1", "podcertificaterequests"), is_new);
+        let schemas = &get(&server, "/openapi/v3/apis/batch/v1")["components"]["schemas"];
+        let mode = &schemas["io.k8s.api.core.v1.EmptyDirVolumeSource"]["properties"]["mode"];
+        assert_eq!((mode.is_object(), mode["description"].is_string()), (is_new, is_new));
+        let created = server.request("POST", &format!("{PODS}?fieldValidation=Strict"), Some(&pod()));
+        assert_eq!(created.status, if is_new { 201 } else { 400 }, "{}", created.text());
+        assert_eq!(patch(&server, &format!("{PODS}/p"), "apply-patch+yaml", &pod()).status == 200, is_new);
+    }
+}
+
+fn survives_an_earlier_release(storage: &[&str]) {
+    let mut server = Server::prepare();
+    let new = [storage, &["--feature-gates=EmptyDirVolumeMode=true"]].concat();
+    restart(&mut server, "1.37", &new);
+    let spec = server.made(PODS, pod())["spec"].clone();
+    assert_eq!(spec["volumes"], pod()["spec"]["volumes"]);
+    let rules = |version: &str| format!("/apis/resource.k8s.io/{version}/devicetaintrules");
+    let rule = json!({"metadata": {"name": "r"}, "spec": {"taint": {"key": "k", "effect": "None"}}});
+    let rule = server.made(&rules("v1"), rule);
+
+    restart(&mut server, "1.36", &[storage, &["--runtime-config=api/all=true"]].concat());
+    assert_eq!(get(&server, &rules("v1alpha3"))["items"][0]["spec"], rule["spec"]);
+    let path = format!("{PODS}/p");
+    let mut read = get(&server, &path);
+    assert_eq!(read["spec"]["volumes"][0]["emptyDir"], json!({}));
+    assert_eq!(ok(server.request("PUT", &path, Some(&read))), read, "nothing is written");
+    read["metadata"]["labels"] = json!({"put": "a"});
+    ok(server.request("PUT", &format!("{path}?fieldValidation=Strict"), Some(&read)));
+    for kind in ["merge-patch+json", "strategic-merge-patch+json", "apply-patch+yaml"] {
+        let body = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "labels": {&kind[..5]: "a"}}});
+        assert_eq!(ok(patch(&server, &path, kind, &body))["spec"], read["spec"]);
+    }
+    ok(patch(&server, &format!("{path}/status"), "merge-patch+json", &json!({"status": {"message": "m"}})));
+    ok(server.request("DELETE", &path, None));
+
+    restart(&mut server, "1.37", &new);
+    let read = get(&server, &path);
+    assert_eq!((&read["spec"], &read["metadata"]["labels"]["apply"]), (&spec, &json!("a")));
+}
+
+#[test]
+fn json_survives_an_earlier_release() {
+    survives_an_earlier_release(&[]);
+}
+
+#[test]
+fn protobuf_survives_an_earlier_release() {
+    let etcd = Etcd::start();
+    let servers = format!("--etcd-servers={}", etcd.url());
+    survives_an_earlier_release(&[&servers, "--storage-media-type=application/vnd.kubernetes.protobuf"]);
+}
