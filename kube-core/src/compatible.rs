@@ -12,7 +12,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use registry::{
     RegistrySettings,
     features::Features,
-    resource::{Conversion, Converter, Resource, compare_versions},
+    resource::{Conversion, Converter, Resource, SelectableField, compare_versions},
 };
 
 use crate::{conversion::renamed, groups::core::services::SERVICES, strategy::KindStrategy};
@@ -35,12 +35,21 @@ pub fn resources_for(settings: &RegistrySettings, family: Family) -> Vec<Resourc
     rows
 }
 
-/// Adjusts the rows' subresources and rules to the enabled features.
+/// Adjusts the rows' subresources, rules, selectors and columns to the enabled features.
 fn with_features(mut rows: Vec<Resource>, features: &Features) -> Vec<Resource> {
     for row in &mut rows {
         row.subresources.retain(|sub| sub.gate.is_none_or(|gate| features.is_on(gate)));
         if let Some(strategy) = row.strategy.with_features(features) {
             row.strategy = strategy;
+        }
+        match row.plural.as_str() {
+            "resourceslices" if features.is_on("PoolNameSelector") => {
+                row.selectable_fields.push(SelectableField::new("spec.pool.name"));
+            }
+            "storageclasses" if features.is_on("EffectiveDefaultClass") => {
+                row.printer = crate::groups::storage::effective_default(row.printer.clone());
+            }
+            _ => {}
         }
     }
     rows

@@ -148,8 +148,12 @@ impl Row {
     }
 
     /// Like `sub`, but behind a feature gate.
-    pub(crate) fn gated_sub(mut self, name: &'static str, verbs: Verbs, gate: &'static str) -> Self {
-        self = self.sub(name, verbs);
+    pub(crate) fn gated_sub(self, name: &'static str, verbs: Verbs, gate: &'static str) -> Self {
+        self.sub(name, verbs).gate_sub(name, gate)
+    }
+
+    /// Puts a subresource that the row has behind a feature gate.
+    pub(crate) fn gate_sub(mut self, name: &str, gate: &'static str) -> Self {
         self.0.subresources.iter_mut().filter(|sub| sub.name == name).for_each(|sub| sub.gate = Some(gate));
         self
     }

@@ -14,7 +14,7 @@ use registry::{
     resource::{Generation, KindTraits, MetadataRevalidation, Strategy, WriteContext},
 };
 
-use crate::validation::{Errors, Field};
+use crate::validation::{Errors, Field, declared::Declared};
 
 /// A feature's effects on a kind, beyond its gated members ([`Gated`]).
 #[derive(Clone, Copy)]
@@ -55,6 +55,8 @@ pub(crate) struct Rules {
     pub(crate) features: &'static [FeatureRules],
     /// Alternative rules for when a feature is disabled.
     pub(crate) older: Option<(&'static str, &'static Rules)>,
+    /// Alternative rules for when a feature is enabled.
+    pub(crate) newer: Option<(&'static str, &'static Rules)>,
     /// Initializes a new object after its status is cleared.
     pub(crate) create: fn(&WriteContext<'_>, &mut Value),
     /// Reconciles an update with the old object after the old status is restored.
@@ -107,6 +109,7 @@ impl Rules {
         on_read: |_, _| {},
         features: &[],
         older: None,
+        newer: None,
         create: |_, _| {},
         update: |_, _, _| {},
         status_leaves: &[&["spec"]],
@@ -204,6 +207,12 @@ impl Rules {
         self
     }
 
+    /// Sets alternative rules for when a feature is enabled.
+    pub(crate) const fn when(mut self, gate: &'static str, newer: &'static Rules) -> Self {
+        self.newer = Some((gate, newer));
+        self
+    }
+
     /// Sets the check that rejects request bodies.
     pub(crate) const fn refuse(mut self, rule: fn(&Value) -> Option<String>) -> Self {
         self.traits.refuse_document = rule;
@@ -291,6 +300,7 @@ pub(crate) struct KindStrategy {
     blank: OnceLock<Option<Value>>,
     /// The kind's feature-gated members.
     gated: OnceLock<Vec<Gated>>,
+    declared: OnceLock<Declared>,
     features: Features,
     /// The family of the first service address range.
     family: Family,
@@ -302,7 +312,15 @@ impl KindStrategy {
         rules.traits.metadata_revalidation = metadata_revalidation;
         rules.traits.upgrade = crate::retired::upgrade;
         let features = Features::default();
-        KindStrategy { rules, schema, blank: OnceLock::new(), gated: OnceLock::new(), features, family: Family::V4 }
+        KindStrategy {
+            rules,
+            schema,
+            blank: OnceLock::new(),
+            gated: OnceLock::new(),
+            declared: OnceLock::new(),
+            features,
+            family: Family::V4,
+        }
     }
 
     /// Sets the primary family of service addresses.
@@ -314,6 +332,13 @@ impl KindStrategy {
     fn blank_status(&self) -> Option<Value> {
         let made = || decode(&self.schema, object! {}).ok().and_then(|(object, _)| object.get("status").cloned());
         self.blank.get_or_init(made).clone()
+    }
+
+    fn declared(&self) -> &Declared {
+        self.declared.get_or_init(|| {
+            let id = self.schema.resolve().as_object().and_then(|object| object.definition);
+            Declared::of(&id.map(builtin::name).unwrap_or_default())
+        })
     }
 
     fn subresource(&self, name: &str) -> Option<&'static SubresourceRules> {
@@ -348,7 +373,8 @@ impl Strategy for KindStrategy {
             return None;
         }
         let older = self.rules.older.filter(|(gate, _)| !features.is_on(gate)).map(|(_, rules)| *rules);
-        let rules = older.unwrap_or(self.rules);
+        let newer = self.rules.newer.filter(|(gate, _)| features.is_on(gate)).map(|(_, rules)| *rules);
+        let rules = older.or(newer).unwrap_or(self.rules);
         let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.metadata_revalidation);
         Some(Arc::new(KindStrategy { features: features.clone(), family: self.family, ..kind }))
     }
@@ -391,6 +417,7 @@ impl Strategy for KindStrategy {
     fn validate(&self, cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {
         let mut errors = Errors::with(cx.features);
         (self.rules.validate)(cx, &Field::root(object), &mut errors);
+        self.declared().check(object, None, &mut errors);
         errors.into_vec()
     }
 
@@ -402,6 +429,7 @@ impl Strategy for KindStrategy {
             None if self.rules.revalidate.is_some() => {}
             None => (self.rules.validate)(cx, &new, &mut errors),
         }
+        self.declared().check(new.value(), Some(old.value()), &mut errors);
         errors.into_vec()
     }
 
@@ -410,12 +438,17 @@ impl Strategy for KindStrategy {
         if let Some(rule) = self.rules.revalidate {
             rule(cx, &Field::root(new), &Field::root(old), &mut errors);
         }
+        if errors.len() > 0 {
+            // `validate_update` reports the replacements.
+            self.declared().supersede(new, Some(old), &mut errors);
+        }
         errors.into_vec()
     }
 
     fn validate_status_update(&self, cx: &WriteContext<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Errors::with(cx.features);
         (self.rules.validate_status)(cx, &Field::root(new), &Field::root(old), &mut errors);
+        self.declared().check(new, Some(old), &mut errors);
         errors.into_vec()
     }
 
@@ -460,6 +493,7 @@ impl Strategy for KindStrategy {
         let Some(rules) = self.subresource(cx.subresource) else { return self.validate_update(cx, new, old) };
         let mut errors = Errors::with(cx.features);
         (rules.validate)(cx, &Field::root(new), &Field::root(old), &mut errors);
+        self.declared().check(new, Some(old), &mut errors);
         errors.into_vec()
     }
 

@@ -13,6 +13,7 @@ pub(crate) mod core;
 pub(crate) mod discovery;
 pub(crate) mod events;
 pub(crate) mod flowcontrol;
+pub(crate) mod lifecycle;
 pub(crate) mod networking;
 pub(crate) mod node;
 pub(crate) mod policy;
@@ -43,6 +44,7 @@ pub fn resources() -> Vec<Resource> {
         discovery::resources,
         events::resources,
         flowcontrol::resources,
+        lifecycle::resources,
         networking::resources,
         node::resources,
         policy::resources,

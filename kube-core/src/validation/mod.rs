@@ -5,6 +5,7 @@
 //! upstream. Traversal does not allocate; strings are built only for errors.
 
 mod addresses;
+mod conditions;
 mod errors;
 mod field;
 mod metadata;

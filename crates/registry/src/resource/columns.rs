@@ -1,5 +1,7 @@
 //! Table columns (`as=Table`, what `kubectl get` shows).
 
+use std::sync::Arc;
+
 use apimachinery::{Str, Value};
 
 /// A column definition in a Table.
@@ -28,6 +30,11 @@ pub trait Printer: Send + Sync {
 
     /// Returns the key that sorts a list's rows ahead of their names; `None` sorts by name only.
     fn rank(&self) -> Option<fn(&[u8]) -> i64> {
+        None
+    }
+
+    /// Returns another printer for the rows of one list, if their cells depend on its other objects.
+    fn for_list(&self, _objects: &mut dyn Iterator<Item = Value>) -> Option<Arc<dyn Printer>> {
         None
     }
 

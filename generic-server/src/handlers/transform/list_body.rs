@@ -41,7 +41,7 @@ const KEPT: usize = 4 << 20;
 impl View {
     /// Responds with a list of cached objects.
     pub async fn list(
-        self,
+        mut self,
         lister: &Arc<Lister>,
         mut objects: Vec<Arc<Object>>,
         meta: &ListMeta,
@@ -57,6 +57,12 @@ impl View {
         }
         if let (Form::Table { .. }, Some(rank)) = (self.accepted.form, self.printer.rank()) {
             objects.sort_by_cached_key(|object| rank(&object.json()));
+        }
+        if matches!(self.accepted.form, Form::Table { .. }) {
+            let mut values = objects.iter().filter_map(|object| apimachinery::json::decode(&object.json()).ok());
+            if let Some(printer) = self.printer.for_list(&mut values) {
+                self.printer = printer;
+            }
         }
         let layout = Layout::of(&self, meta);
         let count = objects.len();

@@ -3,11 +3,7 @@
 use std::collections::HashSet;
 
 use admission::{Compiler, ExpectedType};
-use apimachinery::{
-    go_text,
-    jsonpath::JsonPath,
-    meta::{names, validation::validate_conditions},
-};
+use apimachinery::{go_text, jsonpath::JsonPath, meta::names};
 use cel::StoredExpressions;
 use registry::resource::WriteContext;
 
@@ -191,7 +187,7 @@ pub(super) fn validating_status(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>,
         }
     });
     let conditions = status.at("conditions");
-    errors.extend(validate_conditions(conditions.items(), conditions.path()));
+    conditions.standard_conditions(errors);
 }
 
 pub(super) fn mutating(_cx: &Cx<'_>, policy: &Field<'_>, errors: &mut Errors) {

@@ -40,7 +40,6 @@ pub(crate) fn endpoints(
     admission: &Arc<dyn Admission>,
     features: &Features,
 ) -> Endpoints {
-    let selectors = features.is_on("AuthorizeWithSelectors");
     let subject = |plural: &str| match plural {
         "subjectaccessreviews" => Some(ReviewSubject::Anybody),
         "localsubjectaccessreviews" => Some(ReviewSubject::InNamespace),
@@ -52,7 +51,7 @@ pub(crate) fn endpoints(
         let key = GroupResource::new(row.group.clone(), row.plural.clone());
         let (authorizer, admission) = (authorizer.clone(), admission.clone());
         if let Some(subject) = subject(&row.plural) {
-            let judge = AccessReview { subject, authorizer, selectors };
+            let judge = AccessReview { subject, authorizer, features: features.clone() };
             endpoints.insert(key, Arc::new(Reviews { row, admission, judge }));
         } else {
             endpoints.insert(key, Arc::new(Reviews { row, admission, judge: RulesReview { authorizer } }));

@@ -35,8 +35,7 @@ pub(crate) enum ReviewSubject {
 pub(crate) struct AccessReview {
     pub(crate) subject: ReviewSubject,
     pub(crate) authorizer: Arc<dyn Authorizer>,
-    /// Whether reviews may include selectors.
-    pub(crate) selectors: bool,
+    pub(crate) features: registry::features::Features,
 }
 
 #[async_trait]
@@ -46,12 +45,12 @@ impl Judge for AccessReview {
     }
 
     async fn judge(&self, review: &mut Review<'_>) -> Result<(), Status> {
-        if !self.selectors {
+        if !self.features.is_on("AuthorizeWithSelectors") {
             for member in ["fieldSelector", "labelSelector"] {
                 review.object.remove_at(&["spec", "resourceAttributes", member]);
             }
         }
-        let mut errors = Errors::default();
+        let mut errors = Errors::with(&self.features);
         validate(&review.object, self.subject, review.namespace, &mut errors);
         if errors.len() > 0 {
             return Err(Status::invalid(&GroupKind::new(review.row.group.clone(), ""), "", errors.into_vec()));

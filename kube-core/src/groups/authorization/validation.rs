@@ -13,12 +13,15 @@ pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, 
     let review = Field::root(review);
     let spec = review.at("spec");
     let (resource, other) = (spec.at("resourceAttributes"), spec.at("nonResourceAttributes"));
-    if resource.is_set() && other.is_set() {
-        let detail = "cannot be specified in combination with resourceAttributes";
-        other.invalid_as(shown_path(&other), detail, errors);
-    }
-    if !resource.is_set() && !other.is_set() {
-        resource.invalid("exactly one of nonResourceAttributes or resourceAttributes must be specified", errors);
+    const ONE: &str = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+    match (resource.is_set(), other.is_set(), errors.has("DeclarativeWording")) {
+        (true, true, true) => spec.invalid_as(shown_path(&other), ONE, errors),
+        (false, false, true) => spec.invalid_as(Value::Null, ONE, errors),
+        (true, true, false) => {
+            other.invalid_as(shown_path(&other), "cannot be specified in combination with resourceAttributes", errors);
+        }
+        (false, false, false) => resource.invalid(ONE, errors),
+        _ => {}
     }
     if subject != ReviewSubject::Oneself && spec.at("user").is_empty() && spec.at("groups").is_empty() {
         spec.at("user").invalid_as("", "at least one of user or group must be specified", errors);

@@ -50,7 +50,7 @@ fn order(parent: &str) -> &'static [&'static str] {
         "target" => &["kind", "name", "apiVersion"],
         "selector" | "metricSelector" => &["matchLabels", "matchExpressions"],
         "matchExpressions" => &["key", "operator", "values"],
-        "condition" => &["type", "status", "lastTransitionTime", "reason", "message"],
+        "condition" => &["type", "status", "lastTransitionTime", "reason", "message", "observedGeneration"],
         "behavior" => &["ScaleUp", "ScaleDown"],
         "ScaleUp" | "ScaleDown" => &["StabilizationWindowSeconds", "SelectPolicy", "Policies", "Tolerance"],
         "Policies" => &["Type", "Value", "PeriodSeconds"],

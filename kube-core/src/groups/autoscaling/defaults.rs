@@ -13,7 +13,9 @@ use crate::{
 };
 
 /// The rules for autoscalers.
-pub(super) const RULES: Rules = Rules { on_read: |autoscaler, _| on_read(autoscaler), ..Rules::STATUS }
+pub(super) const RULES: Rules = UNCOUNTED.when("HPAGeneration", &COUNTED);
+const COUNTED: Rules = UNCOUNTED.counts(crate::strategy::SPEC);
+const UNCOUNTED: Rules = Rules { on_read: |autoscaler, _| on_read(autoscaler), ..Rules::STATUS }
     .hidden_annotations(&annotations::ALL)
     .defaults(defaults)
     .validate(validation::autoscaler)

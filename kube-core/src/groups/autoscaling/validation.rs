@@ -17,6 +17,7 @@ pub(super) fn autoscaler_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &F
 }
 
 pub(super) fn autoscaler_status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
+    new.at("status").at("conditions").each(|condition| condition.at("observedGeneration").non_negative(errors));
     new.at("status").none_negative(&["currentReplicas", "desiredReplicas"], errors);
 }
 

@@ -5,6 +5,7 @@ mod indexes;
 mod jobs;
 mod printers;
 pub(super) mod schedule;
+mod scheduling;
 mod status;
 mod validation;
 

@@ -140,6 +140,7 @@ fn job_spec_but_selector(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut
     }
     success_policy(spec, errors);
     replacement_policy(spec, errors);
+    super::scheduling::check(spec, errors);
     template(&spec.at("template"), old.map(|old| old.at("template")).as_ref(), errors);
     restart_policy(spec, errors);
 }
@@ -282,6 +283,7 @@ pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors:
         let text = if success.is_set() { shown(success.value(), SUCCESS_POLICY) } else { BadValue::from(Value::Null) };
         success.invalid_as(text, IMMUTABLE, errors);
     }
+    super::scheduling::change(&spec.at("scheduling"), &old_spec.at("scheduling"), errors);
 }
 
 const IMMUTABLE: &str = "field is immutable";

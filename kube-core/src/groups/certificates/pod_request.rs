@@ -25,9 +25,11 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The rules for pod certificate requests. As upstream, a manager owns the status that it sends to the main resource,
-/// which ignores it.
-pub(super) const RULES: Rules = Rules { resets: &[("", &[])], ..Rules::STATUS }
+/// The rules for pod certificate requests. As upstream, a manager used to own the status that it sent to the main
+/// resource, which ignores it.
+pub(super) const RULES: Rules =
+    Rules { resets: &[("", &[])], ..RESETTING }.when("ResetPodCertificateStatus", &RESETTING);
+const RESETTING: Rules = Rules::STATUS
     .conditional()
     .status_update(|_, new, old| restore_metadata(new, old))
     .validate(|_, new, errors| validate(new, errors))

@@ -6,7 +6,6 @@ use apimachinery::{
     meta::{
         TimeForm, Timestamp,
         field_error::{BadValue, FieldError},
-        validation::validate_conditions,
     },
     object,
 };
@@ -80,7 +79,7 @@ fn conditions(conditions: &Field<'_>, errors: &mut Errors) {
             errors.push(FieldError::not_supported(at("status"), status, ["True"]));
         }
     }
-    errors.extend(validate_conditions(conditions.items(), conditions.path()));
+    conditions.standard_conditions(errors);
 }
 
 /// Validates that the certificate matches the requested key and the times in the status.

@@ -153,6 +153,7 @@ fn copy(to: &mut Value, from: &Value, path: &[&str]) {
 pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     amounts(&status.at("capacity"), errors);
+    super::pods::validation::volume_health(&status.at("healthStatus"), errors);
     if recovers(old, errors) {
         allocated(&status, errors);
     }

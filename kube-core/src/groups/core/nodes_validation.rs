@@ -53,7 +53,12 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
     (0..changed).for_each(|_| cidrs.forbidden(format!("node updates may not change podCIDR {ONLY_ONCE}"), errors));
     let (provider, old_provider) = (spec.at("providerID"), before.at("providerID"));
     if !old_provider.is_empty() && provider.text() != old_provider.text() {
-        provider.forbidden(format!("node updates may not change providerID {ONLY_ONCE}"), errors);
+        if errors.has("DeclarativeWording") {
+            let change = if provider.is_empty() { "cleared" } else { "modified" };
+            provider.invalid_as(apimachinery::Value::Null, format!("field cannot be {change} once set"), errors);
+        } else {
+            provider.forbidden(format!("node updates may not change providerID {ONLY_ONCE}"), errors);
+        }
     }
     config_sources(new, errors);
     taints(new, errors);

@@ -79,7 +79,9 @@ fn plain(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
     if is_new {
         reported(cx, event, errors);
     }
-    event.at("namespace").with(own.value()).check(names::dns1123_subdomain, errors);
+    if !errors.has("DeclarativeWording") {
+        event.at("namespace").with(own.value()).check(names::dns1123_subdomain, errors);
+    }
 }
 
 /// Validates the reporter and the reported fields.

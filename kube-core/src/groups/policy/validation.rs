@@ -1,9 +1,6 @@
 //! Validates policy/v1 PodDisruptionBudgets.
 
-use apimachinery::meta::{
-    int_or_percent::{validate_at_most_100_percent, validate_int_or_percent},
-    validation::validate_conditions,
-};
+use apimachinery::meta::int_or_percent::{validate_at_most_100_percent, validate_int_or_percent};
 use registry::resource::WriteContext;
 
 use crate::validation::{Errors, Field, Go, Member, shown};
@@ -41,6 +38,6 @@ pub(super) fn budget(budget: &Field<'_>, old: Option<&Field<'_>>, errors: &mut E
 pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     let conditions = status.at("conditions");
-    errors.extend(validate_conditions(conditions.items(), conditions.path()));
+    conditions.standard_conditions(errors);
     status.none_negative(&["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"], errors);
 }

@@ -104,7 +104,8 @@ fn check_subject(subject: &Field<'_>, namespaced: bool, errors: &mut Errors) {
 pub(super) fn keeps_role(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let role = new.at("roleRef");
     if !role.same(&old.at("roleRef")) {
-        role.invalid_as(shown(role.value(), ROLE_REF), "cannot change roleRef", errors);
+        let detail = if errors.has("DeclarativeWording") { "field is immutable" } else { "cannot change roleRef" };
+        role.invalid_as(shown(role.value(), ROLE_REF), detail, errors);
     }
 }
 

@@ -13,8 +13,16 @@ use crate::{
 pub(super) struct V1Beta1;
 
 /// The members of a request for exactly one kind of device.
-const REQUEST: [&str; 7] =
-    ["adminAccess", "allocationMode", "capacity", "count", "deviceClassName", "selectors", "tolerations"];
+const REQUEST: [&str; 8] = [
+    "adminAccess",
+    "allocationMode",
+    "capacity",
+    "count",
+    "derivedAttributes",
+    "deviceClassName",
+    "selectors",
+    "tolerations",
+];
 
 impl Conversion for V1Beta1 {
     fn from_storage(&self, object: Value) -> Value {

@@ -1,9 +1,6 @@
 //! ResourcePoolStatusRequests: one-time queries about a driver's pools, fulfilled by a controller.
 
-use apimachinery::{
-    Value,
-    meta::{field_error::FieldError, names, validation::validate_conditions},
-};
+use apimachinery::Value;
 use registry::{
     printer::{Doc, NAME, NONE, Table, holds, integer, items, name, since, text, text_at},
     resource::WriteContext,
@@ -13,25 +10,20 @@ use crate::{
     defaults::{pointer, within},
     groups::core::pods::validation::internal::shown,
     strategy::{Rules, restore_metadata},
-    validation::{
-        Errors, Field, declared,
-        declared::{Rule, Type},
-    },
+    validation::{Errors, Field},
 };
 
-/// Rules for pool status requests.
+/// Rules for pool status requests. Most of their validation is declared.
 pub(super) const RULES: Rules = Rules::STATUS
     .returns_deleted()
     .conditional()
     .defaults(|request| within(request, "spec", |spec| pointer(spec, "limit", 100)))
     .status_alone()
     .status_update(|_, new, old| restore_metadata(new, old))
-    .validate(|cx, new, errors| declared::check(cx, &REQUEST, new, None, errors))
-    .validate_update(|cx, new, old, errors| declared::check(cx, &REQUEST, new, Some(old), errors))
     .validate_status(status);
 
 /// Validates a status update. The status can be set only once.
-fn status(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (status, before) = (new.at("status"), old.at("status"));
     if before.is_set() {
         if !status.same(&before) {
@@ -39,73 +31,7 @@ fn status(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut 
         }
     } else if status.is_set() {
         let conditions = status.at("conditions");
-        errors.extend(validate_conditions(conditions.items(), conditions.path()));
-    }
-    declared::check(cx, &REQUEST, new, Some(old), errors);
-}
-
-const REQUEST: Type = Type {
-    name: "resource.v1alpha3.ResourcePoolStatusRequest",
-    one_of: &[],
-    members: &[("spec", &[Rule::Immutable, Rule::Part(&SPEC)]), ("status", &[Rule::Unset, Rule::Part(&STATUS)])],
-};
-
-const SPEC: Type = Type {
-    name: "resource.v1alpha3.ResourcePoolStatusRequestSpec",
-    one_of: &[],
-    members: &[
-        ("driver", &[Rule::Required, Rule::Text(names::caseless_dns1123_subdomain)]),
-        ("poolName", &[Rule::Unset, Rule::Check(pool)]),
-        ("limit", &[Rule::Set, Rule::Maximum(1000), Rule::Minimum(1)]),
-    ],
-};
-
-const STATUS: Type = Type {
-    name: "resource.v1alpha3.ResourcePoolStatusRequestStatus",
-    one_of: &[],
-    members: &[
-        ("poolCount", &[Rule::Set, Rule::Minimum(0)]),
-        ("pools", &[Rule::MaxItems(1000), Rule::Optional, Rule::Each(&POOL)]),
-        ("conditions", &[Rule::MaxItems(10), Rule::Optional, Rule::Keyed("type", &CONDITION)]),
-    ],
-};
-
-/// The condition type, which is validated separately.
-const CONDITION: Type = Type { name: "apimachinery.pkg.apis.meta.v1.Condition", one_of: &[], members: &[] };
-
-const COUNT: &[Rule] = &[Rule::Unset, Rule::Minimum(0)];
-
-const POOL: Type = Type {
-    name: "resource.v1alpha3.PoolStatus",
-    one_of: &[],
-    members: &[
-        ("driver", &[Rule::Required, Rule::Text(names::caseless_dns1123_subdomain)]),
-        ("poolName", &[Rule::Required, Rule::Check(pool)]),
-        ("generation", &[Rule::Required, Rule::Minimum(0)]),
-        ("resourceSliceCount", &[Rule::Unset, Rule::Minimum(1)]),
-        ("totalDevices", COUNT),
-        ("allocatedDevices", COUNT),
-        ("availableDevices", COUNT),
-        ("unavailableDevices", COUNT),
-        ("nodeName", &[Rule::Unset, Rule::Text(names::dns1123_subdomain)]),
-        ("validationError", &[Rule::Unset, Rule::MaxBytes(256)]),
-    ],
-};
-
-/// Validates a pool name: subdomains separated by slashes.
-fn pool(pool: &Field<'_>, errors: &mut Errors) {
-    const MAX: usize = 253;
-    if pool.text().len() > MAX {
-        errors.push(FieldError::too_long(pool, MAX));
-    }
-    for (i, part) in pool.text().split('/').enumerate() {
-        if part.is_empty() {
-            pool.invalid_text(format!("segment {i}: must not be empty"), errors);
-            continue;
-        }
-        for message in names::dns1123_subdomain(part) {
-            pool.invalid_as(part, format!("segment {i}: {message}"), errors);
-        }
+        conditions.standard_conditions(errors);
     }
 }
 

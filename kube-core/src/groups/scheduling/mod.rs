@@ -2,6 +2,7 @@
 
 mod groups;
 mod validation;
+mod workloads;
 
 use registry::resource::{KindTraits, Resource};
 
@@ -12,6 +13,8 @@ use crate::{
 };
 
 const V1: GroupVersion = GroupVersion("scheduling.k8s.io", "v1");
+const V1BETA1: GroupVersion = GroupVersion("scheduling.k8s.io", "v1beta1");
+const V1ALPHA3: GroupVersion = GroupVersion("scheduling.k8s.io", "v1alpha3");
 const V1ALPHA2: GroupVersion = GroupVersion("scheduling.k8s.io", "v1alpha2");
 
 /// Rules for priority classes. They have a generation, but no mutable field increments it.
@@ -35,19 +38,50 @@ pub(crate) fn resources() -> Vec<Resource> {
             .table(printer::PRIORITY_CLASSES)
             .strategy(RULES)
             .short(&["pc"]),
+        pod_groups(V1BETA1),
+        workloads(V1BETA1),
+        V1ALPHA3
+            .namespaced("compositepodgroups", "CompositePodGroup", "L+dT284DGFE=")
+            .table(groups::COMPOSITE_TABLE)
+            .strategy(groups::COMPOSITE_GROUPS)
+            .status()
+            .gated("CompositePodGroup")
+            .since(37),
+        pod_groups(V1ALPHA3).renamed_from(V1BETA1),
+        workloads(V1ALPHA3).renamed_from(V1BETA1),
         V1ALPHA2
             .namespaced("podgroups", "PodGroup", "YYgX3v5V204=")
-            .table(groups::GROUP_TABLE)
-            .strategy(groups::GROUPS)
+            .table(groups::V1ALPHA2_TABLE)
+            .strategy(groups::V1ALPHA2_GROUPS)
             .status()
-            .gated("GenericWorkload"),
+            .gated("GenericWorkload")
+            .until(37),
         V1ALPHA2
             .namespaced("workloads", "Workload", "vSX7gJe5Mx8=")
-            .table(groups::WORKLOAD_TABLE)
-            .strategy(groups::WORKLOADS)
-            .gated("GenericWorkload"),
+            .table(workloads::TABLE)
+            .gated("GenericWorkload")
+            .until(37),
     ]
     .into_iter()
     .map(Row::build)
     .collect()
+}
+
+fn pod_groups(version: GroupVersion) -> Row {
+    version
+        .namespaced("podgroups", "PodGroup", "QjOl2H5qPs0=")
+        .table(groups::TABLE)
+        .strategy(groups::GROUPS)
+        .status()
+        .gated("GenericWorkload")
+        .since(37)
+}
+
+fn workloads(version: GroupVersion) -> Row {
+    version
+        .namespaced("workloads", "Workload", "Fgcxusx6IUo=")
+        .table(workloads::TABLE)
+        .strategy(workloads::RULES)
+        .gated("GenericWorkload")
+        .since(37)
 }

@@ -1,9 +1,12 @@
 //! The storage.k8s.io group: volume classes, drivers, and attachments.
 
+mod default_class;
+mod health;
 mod printers;
 mod rules;
 mod validation;
 
+pub(crate) use default_class::effective_default;
 use registry::resource::Resource;
 
 use crate::row::{GroupVersion, Row};
@@ -15,7 +18,11 @@ const V1BETA1: GroupVersion = GroupVersion("storage.k8s.io", "v1beta1");
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.cluster("csidrivers", "CSIDriver", "hL6j/rwBV5w=").table(printers::DRIVERS).strategy(rules::CSI_DRIVERS),
-        V1.cluster("csinodes", "CSINode", "Pe62DkZtjuo=").table(printers::NODES).strategy(rules::CSI_NODES),
+        V1.cluster("csinodes", "CSINode", "Pe62DkZtjuo=")
+            .table(printers::NODES)
+            .strategy(rules::CSI_NODES)
+            .status()
+            .gate_sub("status", "CSINodeStatus"),
         V1.namespaced("csistoragecapacities", "CSIStorageCapacity", "xeVl+2Ly1kE=").strategy(rules::CAPACITIES),
         V1.cluster("storageclasses", "StorageClass", "K+m6uJwbjGY=")
             .table(printers::STORAGE_CLASSES)

@@ -16,11 +16,8 @@ pub(super) const STORAGE_CLASSES: Table = Table::new(
         AGE,
     ],
     |class, now| {
-        let annotation = |key: &str| class.str_at(&["metadata", "annotations", key]) == Some("true");
-        let is_default = annotation("storageclass.kubernetes.io/is-default-class")
-            || annotation("storageclass.beta.kubernetes.io/is-default-class");
         let mut shown = class.str_at(&["metadata", "name"]).unwrap_or_default().to_owned();
-        if is_default {
+        if super::default_class::is_default(class) {
             shown.push_str(" (default)");
         }
         vec![

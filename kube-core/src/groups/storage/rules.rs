@@ -87,7 +87,9 @@ fn driver_warnings(features: &Features, driver: &Value, old: Option<&Value>) -> 
 }
 
 /// Rules for CSI nodes.
-pub(super) const CSI_NODES: Rules =
+pub(super) const CSI_NODES: Rules = STATELESS_NODES.when("CSINodeStatus", &NODES_WITH_STATUS);
+const NODES_WITH_STATUS: Rules = STATELESS_NODES.with_status().status_alone().validate_status(super::health::status);
+const STATELESS_NODES: Rules =
     Rules::PLAIN.conditional().returns_deleted().validate(validation::node).validate_update(validation::node_update);
 
 /// Rules for volume attachments.

@@ -271,8 +271,9 @@ fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     for member in ["attachError", "detachError"] {
         let error = status.at(member);
         if counted_len(error.at("message").text()) > MAX_ERROR_BYTES {
-            // Upstream reports the metadata limit here.
-            errors.push(FieldError::too_long(error.at("message"), MAX_ATTACHMENT_BYTES));
+            // Upstream used to report the metadata limit here.
+            let shown = if errors.has("VolumeErrorLimit") { MAX_ERROR_BYTES } else { MAX_ATTACHMENT_BYTES };
+            errors.push(FieldError::too_long(error.at("message"), shown));
         }
         let code = error.at("errorCode");
         if code.int().is_some_and(|code| code < 0) {

@@ -1,9 +1,6 @@
 //! The strategy for StorageVersionMigrations. The target resource is immutable, and progress cannot be reverted.
 
-use apimachinery::{
-    Value,
-    meta::{names, validation::validate_conditions},
-};
+use apimachinery::{Value, meta::names};
 
 use crate::{
     groups::core::pods::validation::internal::shown,
@@ -55,7 +52,7 @@ fn status(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
         revision.invalid(format!("resource version is not well formed: {}", revision.text()), errors);
     }
     let conditions = status.at("conditions");
-    errors.extend(validate_conditions(conditions.items(), conditions.path()));
+    conditions.standard_conditions(errors);
     if !was.is_empty() && was.text() != revision.text() {
         revision.invalid_text("field is immutable", errors);
     }

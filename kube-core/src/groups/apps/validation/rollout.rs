@@ -88,15 +88,18 @@ pub(super) fn daemon_set_strategy(strategy: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-pub(super) fn stateful_set_strategy(strategy: &Field<'_>, errors: &mut Errors) {
+pub(super) fn stateful_set_strategy(strategy: &Field<'_>, old_type: Option<&str>, errors: &mut Errors) {
     let rolling = strategy.at("rollingUpdate");
-    match strategy.at("type").text() {
+    let may_recreate = errors.has("StatefulSetRecreateStrategy") || old_type == Some("Recreate");
+    let kind = strategy.at("type").text();
+    let is_plain = kind == "OnDelete" || (kind == "Recreate" && may_recreate);
+    match kind {
         "" => strategy.required("", errors),
-        "OnDelete" if rolling.is_set() => {
+        _ if is_plain && rolling.is_set() => {
             let detail = "only allowed for updateStrategy 'RollingUpdate'";
             rolling.invalid_as(shown(rolling.value(), SET_ROLLING), detail, errors);
         }
-        "OnDelete" => {}
+        _ if is_plain => {}
         "RollingUpdate" => {
             rolling.at("partition").non_negative(errors);
             let unavailable = rolling.at("maxUnavailable");
@@ -110,7 +113,12 @@ pub(super) fn stateful_set_strategy(strategy: &Field<'_>, errors: &mut Errors) {
         }
         _ => {
             let shown: BadValue = shown(strategy.value(), SET_STRATEGY);
-            strategy.invalid_as(shown, "must be 'RollingUpdate' or 'OnDelete'", errors);
+            let known = if may_recreate {
+                "'RollingUpdate', 'OnDelete', or 'Recreate'"
+            } else {
+                "'RollingUpdate' or 'OnDelete'"
+            };
+            strategy.invalid_as(shown, format!("must be {known}"), errors);
         }
     }
 }

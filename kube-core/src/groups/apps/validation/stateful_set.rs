@@ -8,7 +8,7 @@ use super::{Cx, required_selector, rollout::stateful_set_strategy};
 use crate::{
     groups::core::pods::{
         template::{is_selected, runs_on, template},
-        validation::{claim_spec, validate_template_metadata},
+        validation::{claim_spec, internal::shown, validate_template_metadata},
     },
     validation::{Errors, Field},
 };
@@ -32,6 +32,9 @@ const SET_CHANGES: &[&str] = &[
 pub(crate) fn stateful_set_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, old) = (new.at("spec"), old.at("spec"));
     stateful_set_spec(&spec, Some(&old), errors);
+    if errors.has("DeclarativeWording") {
+        return immutable_fields(&spec, &old, errors);
+    }
     let members = [spec.value(), old.value()].into_iter().filter_map(|v| v.as_object()).flat_map(|map| map.keys());
     let fixed = members.filter(|member| !SET_CHANGES.contains(&member.as_str()));
     if fixed.into_iter().any(|member| !spec.at(member).same(&old.at(member))) {
@@ -43,12 +46,24 @@ pub(crate) fn stateful_set_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>
     }
 }
 
+fn immutable_fields(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    spec.at("selector").immutable_selector(&old.at("selector"), errors);
+    let claims = spec.at("volumeClaimTemplates");
+    if !claims.same(&old.at("volumeClaimTemplates")) {
+        claims.invalid_as(shown("[]PersistentVolumeClaim", claims.value()), "field is immutable", errors);
+    }
+    for member in ["serviceName", "podManagementPolicy"] {
+        spec.at(member).immutable(&old.at(member), errors);
+    }
+}
+
 fn stateful_set_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let management = spec.at("podManagementPolicy");
     if management.is_given(errors) && !["OrderedReady", "Parallel"].contains(&management.text()) {
         management.invalid("must be 'OrderedReady' or 'Parallel'", errors);
     }
-    stateful_set_strategy(&spec.at("updateStrategy"), errors);
+    let old_type = old.and_then(|old| old.value().str_at(&["updateStrategy", "type"]));
+    stateful_set_strategy(&spec.at("updateStrategy"), old_type, errors);
     let retention = spec.at("persistentVolumeClaimRetentionPolicy");
     if retention.is_set() {
         for when in ["whenDeleted", "whenScaled"] {

@@ -4,8 +4,16 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    meta::{GroupResource, GvkRef, Meta, TimeForm, Timestamp, field_error::FieldError, status::Status},
+    meta::{
+        GroupResource, GvkRef, Meta, TimeForm, Timestamp,
+        field_error::{FieldError, invalid_each},
+        names,
+        selector::validate_labels,
+        status::Status,
+        validation::validate_annotations,
+    },
     object,
+    value::Path,
 };
 use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
@@ -48,7 +56,7 @@ impl Binding {
         if below_pod && name != asked {
             return Err(Status::bad_request("name in URL does not match name in Binding object"));
         }
-        plainly(&validate(&posted.document))?;
+        plainly(&validate(&posted.document, &self.pods.settings().features))?;
         posted.validate(&self.pods, &self.row, if asked.is_empty() { &name } else { &asked }).await?;
         check_name(&name)?;
         let binding = Meta::of(&posted.document);
@@ -64,7 +72,7 @@ fn conflict(name: &str, why: &str) -> Status {
     Status::conflict(&GroupResource::new("", "pods/binding"), name, why)
 }
 
-fn validate(binding: &Value) -> Vec<FieldError> {
+fn validate(binding: &Value, features: &Features) -> Vec<FieldError> {
     let target = |key: &str| binding.str_at(&["target", key]).unwrap_or_default();
     let mut errors = Vec::new();
     if !matches!(target("kind"), "" | "Node") {
@@ -72,6 +80,20 @@ fn validate(binding: &Value) -> Vec<FieldError> {
     }
     if target("name").is_empty() {
         errors.push(FieldError::required("target.name", ""));
+    }
+    if features.is_on("ValidatedBindings") {
+        if errors.is_empty() {
+            errors.extend(invalid_each("target.name", target("name"), names::dns1123_subdomain(target("name"))));
+        }
+        // The pod gets these.
+        let (metadata, map) =
+            (Path::ROOT.field("metadata"), |member| binding.at(&["metadata", member]).and_then(Value::as_object));
+        if let Some(labels) = map("labels") {
+            errors.extend(validate_labels(labels, &metadata.field("labels")));
+        }
+        if let Some(annotations) = map("annotations") {
+            errors.extend(validate_annotations(annotations, &metadata.field("annotations")));
+        }
     }
     errors
 }
@@ -157,7 +179,7 @@ mod tests {
     fn a_binding_targets_a_node() {
         let check = |kind: &str, name: &str, expect: &[&str]| {
             let binding = object! { "target" => object! { "kind" => kind, "name" => name } };
-            let texts: Vec<String> = validate(&binding).iter().map(ToString::to_string).collect();
+            let texts: Vec<String> = validate(&binding, &Features::default()).iter().map(ToString::to_string).collect();
             assert_eq!(texts, expect);
         };
         check("Node", "n", &[]);

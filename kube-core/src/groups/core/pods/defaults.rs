@@ -9,7 +9,9 @@ use crate::defaults::{each, each_written, fill, is_empty, number, part, pointer,
 pub(crate) fn pod(pod: &mut Value) {
     pod_with(pod, |spec| {
         super::resources::default_pod_huge_pages(spec);
-        super::resources::default_pod_requests(spec);
+        if !is_empty(spec.at(&["resources", "limits"])) {
+            super::resources::default_pod_requests(spec);
+        }
     });
 }
 
@@ -176,4 +178,19 @@ fn amounts(resources: &mut Value) {
 fn http_get(action: &mut Value) {
     text(action, "path", "/");
     text(action, "scheme", "HTTP");
+}
+
+/// Defaults the protocol of a pod's HTTP probes and hooks. Templates have no such default.
+pub(super) fn http_protocols(pod: &mut Value) {
+    let handler = |handler: &mut Value| within(handler, "httpGet", |action| pointer(action, "protocol", "HTTP1"));
+    for list in ["containers", "initContainers", "ephemeralContainers"] {
+        each_written(part(pod, "spec"), list, |container| {
+            for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
+                within(container, probe, handler);
+            }
+            for hook in ["postStart", "preStop"] {
+                within(container, "lifecycle", |lifecycle| within(lifecycle, hook, handler));
+            }
+        });
+    }
 }

@@ -13,7 +13,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
-use registry::{Preconditions, Registry, RegistrySettings, options::DeleteOptions};
+use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
 
 use super::{conditions, warnings};
 use crate::subresources::create_only::{CreateOnlyRequest, done};
@@ -223,12 +223,13 @@ impl Eviction {
 
     /// Consumes one of a budget's allowed disruptions.
     async fn disrupt(&self, namespace: &str, budget: &str, pod: &str, dry_run: bool) -> Result<(), Status> {
+        let features = &self.budgets.settings().features;
         if dry_run {
-            return take_disruption(&mut self.budgets.get_value(namespace, budget).await?, pod);
+            return take_disruption(&mut self.budgets.get_value(namespace, budget).await?, pod, features);
         }
         let take = |budget: &Value| {
             let mut budget = budget.clone();
-            take_disruption(&mut budget, pod)?;
+            take_disruption(&mut budget, pod, features)?;
             Ok(budget)
         };
         self.budgets.edit(namespace, budget, "status", take).await.map(|_| ())
@@ -283,21 +284,32 @@ fn still_processed(budget: &str) -> Status {
 }
 
 /// Records a disruption in a budget's status, if one is still allowed.
-fn take_disruption(budget: &mut Value, pod: &str) -> Result<(), Status> {
+fn take_disruption(budget: &mut Value, pod: &str, features: &Features) -> Result<(), Status> {
     let meta = Meta::of(budget);
     let (name, generation) = (Str::from(meta.name()), meta.generation());
     let resource = GroupResource::new("policy", "poddisruptionbudget");
-    let forbidden = |why: &str| Err(Status::forbidden(&resource, &name, why));
+    let forbidden = |why: &str, cause: &str| {
+        let mut status = Status::forbidden(&resource, &name, why);
+        if features.is_on("DisruptionBudgetCauses") {
+            let cause = format!("The disruption budget {name} does not allow evicting pods currently: {cause}");
+            status.details.get_or_insert_default().causes.push(Cause::new("DisruptionBudget", cause));
+        }
+        Err(status)
+    };
     let allowed = number(budget, "disruptionsAllowed");
     let disrupted = budget.at(&["status", "disruptedPods"]).and_then(Value::as_object).map_or(0, |map| map.len());
     if number(budget, "observedGeneration") < generation {
         return Err(still_processed(&name));
     }
     if allowed < 0 {
-        return forbidden("pdb disruptions allowed is negative");
+        let why = "pdb disruptions allowed is negative";
+        return forbidden(why, why);
     }
     if disrupted > MAX_DISRUPTED_PODS {
-        return forbidden("DisruptedPods map too big - too many evictions not confirmed by PDB controller");
+        return forbidden(
+            "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
+            "too many pending evictions not confirmed by PDB controller",
+        );
     }
     if allowed == 0 {
         return Err(refusal(why_none(budget), 0));
@@ -352,9 +364,9 @@ mod tests {
     #[test]
     fn a_budget_is_spent_one_by_one() {
         let mut left = budget(2, 2);
-        take_disruption(&mut left, "p").expect("two are left");
+        take_disruption(&mut left, "p", &Features::default()).expect("two are left");
         assert_eq!(left.at(&["status", "conditions"]), None);
-        take_disruption(&mut left, "q").expect("one is left");
+        take_disruption(&mut left, "q", &Features::default()).expect("one is left");
         assert_eq!(number(&left, "disruptionsAllowed"), 0);
         assert_eq!(left.at(&["status", "disruptedPods"]).and_then(Value::as_object).map(|m| m.len()), Some(2));
         let conditions = left.at(&["status", "conditions"]).and_then(Value::as_array).expect("said so");
@@ -364,7 +376,7 @@ mod tests {
     #[test]
     fn refusals_say_why_and_when_to_come_back() {
         let check = |mut budget: Value, code: u16, retry: Option<i32>, why: &str| {
-            let status = take_disruption(&mut budget, "p").expect_err("refused");
+            let status = take_disruption(&mut budget, "p", &Features::default()).expect_err("refused");
             let cause = status.details.as_ref().and_then(|d| d.causes.first()).map(|c| c.message.clone());
             assert_eq!((status.code, status.retry_after()), (code, retry));
             assert!(cause.unwrap_or(status.message).contains(why), "{why}");

@@ -3,6 +3,7 @@
 mod affinity;
 mod apparmor;
 mod binding;
+pub(crate) mod claimed;
 pub(crate) mod conditions;
 mod defaults;
 mod ephemeral_containers;

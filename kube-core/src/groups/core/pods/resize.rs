@@ -4,7 +4,8 @@ use apimachinery::{Map, Value, meta::FieldError};
 use registry::resource::WriteContext;
 
 use super::{
-    resources::{amounts_in, is_sidecar, qos_class},
+    claimed,
+    resources::{amounts_in, default_late, is_sidecar, keep_pod_level, qos_class_with},
     validation,
 };
 use crate::{
@@ -25,19 +26,30 @@ const RESIZED: [&str; 2] = ["resources", "resizePolicy"];
 /// The gate that allows resizing non-sidecar init containers.
 const INIT_CONTAINERS: &str = "InPlacePodVerticalScalingInitContainers";
 
+/// The gate that allows resizing memory-backed volumes.
+const VOLUMES: &str = "InPlacePodVerticalScalingMemoryBackedVolumes";
+/// The change that allows resizing pods and containers that have resource claims.
+const WITH_CLAIMS: &str = "ResizeWithClaims";
+
 const NO_POD_LEVEL: &str = "resize of pods with pod-level resources is forbidden when \
                             InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
 const ONLY_CPU_AND_MEMORY: &str = "only cpu and memory resources are mutable";
 const RESTARTING_INIT: &str = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
 
+fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+    keep_resized(cx, new, old);
+    keep_pod_level(cx.features, new, old);
+    default_late(cx.features, new);
+}
+
 /// Keeps only changes to container and pod-level resources. If the containers differ, leaves the object for validation
 /// to reject.
-fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+fn keep_resized(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let lists = ["containers", "initContainers"].map(|list| (list, ["spec", list]));
     if lists.iter().any(|(_, path)| items(new, path).len() != items(old, path).len()) {
         return;
     }
-    let of_pod = new.at(&POD_LEVEL).cloned();
+    let sent = new.clone();
     let resized = lists.map(|(list, path)| (list, with_resources_of(items(new, &path), items(old, &path))));
     restore(new, old, &["spec"]);
     restore(new, old, &["status"]);
@@ -47,12 +59,10 @@ fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
             new.set(&["spec", list], containers);
         }
     }
-    if !cx.features.is_on("InPlacePodLevelResourcesVerticalScaling") {
-        return;
-    }
-    match of_pod {
-        Some(resources) => new.set(&POD_LEVEL, resources),
-        None => drop(new.remove_at(&POD_LEVEL)),
+    for (gate, path) in [("InPlacePodLevelResourcesVerticalScaling", POD_LEVEL), (VOLUMES, ["spec", "volumes"])] {
+        if cx.features.is_on(gate) {
+            restore(new, &sent, &path);
+        }
     }
 }
 
@@ -81,14 +91,14 @@ fn refusal(old: &Value) -> Option<&'static str> {
     (old.str_at(&["spec", "os", "name"]) == Some("windows")).then_some("windows pods cannot be resized")
 }
 
-fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+fn validate(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     if let Some(why) = refusal(old.value()) {
         errors.push(FieldError::forbidden("[]", why));
         return;
     }
     validation::validate_pod(new, old.value(), errors);
     let spec = new.at("spec");
-    let class = |pod: &Value| qos_class(pod.get("spec").unwrap_or(&Value::Null));
+    let class = |pod: &Value| qos_class_with(cx.features, pod.get("spec").unwrap_or(&Value::Null));
     let before = old.value().str_at(&["status", "qosClass"]).unwrap_or_else(|| class(old.value()));
     if before != class(new.value()) {
         let shown = new.value().str_at(&["status", "qosClass"]).unwrap_or_default();
@@ -106,9 +116,7 @@ fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &m
         }
         pod_level(&spec, &old_spec, errors);
     }
-    if !is_empty(old.value().at(&["status", "nodeAllocatableResourceClaimStatuses"])) {
-        spec.forbidden("pods with node allocatable resource claims cannot be resized", errors);
-    }
+    claims(&spec, items(old.value(), &["status", "nodeAllocatableResourceClaimStatuses"]), errors);
     let found = errors.len();
     same_containers(&spec, &old_spec, errors);
     if errors.len() > found {
@@ -119,8 +127,51 @@ fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &m
         nothing_removed(&spec.at(list), &old_spec.at(list), sidecars_only && list == "initContainers", errors);
     }
     only_cpu_and_memory(&spec, &old_spec, errors);
+    if errors.has(VOLUMES) {
+        volumes(&spec.at("volumes"), &old_spec.at("volumes"), errors);
+    }
     if errors.len() == 0 && !has_pod_level && spec.at("resources").is_set() != old_spec.at("resources").is_set() {
         spec.forbidden(ONLY_CPU_AND_MEMORY, errors);
+    }
+}
+
+/// Validates a resize against the claims that give the pod some of the node's own resources.
+fn claims(spec: &Field<'_>, claims: &[Value], errors: &mut Errors) {
+    if claims.is_empty() {
+        return;
+    }
+    if !errors.has(WITH_CLAIMS) {
+        spec.forbidden("pods with node allocatable resource claims cannot be resized", errors);
+    } else if errors.has("DRANodeAllocatableResources")
+        && let Some(why) = claimed::shortfall(spec.value(), claims)
+    {
+        let own = spec.at("resources");
+        own.invalid_as(validation::internal::shown("ResourceRequirements", own.value()), why, errors);
+    }
+}
+
+/// Validates that only the sizes of memory-backed volumes change.
+fn volumes(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    if new.len() != old.len() {
+        return new.forbidden("volumes may not be added or removed on resize", errors);
+    }
+    for i in 0..new.len() {
+        let (new, old) = (new.index(i), old.index(i));
+        let (folder, old_folder) = (new.at("emptyDir"), old.at("emptyDir"));
+        let (limit, mut rest) = (folder.at("sizeLimit"), new.value().clone());
+        if folder.is_set() {
+            restore(&mut rest, old.value(), &["emptyDir", "sizeLimit"]);
+        }
+        let (size, old_size) = (limit.quantity(), old_folder.at("sizeLimit").quantity());
+        if !new.at("name").same(&old.at("name")) {
+            new.at("name").forbidden("volumes may not be renamed or reordered on resize", errors);
+        } else if !rest.semantic_eq(old.value()) {
+            new.forbidden("only sizeLimit of memory-backed emptyDir volumes is mutable on resize", errors);
+        } else if size.is_zero() != old_size.is_zero() {
+            limit.forbidden("adding or removing sizeLimit on an existing volume is not allowed", errors);
+        } else if size != old_size && folder.at("medium").text() != "Memory" {
+            limit.forbidden("sizeLimit is only mutable for memory-backed emptyDir volumes", errors);
+        }
     }
 }
 
@@ -189,7 +240,7 @@ fn nothing_removed(new: &Field<'_>, old: &Field<'_>, sidecars_only: bool, errors
 fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let pairs = |list: &'static str| spec.at(list).items().iter().zip(old.at(list).items());
     for (new, old) in pairs("containers") {
-        if changes_more(new, old) {
+        if changes_more(new, old, errors) {
             spec.forbidden(ONLY_CPU_AND_MEMORY, errors);
         }
     }
@@ -204,7 +255,7 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             }
             continue;
         }
-        if changes_more(new, old) {
+        if changes_more(new, old, errors) {
             place.forbidden("only cpu and memory resources for init or sidecar containers are mutable", errors);
         }
         if is_changed && !is_sidecar(new) {
@@ -215,14 +266,16 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns whether a container changes in more than its CPU and memory. As upstream, one with claims always does.
-fn changes_more(new: &Value, old: &Value) -> bool {
+/// Returns whether a container changes in more than its CPU and memory. Before [`WITH_CLAIMS`], claims counted.
+fn changes_more(new: &Value, old: &Value, errors: &Errors) -> bool {
     let mut rest = new.clone();
     for path in [["resources", "requests"], ["resources", "limits"]] {
         restore(&mut rest, old, &path);
     }
     let [now, before] = [new, old].map(|container| container.get("resources").unwrap_or(&Value::Null));
-    !is_empty(before.get("claims")) || changes_other_amounts(now, before) || !rest.semantic_eq(old)
+    (!is_empty(before.get("claims")) && !errors.has(WITH_CLAIMS))
+        || changes_other_amounts(now, before)
+        || !rest.semantic_eq(old)
 }
 
 /// Returns whether requests or limits differ in a resource other than CPU and memory.

@@ -3,6 +3,12 @@
 use std::collections::BTreeMap;
 
 use apimachinery::{Map, Str, Value, meta::quantity::Quantity};
+use registry::features::Features;
+
+use crate::{defaults::is_empty, strategy::restore};
+
+/// The gate that defaults pod-level resources after admission, when all containers are known.
+pub(super) const LATE_DEFAULTS: &str = "PodLevelResourcesFixDefaulting";
 
 /// Quantities by resource name.
 pub(crate) type Amounts = BTreeMap<Str, Quantity>;
@@ -112,12 +118,46 @@ pub(crate) fn is_pod_level(name: &str) -> bool {
     name == "cpu" || name == "memory" || name.starts_with("hugepages-")
 }
 
-/// Defaults pod-level requests when pod-level limits are set: to the containers' requests, or else to the limit.
+/// Completes the pod-level resources of a pod that has some, on creation and on resize.
+pub(super) fn default_late(features: &Features, pod: &mut Value) {
+    let has_own = ["requests", "limits"].into_iter().any(|list| !is_empty(pod.at(&["spec", "resources", list])));
+    if has_own
+        && features.is_on(LATE_DEFAULTS)
+        && features.is_on("PodLevelResources")
+        && let Some(spec) = pod.get_mut("spec")
+    {
+        default_pod_huge_pages(spec);
+        default_pod_requests(spec);
+        default_pod_limits(spec);
+    }
+}
+
+/// Keeps the pod-level resources that an update omits, as clients that do not know the field do.
+pub(super) fn keep_pod_level(features: &Features, new: &mut Value, old: &Value) {
+    if features.is_on(LATE_DEFAULTS) && new.at(&["spec", "resources"]).is_none_or(Value::is_null) {
+        restore(new, old, &["spec", "resources"]);
+    }
+}
+
+/// Defaults the limit of each requested resource that every container limits: to their sum, or to a higher request.
+fn default_pod_limits(spec: &mut Value) {
+    let mut sums = container_limits(spec);
+    for (name, request) in amounts(spec, "requests") {
+        let path = ["resources", "limits", name.as_str()];
+        let all_limit = super::validation::scope::containers(spec).all(|container| container.at(&path).is_some());
+        if all_limit
+            && is_pod_level(&name)
+            && spec.at(&path).is_none()
+            && let Some(sum) = sums.remove(&name)
+        {
+            spec.set(&path, if request > sum { request.text() } else { sum.text() });
+        }
+    }
+}
+
+/// Defaults pod-level requests to the containers' requests, or else to the pod-level limits.
 pub(super) fn default_pod_requests(spec: &mut Value) {
-    let Some(limits) = spec.at(&["resources", "limits"]).and_then(Value::as_object).filter(|l| !l.is_empty()) else {
-        return;
-    };
-    let limits = limits.clone();
+    let limits = spec.at(&["resources", "limits"]).and_then(Value::as_object).cloned().unwrap_or_default();
     let mut requests = spec.at(&["resources", "requests"]).and_then(Value::as_object).cloned().unwrap_or_default();
     for (name, quantity) in container_requests(spec) {
         if matches!(name.as_str(), "cpu" | "memory") && !requests.contains_key(&name) {
@@ -171,6 +211,34 @@ pub(crate) fn qos_class(spec: &Value) -> &'static str {
         return "BestEffort";
     }
     if all_limited && requests == limits { "Guaranteed" } else { "Burstable" }
+}
+
+/// Like [`qos_class`], as the features define it: the class that CPU and memory have in every container.
+pub(crate) fn qos_class_with(features: &Features, spec: &Value) -> &'static str {
+    if !features.is_on("ComputedQOSClass") {
+        return qos_class(spec);
+    }
+    let has_own = match features.is_on("PodLevelResourcesFixKubeletQOSClass") {
+        true => {
+            ["requests", "limits"].into_iter().any(|list| amounts(spec, list).keys().any(|name| is_pod_level(name)))
+        }
+        false => spec.get("resources").is_some_and(|resources| !resources.is_null()),
+    };
+    let holders: Vec<&Value> = match has_own && features.is_on("PodLevelResources") {
+        true => vec![spec],
+        false => list(spec, "containers").iter().chain(list(spec, "initContainers")).collect(),
+    };
+    let class = |holder: &Value, name: &str| {
+        let amount =
+            |list| Quantity::from_value(holder.at(&["resources", list, name])?).ok().filter(|it| !it.is_zero());
+        match (amount("requests"), amount("limits")) {
+            (None, None) => "BestEffort",
+            (request, limit) if request == limit => "Guaranteed",
+            _ => "Burstable",
+        }
+    };
+    let classes = holders.into_iter().flat_map(|holder| [class(holder, "cpu"), class(holder, "memory")]);
+    classes.reduce(|one, other| if one == other { one } else { "Burstable" }).unwrap_or("BestEffort")
 }
 
 fn has_some(map: &Map) -> bool {

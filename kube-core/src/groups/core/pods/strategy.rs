@@ -14,17 +14,18 @@ use super::{
 };
 use crate::{
     defaults::{each, is_empty},
-    strategy::Rules,
+    strategy::{FeatureRules, Rules, restore},
 };
 
 /// The rules for pods.
-pub(crate) const RULES: Rules = ALL_FEATURES.unless("PodLevelResources", &WITHOUT_POD_LEVEL);
+pub(crate) const RULES: Rules =
+    ALL_FEATURES.unless("PodLevelResources", &WITHOUT_POD_LEVEL).when(resources::LATE_DEFAULTS, &WITHOUT_POD_LEVEL);
 
 const WITHOUT_POD_LEVEL: Rules = ALL_FEATURES.defaults(|pod| defaults::pod_with(pod, |_| {}));
 
 const ALL_FEATURES: Rules = Rules {
     defaults: defaults::pod,
-    features: &[image_volumes::OF_PODS],
+    features: &[image_volumes::OF_PODS, FeatureRules::defaults("H2CContainerProbe", defaults::http_protocols)],
     create,
     update,
     status_update,
@@ -45,8 +46,12 @@ const ALL_FEATURES: Rules = Rules {
 };
 
 fn create(cx: &WriteContext<'_>, pod: &mut Value) {
-    let given = pod.str_at(&["status", "qosClass"]).filter(|class| !class.is_empty()).map(Str::from);
-    let class = given.unwrap_or_else(|| resources::qos_class(pod.get("spec").unwrap_or(&Value::Null)).into());
+    resources::default_late(cx.features, pod);
+    let given =
+        pod.str_at(&["status", "qosClass"]).filter(|class| !class.is_empty() && !cx.features.is_on("ComputedQOSClass"));
+    let class = Str::from(
+        given.unwrap_or_else(|| resources::qos_class_with(cx.features, pod.get("spec").unwrap_or(&Value::Null))),
+    );
     let mut status = object! { "phase" => "Pending", "qosClass" => class };
     if let Some(condition) = gated(pod) {
         status.set(&["conditions"], array![condition]);
@@ -76,20 +81,29 @@ fn gated(pod: &Value) -> Option<Value> {
 }
 
 /// Keeps the two names of the service account in step, and drops an empty overhead.
-fn update(_cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
+fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+    resources::keep_pod_level(cx.features, new, old);
     if let Some(spec) = new.get_mut("spec") {
         defaults::service_account(spec);
         defaults::drop_empty_overhead(spec);
     }
 }
 
-fn status_update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+fn status_update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     if is_empty(new.at(&["status", "qosClass"]))
         && let Some(class) = old.at(&["status", "qosClass"])
     {
         new.set(&["status", "qosClass"], class.clone());
     }
     keep_observed_generations(new, old);
+    if cx.features.is_on("PreservedClaimStatuses") {
+        // Older clients drop these. An empty list still clears one.
+        for member in ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"] {
+            if old.at(&["status", member]).is_some() && new.at(&["status", member]).is_none_or(Value::is_null) {
+                restore(new, old, &["status", member]);
+            }
+        }
+    }
 }
 
 /// Keeps the observed generations that an update omits, as clients that do not know the field do.

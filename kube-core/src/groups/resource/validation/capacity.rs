@@ -8,6 +8,8 @@ use super::attributes::entries;
 use crate::validation::{Errors, Field};
 
 const MAX_VALUES: usize = 10;
+const FRACTIONS: &str = "DRAFractionalCapacityRange";
+const BOUNDED: &str = "BoundedCapacityRange";
 
 /// Validates a device's capacity.
 pub(super) fn capacity(device: &Field<'_>, errors: &mut Errors) {
@@ -62,9 +64,14 @@ fn valid_values(values: &Field<'_>, default: &Quantity, most: &Quantity, errors:
     if super::list(values, MAX_VALUES, option, errors) {
         let mut seen = HashSet::new();
         for i in 0..values.len() {
-            let whole = values.index(i).quantity().value();
-            if !seen.insert(whole) {
-                errors.push(FieldError::duplicate(values.index(i), whole.to_string()));
+            let value = values.index(i).quantity();
+            let key = if errors.has(FRACTIONS) && is_fractional(&value) {
+                value.as_f64().to_string()
+            } else {
+                value.value().to_string()
+            };
+            if !seen.insert(key.clone()) {
+                errors.push(FieldError::duplicate(values.index(i), key));
             }
         }
     }
@@ -79,12 +86,13 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
         return min.required("required when validRange is defined", errors);
     }
     let least = min.quantity();
+    let [too_low, too_high] = if errors.has(BOUNDED) { [range.at("default"); 2] } else { [min, max] };
     if least > *most {
         let detail = format!("min is larger than capacity value: {}", most.text());
         min.invalid_as(least.text(), detail, errors);
     }
     if *default < least {
-        min.invalid_as(default.text(), format!("default is less than min: {}", least.text()), errors);
+        too_low.invalid_as(default.text(), format!("default is less than min: {}", least.text()), errors);
     }
     if max.is_set() {
         let limit = max.quantity();
@@ -96,20 +104,63 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
             max.invalid_as(limit.text(), detail, errors);
         }
         if *default > limit {
-            max.invalid_as(default.text(), format!("default is more than max: {}", limit.text()), errors);
+            too_high.invalid_as(default.text(), format!("default is more than max: {}", limit.text()), errors);
         }
     }
-    if step.is_set() {
-        steps(&step, &least, &[Some(default.clone()), max.is_set().then(|| max.quantity())], most, errors);
+    let given = [min, max, step].into_iter().filter(Field::is_set).map(|field| (field, field.quantity()));
+    let all: Vec<_> = [(range.at("default"), default.clone())].into_iter().chain(given).collect();
+    let in_thousandths = errors.has(FRACTIONS) && all.iter().any(|(_, amount)| is_fractional(amount));
+    if in_thousandths && !are_exact(&all, milli_error, errors) {
+        return;
+    }
+    if step.is_set()
+        && first_step(&step, &least, most, errors)
+        && (in_thousandths || !errors.has(BOUNDED) || are_exact(&all, integer_error, errors))
+    {
+        let unit = if in_thousandths { Quantity::milli_value } else { Quantity::value };
+        steps(&step, &least, &[Some(default.clone()), max.is_set().then(|| max.quantity())], unit, errors);
     }
 }
 
-/// Checks that each quantity is a whole number of steps from the minimum.
-fn steps(step: &Field<'_>, least: &Quantity, amounts: &[Option<Quantity>], most: &Quantity, errors: &mut Errors) {
+fn is_fractional(amount: &Quantity) -> bool {
+    let mut whole = amount.clone();
+    whole.round_up(0);
+    whole != *amount
+}
+
+/// Reports the amounts that the arithmetic of steps cannot hold, and returns whether there were none.
+fn are_exact(all: &[(Field<'_>, Quantity)], error: fn(&Quantity) -> Option<&'static str>, errors: &mut Errors) -> bool {
+    let before = errors.len();
+    errors.extend(
+        all.iter().filter_map(|(field, amount)| Some(FieldError::invalid(field, amount.text(), error(amount)?))),
+    );
+    errors.len() == before
+}
+
+fn milli_error(amount: &Quantity) -> Option<&'static str> {
+    (Quantity::from_milli(amount.milli_value(), amount.format()) != *amount)
+        .then_some("value cannot be represented as a milli value")
+}
+
+fn integer_error(amount: &Quantity) -> Option<&'static str> {
+    if amount.sign() < 0 {
+        return Some("must be greater than or equal to 0");
+    }
+    (*amount > Quantity::new(i64::MAX, amount.format())).then_some("must not be larger than 9223372036854775807")
+}
+
+/// Checks that one step from the minimum fits the capacity. Returns whether steps can be counted.
+fn first_step(step: &Field<'_>, least: &Quantity, most: &Quantity, errors: &mut Errors) -> bool {
     let size = step.quantity();
-    // Upstream divides by zero here, and accepts a negative step.
-    if size.value() == 0 {
-        return step.invalid_as(size.text(), "must not be zero", errors);
+    // Before it had bounds, upstream divided by zero here, and accepted a negative step.
+    let (is_refused, detail) = if errors.has(BOUNDED) {
+        (size.sign() <= 0, "must be greater than zero")
+    } else {
+        (size.value() == 0, "must not be zero")
+    };
+    if is_refused {
+        step.invalid_as(size.text(), detail, errors);
+        return false;
     }
     let mut first = least.clone();
     first.add(&size);
@@ -117,9 +168,21 @@ fn steps(step: &Field<'_>, least: &Quantity, amounts: &[Option<Quantity>], most:
         let detail = format!("one step {} is larger than capacity value: {}", first.text(), most.text());
         step.invalid_as(size.text(), detail, errors);
     }
+    true
+}
+
+/// Checks that each quantity is a whole number of steps from the minimum.
+fn steps(
+    step: &Field<'_>,
+    least: &Quantity,
+    amounts: &[Option<Quantity>],
+    unit: fn(&Quantity) -> i64,
+    errors: &mut Errors,
+) {
+    let size = step.quantity();
     for amount in amounts.iter().flatten() {
-        let distance = i128::from(amount.value()) - i128::from(least.value());
-        if distance % i128::from(size.value()) != 0 {
+        let distance = i128::from(unit(amount)) - i128::from(unit(least));
+        if distance.checked_rem(i128::from(unit(&size))) != Some(0) {
             let detail = format!("value is not a multiple of a given step ({}) from ({})", size.text(), least.text());
             step.invalid_as(amount.text(), detail, errors);
         }

@@ -65,6 +65,7 @@ pub(super) fn devices(devices: &Field<'_>, errors: &mut Errors) {
         config::opaque(&item, false, errors);
     };
     list(&devices.at("config"), config::MAX_ITEMS, config, errors);
+    super::derived::attributes(devices, errors);
 }
 
 fn request(request: &Field<'_>, errors: &mut Errors) {

@@ -9,7 +9,7 @@ use crate::validation::{Errors, Field};
 
 const MAX_EXPRESSION: usize = 10 * 1024;
 /// Maximum cost of evaluating an expression.
-const MAX_COST: u64 = 1_000_000;
+pub(super) const MAX_COST: u64 = 1_000_000;
 
 /// The device schema that expressions see. Attribute and capacity types are known only at evaluation time.
 const DEVICE: &str = r#"{"type":"object","properties":{
@@ -35,9 +35,22 @@ fn shape(consumable_capacity: bool) -> Arc<Decl> {
 /// The expression is not too long, compiles to a truth value, and cannot cost too much.
 /// A `stored` expression may use features that have since been disabled.
 pub(super) fn expression(expression: &Field<'_>, stored: bool, errors: &mut Errors) {
+    let is_boolean =
+        |result: &Type| matches!(result, Type::Bool | Type::Dyn).then_some(()).ok_or("bool or the unknown type");
+    typed(expression, stored, is_boolean, errors);
+}
+
+/// Like [`expression`], with a check of the result that says what it expected. Returns the estimated cost.
+pub(super) fn typed(
+    expression: &Field<'_>,
+    stored: bool,
+    result: fn(&Type) -> Result<(), &'static str>,
+    errors: &mut Errors,
+) -> u64 {
     let text = expression.text();
     if text.len() > MAX_EXPRESSION {
-        return errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
+        errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
+        return 0;
     }
     let device: &Arc<Decl> =
         if stored || errors.has("DRAConsumableCapacity") { &SHAPE } else { &SHAPE_WITHOUT_CONSUMABLE_CAPACITY };
@@ -46,15 +59,18 @@ pub(super) fn expression(expression: &Field<'_>, stored: bool, errors: &mut Erro
     let env = env.limiting_new((!stored).then(StoredExpressions::default).as_ref());
     match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
-        Ok(program) if !matches!(program.result(), Type::Bool | Type::Dyn) => {
-            let detail = format!("must evaluate to bool or the unknown type, not {}", program.result().full_name());
-            expression.invalid_text(detail, errors);
+        Ok(program) if let Err(expected) = result(program.result()) => {
+            expression
+                .invalid_text(format!("must evaluate to {expected}, not {}", program.result().full_name()), errors);
         }
-        Ok(program) if program.cost().max > MAX_COST => {
-            expression.forbidden("too complex, exceeds cost limit", errors);
+        Ok(program) => {
+            if program.cost().max > MAX_COST {
+                expression.forbidden("too complex, exceeds cost limit", errors);
+            }
+            return program.cost().max;
         }
-        Ok(_) => {}
     }
+    0
 }
 
 #[cfg(test)]

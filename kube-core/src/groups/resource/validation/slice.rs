@@ -8,7 +8,7 @@ use apimachinery::{
 };
 use registry::resource::WriteContext;
 
-use super::{attributes, capacity, named, names, taints};
+use super::{attributes, capacity, named, names, node, taints};
 use crate::{
     groups::core::pods::validation::{internal::shown, node_selector},
     validation::{Errors, Field, is_native},
@@ -77,6 +77,39 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     named(&devices, most, "name", rule, errors);
     let set = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "name", errors);
     named(&counters, MAX_COUNTER_SETS, "name", set, errors);
+    let partition_type = spec.at("partitionTypeAttribute");
+    if partition_type.is_set() && !has("consumesCounters") {
+        partition_type.invalid("may only be set on a slice which declares devices that consume counters", errors);
+    } else if partition_type.is_set() && devices.len() <= most {
+        partition_types(spec, &partition_type, errors);
+    }
+    node::skipped_operations(spec, errors);
+}
+
+/// Checks that each device that consumes counters has the attribute that names its type of partition.
+fn partition_types(spec: &Field<'_>, name: &Field<'_>, errors: &mut Errors) {
+    // The declared rules report a malformed name.
+    let mut malformed = errors.afresh();
+    names::fully_qualified(name, &mut malformed);
+    let name = name.text();
+    let in_own_domain = name.strip_prefix(spec.at("driver").text()).and_then(|rest| rest.strip_prefix('/'));
+    spec.at("devices").each(|device| {
+        let attributes = device.at("attributes");
+        let place = attributes.key(name);
+        match attributes.value().get(name).or_else(|| attributes.value().get(in_own_domain?)) {
+            _ if malformed.len() > 0 || device.at("consumesCounters").is_empty() => {}
+            None => {
+                let detail =
+                    "device consumes counters and `partitionTypeAttribute` names this attribute, so it must be set";
+                place.required(detail, errors);
+            }
+            Some(value) if value.str_at(&["string"]).is_none() => {
+                let detail = "must be a string value because `partitionTypeAttribute` names this attribute";
+                place.invalid_as(shown("DeviceAttribute", value), detail, errors);
+            }
+            Some(_) => {}
+        }
+    });
 }
 
 fn by_name(spec: &Value) -> HashMap<&str, &Value> {
@@ -165,6 +198,7 @@ fn device(device: &Field<'_>, old: Option<&Value>, by_device: bool, errors: &mut
     device_nodes(device, by_device, errors);
     taints::binding_conditions(device, errors);
     node_allocatable_mappings(device, errors);
+    node::allocatable_resources(device, errors);
 }
 
 /// Validates how a device maps to the node's own resources. The multiplier is defaulted, so a mapping is never empty.
@@ -173,15 +207,8 @@ fn node_allocatable_mappings(device: &Field<'_>, errors: &mut Errors) {
         if !is_native(resource) {
             mapping.invalid_as(resource, "must be a node allocatable resource name", errors);
         }
-        let (multiplier, key) = (mapping.at("allocationMultiplier"), mapping.at("capacityKey"));
-        if multiplier.is_set() && multiplier.quantity().sign() <= 0 {
-            multiplier.invalid_as(multiplier.quantity_text(), "must be positive", errors);
-        }
-        if key.is_set() && key.is_empty() {
-            key.invalid("capacityKey must not be an empty string", errors);
-        } else if key.is_set() && !device.at("capacity").key(key.text()).is_set() {
-            key.not_found(errors);
-        }
+        node::positive(&mapping.at("allocationMultiplier"), errors);
+        node::capacity_key(&mapping.at("capacityKey"), &device.at("capacity"), errors);
     });
 }
 

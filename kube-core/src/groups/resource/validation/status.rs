@@ -7,7 +7,6 @@ use apimachinery::{
     meta::{
         field_error::{BadValue, FieldError},
         ip,
-        validation::validate_conditions,
     },
 };
 use registry::resource::WriteContext;
@@ -93,6 +92,7 @@ fn results(devices: &Field<'_>, requests: &Requests<'_>, errors: &mut Errors) {
         if share.is_set() {
             names::share(&share, errors);
         }
+        super::node::skipped_operations(&result, errors);
     };
     list(&devices.at("results"), MAX_RESULTS, result, errors);
     let configuration = |item: Field<'_>, errors: &mut Errors| {
@@ -134,7 +134,7 @@ fn report(report: &Field<'_>, allocated: &HashSet<DeviceId<'_>>, errors: &mut Er
     if conditions.len() > MAX_CONDITIONS {
         errors.push(FieldError::too_many(conditions, conditions.len(), MAX_CONDITIONS));
     }
-    errors.extend(validate_conditions(conditions.items(), conditions.path()));
+    conditions.standard_conditions(errors);
     let data = report.at("data");
     if data.is_set() {
         config::document(&data, false, MAX_REPORT, errors);

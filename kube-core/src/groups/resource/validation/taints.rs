@@ -2,7 +2,7 @@
 
 use apimachinery::{
     Value,
-    meta::{field_error::FieldError, names, validation::validate_conditions},
+    meta::{field_error::FieldError, names},
 };
 
 use super::list;
@@ -70,7 +70,7 @@ pub(in crate::groups::resource) fn taint_rule(rule: &Field<'_>, old: Option<&Fie
 pub(in crate::groups::resource) fn taint_rule_status(rule: &Field<'_>, errors: &mut Errors) {
     let status = rule.at("status");
     let conditions = status.at("conditions");
-    errors.extend(validate_conditions(conditions.items(), conditions.path()));
+    conditions.standard_conditions(errors);
     if conditions.len() > MAX_RULE_CONDITIONS {
         errors.push(FieldError::too_many(conditions, conditions.len(), MAX_RULE_CONDITIONS));
     }

@@ -10,6 +10,8 @@ use apimachinery::{
 /// pointer to one of these), `@` (serialized as in the API), or a type name, with `*` for a pointer and `[]` for a
 /// list. `&` precedes a type that has JSON names and omits what is unset.
 const TYPES: &str = include_str!("internal.txt");
+/// The definitions that later releases changed, newest first.
+const REVISIONS: [(u32, &str); 1] = [(37, include_str!("internal-1.37.txt"))];
 
 /// Formats a value of the given type for an error.
 pub(crate) fn shown(kind: &str, value: &Value) -> BadValue {
@@ -199,7 +201,8 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
         }
         name => {
             layout.open('{', out);
-            let mut first = !(name == "PersistentVolumeClaimTemplate" && write_metadata(value, layout, out));
+            let mut first = !(matches!(name, "PersistentVolumeClaim" | "PersistentVolumeClaimTemplate")
+                && write_metadata(value, layout, out));
             for member in members(name).split(' ') {
                 let (go, api, kind) = parse(member);
                 layout.item(std::mem::take(&mut first), out);
@@ -239,7 +242,11 @@ fn write_present(name: &str, value: &Value, layout: &mut impl Layout, out: &mut 
 
 /// Returns a type's members.
 fn members(name: &str) -> &'static str {
-    let line = TYPES.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    let revised = REVISIONS.iter().filter(|(minor, _)| *minor <= apimachinery::compatibility::release());
+    let line = revised
+        .flat_map(|(_, types)| types.lines())
+        .chain(TYPES.lines())
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     line.expect("a test goes through all types that are named")
 }
 
@@ -315,7 +322,7 @@ mod tests {
 
     #[test]
     fn every_type_that_is_named_has_a_line() {
-        for line in TYPES.lines() {
+        for line in TYPES.lines().chain(REVISIONS.iter().flat_map(|(_, types)| types.lines())) {
             let (_, all) = line.split_once(": ").expect("a name and members");
             for member in all.split(' ') {
                 let kind = parse(member).2.trim_start_matches("[]").trim_start_matches(['*', '&']);

@@ -40,6 +40,7 @@ pub(crate) use self::{
     resources::class_overhead,
     scheduling::{node_selector, tolerations},
     security::MAX_PROFILE,
+    status::volume_health,
     update::ephemeral_containers,
 };
 use crate::validation::{Errors, Field};

@@ -36,6 +36,7 @@ pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
         sub_paths(&list_field, &mount, errors);
         propagation(&list_field, &mount, privileged, errors);
         read_only(&list_field, &mount, errors);
+        bind_options(&mount, scope, errors);
     });
 }
 
@@ -136,4 +137,21 @@ pub(super) fn devices(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
             names.insert(name_text);
         }
     });
+}
+
+fn bind_options(mount: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    let options = mount.at("bindMountOptions");
+    if options.is_empty() {
+        return;
+    }
+    let mut seen = Seen::default();
+    options.each_item(|option, value| {
+        option.one_of(&["nodev", "noexec", "nosuid"], errors);
+        if !seen.insert(value.as_str()) {
+            option.duplicate_text(errors);
+        }
+    });
+    if scope.volume(name(mount.value())).is_some_and(|volume| has(volume, "image")) {
+        options.invalid("bindMountOptions may not be used with image volumes", errors);
+    }
 }

@@ -80,7 +80,10 @@ fn handler(holder: &Field<'_>, kinds: &[&str], scope: &Scope<'_>, errors: &mut E
             }
             "httpGet" => http_get(&action, errors),
             "tcpSocket" => port(&action.at("port"), errors),
-            "grpc" => action.at("port").check_int(names::port_number, errors),
+            "grpc" => {
+                action.at("port").check_int(names::port_number, errors);
+                action.at("mode").some_one_of(&["Plaintext", "TLS"], errors);
+            }
             _ => sleep(&action, scope, errors),
         }
     }
@@ -100,6 +103,14 @@ fn http_get(action: &Field<'_>, errors: &mut Errors) {
             headers.invalid_as(name.text(), message, errors);
         }
     });
+    let (protocol, host) = (action.at("protocol"), action.at("host"));
+    match protocol.text() {
+        "HTTP2" if action.at("scheme").text() != "HTTP" => {
+            protocol.invalid("is only supported with HTTP (H2C)", errors)
+        }
+        "HTTP2" if !host.is_empty() => host.invalid(r#"must be empty when `protocol` is "HTTP2""#, errors),
+        _ => protocol.some_one_of(&["HTTP1", "HTTP2"], errors),
+    }
 }
 
 /// Validates a port number or name.

@@ -17,6 +17,7 @@ use crate::validation::{Errors, Field};
 /// Validates a downward API volume.
 pub(super) fn downward(source: &Field<'_>, errors: &mut Errors) {
     sources::mode(&source.at("defaultMode"), errors);
+    sources::owner(&source.at("defaultUser"), errors);
     for file in list(source.value(), "items") {
         downward_file(&source.with(file), errors);
     }
@@ -39,11 +40,13 @@ fn downward_file(file: &Field<'_>, errors: &mut Errors) {
         file.required("one of fieldRef and resourceFieldRef is required", errors);
     }
     sources::mode(&file.at("mode"), errors);
+    sources::owner(&file.at("user"), errors);
 }
 
 /// Validates a projected volume, whose sources must use distinct paths.
 pub(super) fn projected(volume: &Field<'_>, errors: &mut Errors) {
     sources::mode(&volume.at("defaultMode"), errors);
+    sources::owner(&volume.at("defaultUser"), errors);
     let mut taken = HashSet::new();
     volume.at("sources").each_item(|source, value| {
         let kinds =
@@ -137,6 +140,7 @@ fn token(volume: &Field<'_>, token: &Field<'_>, errors: &mut Errors) {
     if path.is_given(errors) {
         paths::local(&path, errors);
     }
+    sources::owner(&token.at("user"), errors);
 }
 
 /// Returns whether a token has an invalid path that older versions accepted.
@@ -174,6 +178,7 @@ fn trust_bundle(bundle: &Field<'_>, errors: &mut Errors) {
         (false, false) => bundle.required("either name or signerName must be specified", errors),
     }
     bundle.at("path").is_given(errors);
+    sources::owner(&bundle.at("user"), errors);
     paths::local(&bundle.at("path"), errors);
 }
 
@@ -186,6 +191,7 @@ fn certificate(certificate: &Field<'_>, errors: &mut Errors) {
     let signer = certificate.at("signerName");
     signers::signer_name(&signer, errors);
     signers::user_annotations(&certificate.at("userAnnotations"), errors);
+    sources::owner(&certificate.at("user"), errors);
     let kinds = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
     certificate.at("keyType").one_of(&kinds, errors);
     let seconds = certificate.at("maxExpirationSeconds");

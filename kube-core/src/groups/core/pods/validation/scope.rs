@@ -1,5 +1,7 @@
 //! The pod-wide context needed to validate individual parts of a pod.
 
+use std::cell::OnceCell;
+
 use apimachinery::Value;
 
 use crate::validation::Field;
@@ -19,6 +21,9 @@ pub(super) struct Scope<'a> {
     volumes: Vec<(&'a str, &'a Value)>,
     /// The resource claim names, sorted.
     claims: Vec<&'a str>,
+    /// Results of [`Self::tolerates`] that each container or volume may ask for.
+    pub(super) had_confined_admin: OnceCell<bool>,
+    pub(super) had_unnamed_image: OnceCell<bool>,
 }
 
 impl<'a> Scope<'a> {
@@ -30,7 +35,15 @@ impl<'a> Scope<'a> {
         let mut claims: Vec<&str> = list(spec, "resourceClaims").iter().map(name).filter(|n| !n.is_empty()).collect();
         claims.sort_unstable();
         claims.dedup();
-        Scope { spec, old, metadata, volumes: Vec::new(), claims }
+        Scope {
+            spec,
+            old,
+            metadata,
+            volumes: Vec::new(),
+            claims,
+            had_confined_admin: OnceCell::new(),
+            had_unnamed_image: OnceCell::new(),
+        }
     }
 
     /// Returns whether the old spec had a violation, which is then tolerated.

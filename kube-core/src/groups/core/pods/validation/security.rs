@@ -32,12 +32,20 @@ pub(super) fn container(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
         mount.invalid("`hostUsers` must be false to use `Unmasked`", errors);
     }
     seccomp(&context.at("seccompProfile"), errors);
-    escalation(context, errors);
+    escalation(context, scope, errors);
     windows::options(&context.at("windowsOptions"), errors);
     app_armor(&context.at("appArmorProfile"), errors);
 }
 
-fn escalation(context: &Field<'_>, errors: &mut Errors) {
+/// Returns whether a container has CAP_SYS_ADMIN without being allowed to escalate.
+fn has_confined_admin(spec: &Value) -> bool {
+    super::scope::containers(spec).filter_map(|container| container.get("securityContext")).any(|context| {
+        let added = context.at(&["capabilities", "add"]).and_then(Value::as_array).unwrap_or_default();
+        !is_true(context, "allowPrivilegeEscalation") && added.iter().any(|c| c.as_str() == Some("CAP_SYS_ADMIN"))
+    })
+}
+
+fn escalation(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if context.value().get("allowPrivilegeEscalation").and_then(Value::as_bool) != Some(false) {
         return;
     }
@@ -48,6 +56,11 @@ fn escalation(context: &Field<'_>, errors: &mut Errors) {
     }
     let added = context.value().at(&["capabilities", "add"]).and_then(Value::as_array).unwrap_or_default();
     for _ in added.iter().filter(|c| c.as_str() == Some("CAP_SYS_ADMIN")) {
+        if errors.has("ToleratedSysAdmin")
+            && *scope.had_confined_admin.get_or_init(|| scope.tolerates(has_confined_admin))
+        {
+            return;
+        }
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
         context.invalid_as(shown(), detail, errors);
     }
@@ -62,9 +75,8 @@ pub(super) fn pod(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         context.at(member).check_some_int(names::unix_id, errors);
     }
     context.at("supplementalGroups").each(|group| group.check_int(names::unix_id, errors));
-    if scope.shares("hostPID") && scope.shares("shareProcessNamespace") {
-        let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
-        context.at("shareProcessNamespace").invalid_as(true, detail, errors);
+    if !errors.has("TopLevelHostNamespaces") {
+        process_namespace(context, scope, errors);
     }
     sysctls(&context.at("sysctls"), scope, errors);
     context.at("fsGroupChangePolicy").some_one_of(&["Always", "OnRootMismatch"], errors);
@@ -234,4 +246,12 @@ pub(super) fn host_users(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
 
 fn has_devices(spec: &Value) -> bool {
     super::scope::containers(spec).any(|container| !list(container, "volumeDevices").is_empty())
+}
+
+/// Checks that the containers share only one process namespace. The error is reported below `parent`.
+pub(super) fn process_namespace(parent: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    if scope.shares("hostPID") && scope.shares("shareProcessNamespace") {
+        let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
+        parent.at("shareProcessNamespace").invalid_as(true, detail, errors);
+    }
 }

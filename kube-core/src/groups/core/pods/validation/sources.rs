@@ -12,12 +12,18 @@ pub(super) fn mode(mode: &Field<'_>, errors: &mut Errors) {
     }
 }
 
+/// Validates the owner of a volume's files.
+pub(super) fn owner(user: &Field<'_>, errors: &mut Errors) {
+    user.check_some_int(names::unix_id, errors);
+}
+
 /// Validates a key-to-path mapping.
 pub(super) fn key_to_path(item: &Field<'_>, errors: &mut Errors) {
     item.at("key").is_given(errors);
     item.at("path").is_given(errors);
     paths::local(&item.at("path"), errors);
     mode(&item.at("mode"), errors);
+    owner(&item.at("user"), errors);
 }
 
 fn given(source: &Field<'_>, members: &[&str], errors: &mut Errors) {
@@ -70,12 +76,14 @@ pub(crate) fn aws_disk(source: &Field<'_>, errors: &mut Errors) {
 pub(super) fn secret(source: &Field<'_>, errors: &mut Errors) {
     source.at("secretName").is_given(errors);
     mode(&source.at("defaultMode"), errors);
+    owner(&source.at("defaultUser"), errors);
     source.at("items").each(|item| key_to_path(&item, errors));
 }
 
 pub(super) fn config_map(source: &Field<'_>, errors: &mut Errors) {
     source.at("name").is_given(errors);
     mode(&source.at("defaultMode"), errors);
+    owner(&source.at("defaultUser"), errors);
     source.at("items").each(|item| key_to_path(&item, errors));
 }
 

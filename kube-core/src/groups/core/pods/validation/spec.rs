@@ -37,6 +37,9 @@ pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors)
         errors.extend(validate_labels(labels, selector.path()));
     }
     security::pod(&spec.at("securityContext"), scope, errors);
+    if errors.has("TopLevelHostNamespaces") {
+        security::process_namespace(spec, scope, errors);
+    }
     scheduling::affinity(&spec.at("affinity"), scope, errors);
     network::dns(&spec.at("dnsConfig"), spec.at("dnsPolicy").text(), scope, errors);
     spec.at("readinessGates").each(|gate| gate.at("conditionType").check(names::qualified_name, errors));
@@ -60,6 +63,9 @@ pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors)
     resources::overhead(&spec.at("overhead"), scope, errors);
     windows::os(spec, errors);
     scheduling_group(&spec.at("schedulingGroup"), errors);
+    if !spec.at("evictionResponders").is_empty() {
+        spec.at("schedulingGroup").forbid("may not be set when evictionResponders is set", errors);
+    }
     env::file_volumes(spec, errors);
 }
 

@@ -15,7 +15,10 @@ use super::{
     internal, network,
     scope::{Scope, has, list, name, text},
 };
-use crate::validation::{Errors, Field, Seen, is_native};
+use crate::{
+    groups::core::pods,
+    validation::{Errors, Field, Seen, is_native},
+};
 
 /// The container status lists and their corresponding spec lists.
 const STATUSES: [(&str, &str); 3] = [
@@ -42,13 +45,14 @@ pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &m
     claim_statuses(&status.at("resourceClaimStatuses"), scope, errors);
     extended_claim(&status.at("extendedResourceClaimStatus"), scope, errors);
     node_allocatable_claims(&status, scope, errors);
+    volumes(&status.at("volumeHealth"), scope, errors);
     addresses(&status.at("podIPs"), list(old_status, "podIPs"), "PodIP", errors);
     host_addresses(&status, old_status, errors);
     for (member, _) in STATUSES {
         users(&status.at(member), scope, errors);
     }
     for (member, containers) in STATUSES {
-        allocated(&status.at(member), containers, scope, errors);
+        allocated(&status.at(member), containers, status.at("extendedResourceClaimStatus").value(), scope, errors);
     }
     for (member, _) in STATUSES {
         images(&status.at(member), errors);
@@ -221,11 +225,18 @@ fn node_allocatable_claims(status: &Field<'_>, scope: &Scope<'_>, errors: &mut E
     });
     status.at("nodeAllocatableResourceClaimStatuses").each(|claim| {
         let (claim_name, resources) = (claim.at("resourceClaimName"), claim.at("resources"));
-        if claim_name.is_empty() {
-            claim_name.required("must not be empty", errors);
+        let has_overhead = errors.has("NodeAllocatableOverhead");
+        match claim_name.is_empty() {
+            // The declared rules report it.
+            true if has_overhead => return,
+            true => claim_name.required("must not be empty", errors),
+            false => {}
         }
         if !known.contains(claim_name.text()) {
             claim_name.invalid_text("no mapping found in pod reference", errors);
+        }
+        if has_overhead || claim.at("mapping").is_set() || claim.at("overhead").is_set() {
+            return pods::claimed::validate(&claim, errors);
         }
         for field in [claim.at("containers"), resources].iter().filter(|field| field.is_empty()) {
             field.required("must not be empty", errors);
@@ -239,6 +250,22 @@ fn node_allocatable_claims(status: &Field<'_>, scope: &Scope<'_>, errors: &mut E
             }
         });
     });
+}
+
+fn volumes(health: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    let known = LazyCell::new(|| by_name(list(scope.spec, "volumes")));
+    health.each(|volume| {
+        let name = volume.at("name");
+        if !name.is_empty() && !known.contains_key(name.text()) {
+            name.not_found(errors);
+        }
+        volume_health(&volume, errors);
+    });
+}
+
+/// Validates the reasons for a volume's health. The other rules for it are declared.
+pub(crate) fn volume_health(health: &Field<'_>, errors: &mut Errors) {
+    health.at("healthConditions").each(|condition| condition.at("reason").check_some(names::condition_reason, errors));
 }
 
 /// Validates that there is at most one address per family. Existing malformed addresses are tolerated.
@@ -288,7 +315,8 @@ fn users(statuses: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         match scope.os() {
             Some("windows") => linux.forbidden("cannot be set for a windows pod", errors),
             None | Some("linux") => {
-                linux.at("uid").check_int(names::unix_id, errors);
+                let highest = if errors.has("UnsignedStatusUID") { i64::from(u32::MAX) } else { i64::from(i32::MAX) };
+                linux.at("uid").check_int(|uid| names::in_range(uid, 0, highest), errors);
                 linux.at("gid").check_int(names::unix_id, errors);
                 linux.at("supplementalGroups").each(|group| group.check_int(names::unix_id, errors));
             }
@@ -301,8 +329,9 @@ fn users(statuses: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
 const MAX_MESSAGE: usize = 1024;
 
 /// Validates the status of each container's allocated devices.
-fn allocated(statuses: &Field<'_>, containers: &str, scope: &Scope<'_>, errors: &mut Errors) {
+fn allocated(statuses: &Field<'_>, containers: &str, extended: &Value, scope: &Scope<'_>, errors: &mut Errors) {
     let by_name = LazyCell::new(|| by_name(list(scope.spec, containers)));
+    let generated = LazyCell::new(|| generated_requests(extended, &by_name));
     statuses.each_item(|status, value| {
         let all = status.at("allocatedResourcesStatus");
         if all.is_empty() {
@@ -315,12 +344,33 @@ fn allocated(statuses: &Field<'_>, containers: &str, scope: &Scope<'_>, errors: 
         let claims = LazyCell::new(|| container.map(claimed).unwrap_or_default());
         all.each(|resource| {
             let resource_name = resource.at("name");
-            if let Some(container) = container {
+            let request = resource_name.text().strip_prefix("claim:").and_then(|claim| claim.split_once('/'));
+            let is_generated = errors.has("ExtendedClaimHealth")
+                && request.is_some_and(|(claim, request)| {
+                    claim == text(extended, "resourceClaimName") && generated.contains(&(name(value), request))
+                });
+            if let Some(container) = container
+                && !is_generated
+            {
                 asked_for(&resource_name, container, &claims, errors);
             }
             devices(&resource.at("resources"), errors);
         });
     });
+}
+
+/// Returns the containers and requests of the claim that the scheduler made for extended resources.
+fn generated_requests<'a>(extended: &'a Value, containers: &HashMap<&str, &Value>) -> HashSet<(&'a str, &'a str)> {
+    let is_requested = |mapping: &&Value| {
+        let container = containers.get(text(mapping, "containerName"));
+        let amount = container.and_then(|it| it.at(&["resources", "requests", text(mapping, "resourceName")]));
+        amount.is_some_and(|amount| !Field::root(amount).quantity().is_zero())
+    };
+    list(extended, "requestMappings")
+        .iter()
+        .filter(is_requested)
+        .map(|mapping| (text(mapping, "containerName"), text(mapping, "requestName")))
+        .collect()
 }
 
 /// Returns a container's claims, each with the request it refers to.
@@ -335,8 +385,13 @@ fn asked_for(resource: &Field<'_>, container: &Value, claims: &HashSet<(&str, Op
         Some(claim) => {
             let part = claim.split_once('/').map(|(claim, request)| (claim, Some(request)));
             let found = claims.contains(&(claim, None)) || part.is_some_and(|part| claims.contains(&part));
-            let detail = "must match one of the container's resource claims in a format \
-                          'claim:<claimName>/<request>' or 'claim:<claimName>' if request is empty";
+            let detail = if errors.has("ExtendedClaimHealth") {
+                "must match one of the container's resource claims as 'claim:<claimName>/<requestName>' when \
+                 container.resources.claims[*].request is set or 'claim:<claimName>' when it is empty"
+            } else {
+                "must match one of the container's resource claims in a format 'claim:<claimName>/<request>' or \
+                 'claim:<claimName>' if request is empty"
+            };
             (found, detail)
         }
         None => {

@@ -93,6 +93,9 @@ fn source(volume: &Field<'_>, value: &Value, scope: &Scope<'_>, errors: &mut Err
         if limit.text().starts_with('-') {
             limit.forbidden("SizeLimit field must be a valid resource quantity", errors);
         }
+        if folder.at("mode").int().is_some_and(|mode| !(0..=0o1777).contains(&mode)) {
+            folder.at("mode").invalid("must be a number between 0 and 01777 (octal), both inclusive", errors);
+        }
     }
     for Source(member, one_too_many, place, rule) in SOURCES {
         let Some(held) = value.get(member).filter(|v| !v.is_null()) else { continue };
@@ -125,8 +128,7 @@ fn tolerated(member: &str, before: usize, scope: &Scope<'_>, errors: &mut Errors
         "projected" if scope.tolerates(projected::has_odd_token_path) => errors.retain(before, |e| {
             !(e.field.ends_with(".projected.path") && e.kind == apimachinery::meta::FieldErrorKind::Invalid)
         }),
-        // A template may leave the reference to whoever makes its pods.
-        "image" if !scope.is_pod() => {
+        "image" if may_omit_reference(scope, errors) => {
             errors.retain(before, |e| !e.field.ends_with(".image.reference"));
         }
         _ => {}
@@ -152,4 +154,13 @@ fn initiator(volume: &Field<'_>, iscsi: &Value, errors: &mut Errors) {
                       iscsi.initiatorName is specified.";
         field.invalid_text(detail, errors);
     }
+}
+
+/// Returns whether an image volume needs no reference. A template used to leave it to whoever makes its pods.
+fn may_omit_reference(scope: &Scope<'_>, errors: &Errors) -> bool {
+    if !errors.has("RequiredImageVolumeReference") {
+        return !scope.is_pod();
+    }
+    let is_unnamed = |volume: &Value| volume.get("image").is_some_and(|image| text(image, "reference").is_empty());
+    *scope.had_unnamed_image.get_or_init(|| scope.tolerates(|old| list(old, "volumes").iter().any(is_unnamed)))
 }

@@ -182,7 +182,11 @@ const NOT_OF_WINDOWS_CONTAINERS: &[&str] = &[
 fn only_windows(spec: &Field<'_>, errors: &mut Errors) {
     const DETAIL: &str = "cannot be set for a windows pod";
     if spec.at("securityContext").is_set() {
-        for (member, of_context) in NOT_OF_WINDOWS {
+        let mut order: Vec<_> = NOT_OF_WINDOWS.iter().collect();
+        if errors.has("TopLevelHostNamespaces") {
+            order.sort_by_key(|(_, of_context)| of_context.is_empty());
+        }
+        for (member, of_context) in order {
             let outer = spec.at(member);
             let inner = outer.at(of_context);
             let field = if of_context.is_empty() { &outer } else { &inner };

@@ -1,0 +1,67 @@
+//! Validates the attributes that a claim's requests derive with CEL, for its constraints to compare.
+
+use std::collections::HashSet;
+
+use cel::Type;
+use registry::printer::items;
+
+use super::{named, requests::MAX_ITEMS, selector};
+use crate::validation::{Errors, Field};
+
+/// Validates the derived attributes in a claim's `devices`. They share one budget.
+pub(super) fn attributes(devices: &Field<'_>, errors: &mut Errors) {
+    // Pairs of a request, which is empty for all, and an attribute.
+    let mut constrained = HashSet::new();
+    for constraint in devices.at("constraints").items() {
+        let attribute = constraint.str_at(&["matchAttribute"]).or(constraint.str_at(&["distinctAttribute"]));
+        let requests = items(constraint, &["requests"]);
+        let names = requests.iter().filter_map(|name| name.as_str()).chain(requests.is_empty().then_some(""));
+        constrained.extend(names.map(|name| (name, attribute.unwrap_or_default())));
+    }
+    let is_valid_type: fn(&Type) -> Result<(), &'static str> =
+        if errors.has("DRAListTypeAttributes") { scalar_or_list } else { scalar };
+    let mut cost = 0_u64;
+    let mut check = |choice: &Field<'_>, request: &str| {
+        let list = choice.at("derivedAttributes");
+        // The declared rules report a long list, and `requests` a long name.
+        if list.is_empty() || list.len() > MAX_ITEMS || errors.is_full() || request.len() > super::names::MAX_DOMAIN {
+            return;
+        }
+        let subrequest = format!("{request}/{}", choice.at("name").text());
+        let rule = |attribute: Field<'_>, errors: &mut Errors| {
+            let (name, expression) = (attribute.at("name"), attribute.at("expression"));
+            let is_used = ["", request, &subrequest].into_iter().any(|by| constrained.contains(&(by, name.text())));
+            if !name.is_empty() && !is_used {
+                let detail = "must be referenced by at least one matchAttribute or distinctAttribute constraint \
+                              targeting this request";
+                name.invalid(detail, errors);
+            }
+            if !expression.is_empty() {
+                cost = cost.saturating_add(selector::typed(&expression, false, is_valid_type, errors));
+            }
+        };
+        named(&list, MAX_ITEMS, "name", rule, errors);
+    };
+    devices.at("requests").each(|request| {
+        let name = request.at("name").text();
+        check(&request.at("exactly"), name);
+        request.at("firstAvailable").each(|choice| check(&choice, name));
+    });
+    if cost > selector::MAX_COST {
+        let detail = "too complex, total cost of derived attribute CEL expressions in the claim exceeds cost limit";
+        devices.forbidden(detail, errors);
+    }
+}
+
+fn scalar(result: &Type) -> Result<(), &'static str> {
+    match result {
+        Type::String | Type::Int | Type::Bool | Type::Dyn => Ok(()),
+        other if other.full_name() == "kubernetes.Semver" => Ok(()),
+        _ => Err("a primitive scalar (string, integer, boolean, semver)"),
+    }
+}
+
+fn scalar_or_list(result: &Type) -> Result<(), &'static str> {
+    let item: &Type = if let Type::List(item) = result { item } else { result };
+    scalar(item).map_err(|_| "a primitive scalar (string, integer, boolean, semver) or a list of these scalars")
+}

@@ -1,0 +1,119 @@
+//! The formats that declared rules name, and upstream's custom rules for single fields.
+
+use apimachinery::meta::{field_error::FieldError, go_text::to_lower, names};
+
+use crate::validation::{Errors, Field};
+
+/// A check of one scalar.
+pub(super) type Format = fn(&Field<'_>, &mut Errors);
+
+const MAX_POOL: usize = 253;
+const MAX_DOMAIN: usize = 63;
+const MAX_ID: usize = 32;
+
+/// Returns the format with this name.
+pub(super) fn named(name: &str) -> Option<Format> {
+    let format: Format = match name {
+        "k8s-extended-resource-name" => extended_resource,
+        "k8s-label-key" => |text, errors| text.check(names::qualified_name, errors),
+        "k8s-long-name" => |text, errors| text.check(names::dns1123_subdomain, errors),
+        "k8s-long-name-caseless" => |text, errors| text.check(names::caseless_dns1123_subdomain, errors),
+        "k8s-path-segment-name" => |text, errors| text.check(names::path_segment_name, errors),
+        "k8s-prefixed-label-key" => prefixed_label_key,
+        "k8s-resource-fully-qualified-name" => attribute,
+        "k8s-resource-pool-name" => pool,
+        "k8s-short-name" => |text, errors| text.check(names::dns1123_label, errors),
+        "k8s-uuid" => uuid,
+        "EvictionRequestSpec.requester" | "EvictionResponder.name" => unreserved_domain,
+        "EvictionResponder.priority" => unreserved_priority,
+        _ => return None,
+    };
+    Some(format)
+}
+
+fn extended_resource(name: &Field<'_>, errors: &mut Errors) {
+    if !name.text().contains('/') {
+        name.invalid("a name must be a domain-prefixed path, such as 'example.com/my-prop'", errors);
+    } else if name.text().contains("kubernetes.io/") {
+        name.invalid(r#"must not have "kubernetes.io/" domain"#, errors);
+    }
+    if name.text().starts_with("requests.") {
+        name.invalid(r#"must not have "requests." prefix"#, errors);
+    }
+    // Quotas name the resource with this prefix.
+    name.check(|name| names::qualified_name(&format!("requests.{name}")), errors);
+}
+
+fn prefixed_label_key(key: &Field<'_>, errors: &mut Errors) {
+    let before = errors.len();
+    key.check(names::qualified_name, errors);
+    if errors.len() == before && !key.text().contains('/') {
+        key.invalid("must include a prefix (e.g. 'example.com/key')", errors);
+    }
+}
+
+/// Validates a device attribute's name: a domain and an identifier. As upstream, more than one slash passes.
+fn attribute(name: &Field<'_>, errors: &mut Errors) {
+    let mut part = |text: &str, most: usize, rule: fn(&str) -> Vec<String>, label: &str| {
+        if text.len() > most {
+            errors.push(FieldError::too_long(name, most));
+        }
+        rule(text).iter().for_each(|message| name.invalid_as(text, format!("{label}{message}"), errors));
+    };
+    let empty = |_: &str| vec!["must not be empty".to_owned()];
+    match name.text().split_once('/') {
+        Some((_, id)) if id.contains('/') => {}
+        Some((domain, id)) => {
+            match domain {
+                "" => part(domain, MAX_DOMAIN, empty, "prefix "),
+                _ => part(domain, MAX_DOMAIN, names::dns1123_subdomain, "prefix: "),
+            }
+            match id {
+                "" => part(id, MAX_ID, empty, "name "),
+                _ => part(id, MAX_ID, names::c_identifier, ""),
+            }
+        }
+        None => {
+            part(name.text(), MAX_ID, names::c_identifier, "");
+            name.invalid("a fully qualified name must be a domain and a name separated by a slash", errors);
+        }
+    }
+}
+
+/// Validates a pool name: subdomains separated by slashes.
+fn pool(pool: &Field<'_>, errors: &mut Errors) {
+    if pool.text().len() > MAX_POOL {
+        errors.push(FieldError::too_long(pool, MAX_POOL));
+    }
+    for (i, part) in pool.text().split('/').enumerate() {
+        if part.is_empty() {
+            pool.invalid(format!("segment {i}: must not be empty"), errors);
+            continue;
+        }
+        for message in names::dns1123_subdomain(part) {
+            pool.invalid_as(part, format!("segment {i}: {message}"), errors);
+        }
+    }
+}
+
+fn uuid(id: &Field<'_>, errors: &mut Errors) {
+    let is_grouped = id.text().split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    if !is_grouped || !id.text().bytes().all(|c| matches!(c, b'-' | b'0'..=b'9' | b'a'..=b'f')) {
+        id.invalid("must be a lowercase UUID in 8-4-4-4-12 format", errors);
+    }
+}
+
+fn unreserved_domain(name: &Field<'_>, errors: &mut Errors) {
+    let domain = to_lower(name.text().split('/').next().unwrap_or_default());
+    let domain = format!(".{}", domain.trim().trim_end_matches('.'));
+    if domain.ends_with(".k8s.io") || domain.ends_with(".kubernetes.io") {
+        name.invalid("domain names *.k8s.io, *.kubernetes.io are reserved", errors);
+    }
+}
+
+/// Checks that an eviction responder's priority is not among those of Kubernetes' own responders.
+pub(crate) fn unreserved_priority(priority: &Field<'_>, errors: &mut Errors) {
+    if priority.int().is_some_and(|priority| (0..1000).contains(&priority)) {
+        priority.invalid("priorities 0-999 are reserved for responders with *.k8s.io suffix", errors);
+    }
+}
