@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{field_error::FieldError, ip::Family, names::NameRule},
     object,
     patch::apply::ResetFields,
-    schema::{LazySchema, builtin, builtin::Gated, decode},
+    schema::{LazySchema, TypeId, builtin, builtin::Gated, decode},
 };
 use registry::{
     features::Features,
@@ -330,15 +330,21 @@ impl KindStrategy {
 
     /// Returns the status of an empty object, with the fields that Go always serializes.
     fn blank_status(&self) -> Option<Value> {
-        let made = || decode(&self.schema, object! {}).ok().and_then(|(object, _)| object.get("status").cloned());
+        let made = || {
+            let id = builtin::in_release(self.definition()?, self.features.release());
+            decode(builtin::schema(id), object! {}).ok()?.0.get("status").cloned()
+        };
         self.blank.get_or_init(made).clone()
     }
 
-    fn declared(&self) -> &Declared {
+    fn declared(&self, cx: &WriteContext<'_>) -> &Declared {
         self.declared.get_or_init(|| {
-            let id = self.schema.resolve().as_object().and_then(|object| object.definition);
-            Declared::of(&id.map(builtin::name).unwrap_or_default())
+            Declared::of(&self.definition().map(builtin::name).unwrap_or_default(), cx.features.release())
         })
+    }
+
+    fn definition(&self) -> Option<TypeId> {
+        self.schema.as_object()?.definition
     }
 
     fn subresource(&self, name: &str) -> Option<&'static SubresourceRules> {
@@ -349,8 +355,10 @@ impl KindStrategy {
     fn drop_disabled(&self, cx: &WriteContext<'_>, new: &mut Value, old: Option<&Value>) {
         let of_status = cx.subresource == "status";
         let gated = self.gated.get_or_init(|| {
-            let id = self.schema.resolve().as_object().and_then(|object| object.definition);
-            id.map(builtin::gated).unwrap_or_default()
+            // The fields of a later release's gates are unknown, so no request can have them.
+            let release = self.features.release().max(cx.features.release());
+            let is_known = |gate| registry::features::gates::find(gate).is_none_or(|gate| gate.at(release).is_some());
+            self.definition().into_iter().flat_map(builtin::gated).filter(|it| is_known(it.gate)).collect()
         });
         for gated in gated.iter().filter(|gated| !cx.features.is_on(gated.gate)) {
             if gated.is_in(new) && !old.is_some_and(|old| gated.is_used_in(old)) {
@@ -417,7 +425,7 @@ impl Strategy for KindStrategy {
     fn validate(&self, cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {
         let mut errors = Errors::with(cx.features);
         (self.rules.validate)(cx, &Field::root(object), &mut errors);
-        self.declared().check(object, None, &mut errors);
+        self.declared(cx).check(object, None, &mut errors);
         errors.into_vec()
     }
 
@@ -429,7 +437,7 @@ impl Strategy for KindStrategy {
             None if self.rules.revalidate.is_some() => {}
             None => (self.rules.validate)(cx, &new, &mut errors),
         }
-        self.declared().check(new.value(), Some(old.value()), &mut errors);
+        self.declared(cx).check(new.value(), Some(old.value()), &mut errors);
         errors.into_vec()
     }
 
@@ -440,7 +448,7 @@ impl Strategy for KindStrategy {
         }
         if errors.len() > 0 {
             // `validate_update` reports the replacements.
-            self.declared().supersede(new, Some(old), &mut errors);
+            self.declared(cx).supersede(new, Some(old), &mut errors);
         }
         errors.into_vec()
     }
@@ -448,7 +456,7 @@ impl Strategy for KindStrategy {
     fn validate_status_update(&self, cx: &WriteContext<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Errors::with(cx.features);
         (self.rules.validate_status)(cx, &Field::root(new), &Field::root(old), &mut errors);
-        self.declared().check(new, Some(old), &mut errors);
+        self.declared(cx).check(new, Some(old), &mut errors);
         errors.into_vec()
     }
 
@@ -493,7 +501,7 @@ impl Strategy for KindStrategy {
         let Some(rules) = self.subresource(cx.subresource) else { return self.validate_update(cx, new, old) };
         let mut errors = Errors::with(cx.features);
         (rules.validate)(cx, &Field::root(new), &Field::root(old), &mut errors);
-        self.declared().check(new, Some(old), &mut errors);
+        self.declared(cx).check(new, Some(old), &mut errors);
         errors.into_vec()
     }
 

@@ -50,3 +50,30 @@ fn rules_follow_their_feature_gates() {
         assert_eq!(one.play(&target(server.port()), &format!("gated-{}", one.line)), Ok(()));
     }
 }
+
+/// Plays `tests/releases/NAME.http` on a server with these arguments.
+fn play_release(name: &str, arguments: &[&str]) {
+    let text = fs::read_to_string(format!("{}/tests/releases/{name}.http", env!("CARGO_MANIFEST_DIR"))).expect("text");
+    let mut server = Server::prepare();
+    server.set_arguments(arguments);
+    server.run();
+    let play = |one: Scenario| one.play(&target(server.port()), &format!("line-{}", one.line)).err();
+    let failures: Vec<String> = parse(&text).expect("scenarios").into_iter().filter_map(play).collect();
+    assert!(failures.is_empty(), "{name}.http: {}", failures.join("\n"));
+}
+
+#[test]
+fn kinds_keep_the_rules_of_1_36() {
+    play_release("1.36", &["--emulated-version=1.36"]);
+}
+
+#[test]
+fn kinds_follow_the_rules_of_1_37() {
+    play_release("1.37", &["--emulated-version=1.37"]);
+}
+
+#[test]
+fn kinds_follow_the_gates_of_1_37() {
+    let gates = "--feature-gates=AllAlpha=true,AllBeta=true";
+    play_release("1.37-gated", &["--emulated-version=1.37", gates, "--runtime-config=api/all=true"]);
+}

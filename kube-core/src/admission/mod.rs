@@ -149,6 +149,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
             settings: settings.node_selectors.clone(),
         }),
         "PodTolerationRestriction" => Arc::new(toleration_limits::TolerationLimits {
+            features: settings.features.clone(),
             namespaces: lister("", "namespaces"),
             settings: settings.tolerations.clone(),
         }),

@@ -29,9 +29,9 @@ pub(crate) struct Declared {
 }
 
 impl Declared {
-    /// Returns the rules of a definition, such as `io.k8s.api.core.v1.Pod`, in the release that the server acts as.
-    pub(crate) fn of(definition: &str) -> Self {
-        let table = Table::of_release(apimachinery::compatibility::release());
+    /// Returns the rules of a definition, such as `io.k8s.api.core.v1.Pod`, in an upstream release.
+    pub(crate) fn of(definition: &str, release: u32) -> Self {
+        let table = Table::of_release(release);
         Declared { table, members: table.members(definition.trim_start_matches("io.k8s.api.")) }
     }
 
