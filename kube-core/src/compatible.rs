@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    compatibility::CHANGES,
     meta::{GroupVersion, ip::Family},
     schema::{Schema, Shape, builtin},
 };
@@ -13,7 +14,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use registry::{
     RegistrySettings,
     features::{BINARY, Features, Versions},
-    resource::{Conversion, Converter, Resource, compare_versions},
+    resource::{Conversion, Converter, Resource, SelectableField, compare_versions},
 };
 
 use crate::{conversion::renamed, groups::core::services::SERVICES, strategy::KindStrategy};
@@ -46,6 +47,7 @@ fn declared_in(release: u32) -> Vec<Resource> {
         if let Shape::Ref(id) = row.schema.shape {
             row.schema = Schema::of(Shape::Ref(builtin::in_release(id, release))).into();
         }
+        row.subresources.retain(|sub| CHANGES.iter().all(|(name, since)| sub.gate != Some(*name) || *since <= release));
         row.deprecation.take_if(|it| crate::row::deprecated_in(it) > Some(release));
     }
     rows
@@ -82,12 +84,21 @@ pub fn resources_for(settings: &RegistrySettings, family: Family) -> Vec<Resourc
     rows
 }
 
-/// Adjusts the rows' subresources and rules to the enabled features.
+/// Adjusts the rows' subresources, rules, selectors and columns to the enabled features.
 fn with_features(mut rows: Vec<Resource>, features: &Features) -> Vec<Resource> {
     for row in &mut rows {
         row.subresources.retain(|sub| sub.gate.is_none_or(|gate| features.is_on(gate)));
         if let Some(strategy) = row.strategy.with_features(features) {
             row.strategy = strategy;
+        }
+        match row.plural.as_str() {
+            "resourceslices" if features.is_on("PoolNameSelector") => {
+                row.selectable_fields.push(SelectableField::new("spec.pool.name"));
+            }
+            "storageclasses" if features.is_on("EffectiveDefaultClass") => {
+                row.printer = crate::groups::storage::effective_default(row.printer.clone());
+            }
+            _ => {}
         }
     }
     rows
