@@ -47,7 +47,8 @@ def fields(shape: Shape) -> dict[str, Shape]:
 def _fields(name: str) -> dict[str, Shape]:
     name = SCHEMA if name.startswith(SCHEMA) else name
     declared = json.loads(TYPES[name]).get("fields", {})
-    return {field: shape for field, shape in declared.items() if field in _served.get(name, declared)}
+    served = _served.get(name, {field for field, shape in declared.items() if "since" not in shape})
+    return {field: shape for field, shape in declared.items() if field in served}
 
 
 def sort_of(shape: Shape, value: Any = None) -> str:

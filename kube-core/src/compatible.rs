@@ -48,6 +48,7 @@ fn declared_in(release: u32) -> Vec<Resource> {
             row.schema = Schema::of(Shape::Ref(builtin::in_release(id, release))).into();
         }
         row.subresources.retain(|sub| CHANGES.iter().all(|(name, since)| sub.gate != Some(*name) || *since <= release));
+        row.subresources.retain(|sub| !CHANGES.iter().any(|(name, since)| *since > release && sub.gate == Some(*name)));
         row.deprecation.take_if(|it| crate::row::deprecated_in(it) > Some(release));
     }
     rows

@@ -37,7 +37,10 @@ SPECIAL: dict[str, Facts] = {
 }
 
 # Pointers without omitempty that defaulting always sets, so that no null is written.
-NEVER_NIL = {("TokenRequestSpec", "ExpirationSeconds"), ("LimitedPriorityLevelConfiguration", "NominalConcurrencyShares")}
+NEVER_NIL = {
+    ("TokenRequestSpec", "ExpirationSeconds"),
+    ("LimitedPriorityLevelConfiguration", "NominalConcurrencyShares"),
+}
 
 
 def name_of(declared: Type) -> str:

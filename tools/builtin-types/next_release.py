@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Adds a Kubernetes release to the tables of types and gates, and lists what is left to port.
+"""Adds a Kubernetes release to the tables of types, gates and declared validation, and lists what is left to port.
 
 OLD and NEW hold the Go modules of the previous release and of this one, each under its name without `k8s.io/`.
 CONTRIBUTING.md names them. Running it again changes nothing.
@@ -64,6 +64,10 @@ def section(title: str, lines: Iterable[str]) -> None:
 def main(minor: int, old: Path, new: Path) -> None:
     generate.generate(minor, old, new)
     feature_gates.add_phases(minor, new)
+    declared = subprocess.check_output([HERE / "declared.py", new], text=True)
+    table = CHECKOUT / f"kube-core/src/validation/declared/1.{minor}.txt"
+    if not table.exists() or table.read_text() != declared:
+        table.write_text(declared)
     section("Gates to edit by hand, in crates/registry/src/features", feature_gates.differences(minor, new))
     section("New or promoted gates that no code asks for", unused_gates(minor))
     section("Rows", kinds(minor, new))

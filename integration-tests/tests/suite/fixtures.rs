@@ -10,7 +10,27 @@ use apimachinery::{
 };
 
 /// The fixtures of kinds that the server neither reads nor writes as protobuf.
-const UNUSED: &[&str] = &[];
+const UNUSED: &[&str] = &[
+    "admission.k8s.io.v1.AdmissionReview",
+    "admission.k8s.io.v1beta1.AdmissionReview",
+    "apps.v1beta1.DeploymentRollback",
+    "apps.v1beta1.Scale",
+    "apps.v1beta2.Scale",
+    "core.v1.CreateOptions",
+    "core.v1.GetOptions",
+    "core.v1.ListOptions",
+    "core.v1.PatchOptions",
+    "core.v1.UpdateOptions",
+    "extensions.v1beta1.DeploymentRollback",
+    "extensions.v1beta1.Scale",
+    "imagepolicy.k8s.io.v1alpha1.ImageReview",
+];
+
+/// Retired versions' members that their successors, which read them, have under another name.
+const RENAMED: [(&[&str], &[&str]); 2] = [
+    (&["spec", "limited", "assuredConcurrencyShares"], &["spec", "limited", "nominalConcurrencyShares"]),
+    (&["spec", "group"], &["spec", "groups"]),
+];
 
 /// Returns the type that a fixture is read as: its own, or for a retired version, its successor's.
 fn definition(GvkRef { group, version, kind }: GvkRef<'_>) -> Option<TypeId> {
@@ -22,18 +42,27 @@ fn definition(GvkRef { group, version, kind }: GvkRef<'_>) -> Option<TypeId> {
 
 fn round_trip(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     let ensure = |holds: bool, what: &str| if holds { Ok(()) } else { Err(what.to_owned()) };
-    let (bytes, object) = (fs::read(path)?, json::decode(&fs::read(path.with_extension("json"))?)?);
+    let (bytes, mut object) = (fs::read(path)?, json::decode(&fs::read(path.with_extension("json"))?)?);
     assert_eq!(yaml::decode(&fs::read(path.with_extension("yaml"))?)?, object, "{path:?}");
     assert_eq!(yaml::decode(&yaml::encode(&object))?, object, "{path:?}");
     assert_eq!(json::decode(&json::encode(&object))?, object, "{path:?}");
-    let [api_version, kind] = ["apiVersion", "kind"].map(|key| object.str_at(&[key]).unwrap_or_default());
+    for (old, new) in RENAMED {
+        if let Some(value) = object.remove_at(old) {
+            object.set(new, value);
+        }
+    }
+    let envelope = protobuf::envelope(&bytes)?;
+    let (api_version, kind) = (envelope.api_version, envelope.kind);
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let Some(id) = definition(GvkRef::new(group, version, kind)) else {
+    // Only a watch event does not name its type.
+    let gvk = if kind.is_empty() { GvkRef::new("", "v1", "WatchEvent") } else { GvkRef::new(group, version, kind) };
+    let Some(id) = definition(gvk) else {
         ensure(protobuf::encode(&protobuf::decode(&bytes)?)? == bytes, "the message changes")?;
         return Ok(ensure(protobuf::encode(&object)? == bytes, "JSON gives another message")?);
     };
     for id in [id, builtin::in_release(id, NEWEST)] {
-        let decoded = protobuf::decode_as(id, &bytes)?;
+        let decoded =
+            if kind.is_empty() { protobuf::decode_raw(id, envelope.raw)? } else { protobuf::decode_as(id, &bytes)? };
         ensure(protobuf::encode_as(id, api_version, kind, &decoded)? == bytes, "protobuf changes")?;
         let (typed, unknown) = schema::decode(builtin::schema(id), object.clone())?;
         ensure(unknown.is_empty(), &format!("unknown fields: {unknown:?}"))?;

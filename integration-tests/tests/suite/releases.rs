@@ -47,9 +47,9 @@ fn each_release_shows_only_its_own() {
         let schemas = &get(&server, "/openapi/v3/apis/batch/v1")["components"]["schemas"];
         let mode = &schemas["io.k8s.api.core.v1.EmptyDirVolumeSource"]["properties"]["mode"];
         assert_eq!((mode.is_object(), mode["description"].is_string()), (is_new, is_new));
-        let created = server.request("POST", &format!("{PODS}?fieldValidation=Strict"), Some(&pod()));
+        let created = server.request("POST", &format!("{PODS}?fieldValidation=Strict&dryRun=All"), Some(&pod()));
         assert_eq!(created.status, if is_new { 201 } else { 400 }, "{}", created.text());
-        assert_eq!(patch(&server, &format!("{PODS}/p"), "apply-patch+yaml", &pod()).status == 200, is_new);
+        assert_eq!(patch(&server, &format!("{PODS}/p"), "apply-patch+yaml", &pod()).status == 201, is_new);
     }
 }
 
@@ -86,11 +86,52 @@ fn survives_an_earlier_release(storage: &[&str]) {
 #[test]
 fn json_survives_an_earlier_release() {
     survives_an_earlier_release(&[]);
+    pod_groups_cross_releases(&[]);
 }
 
 #[test]
 fn protobuf_survives_an_earlier_release() {
     let etcd = Etcd::start();
     let servers = format!("--etcd-servers={}", etcd.url());
-    survives_an_earlier_release(&[&servers, "--storage-media-type=application/vnd.kubernetes.protobuf"]);
+    let storage = [&*servers, "--storage-media-type=application/vnd.kubernetes.protobuf"];
+    survives_an_earlier_release(&storage);
+    pod_groups_cross_releases(&storage);
+}
+
+fn pod_groups_cross_releases(storage: &[&str]) {
+    let mut server = Server::prepare();
+    let flags = |gates| [storage, &["--runtime-config=api/all=true", gates]].concat();
+    let old = flags("--feature-gates=GenericWorkload=true,GangScheduling=true,WorkloadAwarePreemption=true");
+    let new = flags("--feature-gates=GenericWorkload=true,PodGroupPreemptionPolicy=true");
+    let path = |version: &str, rest: &str| format!("/apis/scheduling.k8s.io/{version}/namespaces/default/{rest}");
+    let gang = json!({"gang": {"minCount": 2}});
+    let workload =
+        |name: &str, template: Value| json!({"metadata": {"name": name}, "spec": {"podGroupTemplates": [template]}});
+    let label = |server: &Server, path: &str| {
+        ok(patch(server, path, "merge-patch+json", &json!({"metadata": {"labels": {"a": "b"}}})))["spec"].clone()
+    };
+
+    restart(&mut server, "1.36", &old);
+    server.made(&path("v1alpha2", "workloads"), workload("old", json!({"name": "t", "schedulingPolicy": gang})));
+    let reference = json!({"workload": {"workloadName": "old", "podGroupTemplateName": "t"}});
+    let spec = json!({"podGroupTemplateRef": reference, "schedulingPolicy": gang, "disruptionMode": "PodGroup"});
+    let group = server.made(&path("v1alpha2", "podgroups"), json!({"metadata": {"name": "g"}, "spec": spec}));
+
+    restart(&mut server, "1.37", &new);
+    let spec = label(&server, &path("v1beta1", "podgroups/g"));
+    assert_eq!(spec["workloadRef"], json!({"workloadName": "old", "templateName": "t"}));
+    assert_eq!(spec["disruptionMode"], json!({"all": {}}));
+    let template =
+        json!({"name": "t", "schedulingPolicy": gang, "disruptionMode": {"all": {}}, "preemptionPolicy": "Never"});
+    let made = server.made(&path("v1beta1", "workloads"), workload("new", template));
+    assert_eq!(made["spec"]["podGroupTemplates"][0]["preemptionPolicy"], "Never");
+
+    restart(&mut server, "1.36", &old);
+    assert_eq!(get(&server, &path("v1alpha2", "podgroups/g"))["spec"], group["spec"]);
+    let shown =
+        json!({"name": "t", "schedulingConstraints": null, "schedulingPolicy": gang, "disruptionMode": "PodGroup"});
+    assert_eq!(label(&server, &path("v1alpha2", "workloads/new"))["podGroupTemplates"][0], shown);
+
+    restart(&mut server, "1.37", &new);
+    assert_eq!(get(&server, &path("v1beta1", "workloads/new"))["spec"], made["spec"]);
 }

@@ -32,7 +32,7 @@ fn converted(rows: &[Resource]) -> impl Iterator<Item = (&Resource, &dyn Convers
 }
 
 fn served_schema(row: &Resource) -> &'static Schema {
-    builtin::schema_of(row.gvk()).expect("a served kind")
+    builtin::current_schema(row.gvk()).expect("a served kind")
 }
 
 /// Deterministically generates objects of a type in their stored form.

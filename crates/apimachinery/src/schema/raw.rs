@@ -175,7 +175,8 @@ mod tests {
     fn find(schema: &Schema, path: &str, found: &mut BTreeSet<String>) {
         match (&schema.shape, &schema.resolve().shape) {
             (Shape::Ref(id), _) if builtin::type_name(*id) == "RawExtension" => _ = found.insert(path.to_owned()),
-            (Shape::Ref(id), _) if builtin::type_name(*id) == "JSONSchemaProps" => {}
+            (Shape::Ref(id), _)
+                if matches!(builtin::type_name(*id), "JSONSchemaProps" | "CompositePodGroupTemplate") => {}
             (_, Shape::Object(object)) => {
                 object.fields.iter().for_each(|field| find(&field.schema, &format!("{path}.{}", field.name), found));
             }
