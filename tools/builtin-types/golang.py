@@ -12,7 +12,7 @@ TYPE = re.compile(r"^type (\w+) (= )?(?:struct ?\{\}|struct \{.*\n((?:.*\n)*?)\}
 FIELD = re.compile(COMMENTS + r"^\t(?:(\w+)[ \t]+)?([\w*\[\].]+)(?:[ \t]+`([^`]*)`)?[ \t]*(?://.*)?$", re.MULTILINE)
 CONSTANT = re.compile(r'^(?:\t|const )(\w+)(?: +([\w.]+))? += (?:([\w.]+)\()?("[^"]*"|[\w.]+)', re.MULTILINE)
 IMPORT = re.compile(r'^(?:\t|import )(?:(\w+) )?"k8s\.io/([^"]+)"', re.MULTILINE)
-MARKER = re.compile(r"^\s*//\s*\+([^=\s]+)(?:=(.*?))?\s*$", re.MULTILINE)
+MARKER = re.compile(r"^\s*//\s*\+((?:[^=\s(]|\(.*?\))+)(?:=(.*?))?\s*$", re.MULTILINE)
 
 
 @dataclass

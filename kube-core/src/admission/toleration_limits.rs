@@ -20,7 +20,7 @@ use super::{
     writes_pod,
 };
 use crate::{
-    groups::core::pods::{qos_class, validation::tolerations as check_tolerations},
+    groups::core::pods::{resources::qos_class_with, validation::tolerations as check_tolerations},
     validation::{Errors, Field},
 };
 
@@ -61,6 +61,7 @@ impl TolerationSettings {
 pub(super) struct TolerationLimits {
     pub(super) namespaces: Arc<Lister>,
     pub(super) settings: TolerationSettings,
+    pub(super) features: registry::features::Features,
 }
 
 #[async_trait]
@@ -78,7 +79,7 @@ impl Admission for TolerationLimits {
             let own = self.of_namespace(a, DEFAULTS).await?;
             more = own.unwrap_or_else(|| self.settings.defaults.clone());
         }
-        if pod.get("spec").is_some_and(|spec| qos_class(spec) != "BestEffort") {
+        if pod.get("spec").is_some_and(|spec| qos_class_with(&self.features, spec) != "BestEffort") {
             more.push(object! {
                 "key" => "node.kubernetes.io/memory-pressure", "operator" => "Exists", "effect" => "NoSchedule",
             });
