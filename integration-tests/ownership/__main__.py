@@ -1,16 +1,12 @@
 """Compares the garbage collector and the namespace controller with the stock ones. README.md explains the method."""
 
 import argparse
-import os
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from testbed import TESTS, accepted
-from testbed.isolation import interrupt, on_interruption, run_isolated
+from testbed import accepted, twin_clusters
 from testbed.processes import write_server_files
-from testbed.seeds import seed_list
 
 from .clusters import CONTROLLERS, Cluster
 from .run import Run, Trial
@@ -22,18 +18,10 @@ TABLE = Path(__file__).with_name("accepted.tsv")
 def parse_arguments() -> argparse.Namespace:
     """Parses the command line."""
     parser = argparse.ArgumentParser(prog="ownership", description=__doc__)
+    twin_clusters.add_arguments(parser, seeds="1-48", steps=10, at_once=150, repeats=5)
     add = parser.add_argument
-    add("server", type=Path, help="this project's kube-apiserver")
-    add("--peers", type=Path, help="the directory of the stock programs (default: that of tools/go-peers)")
     add("--families", type=lambda text: text.split(","), default=FAMILIES, help=f"of {','.join(FAMILIES)}")
-    add("--seeds", type=seed_list, default=seed_list("1-48"), help="each gives a scenario per family (default: 1-48)")
-    add("--steps", type=int, default=10, help="the steps of a scenario (default: 10)")
-    add("--at-once", type=int, default=150, help="the scenarios that share a pair of clusters (default: 150)")
-    add("--repeats", type=int, default=5, help="the further runs in which a scenario must differ (default: 5)")
     add("--controllers", default=CONTROLLERS, help="those of our cluster; without one, the run must fail")
-    add("--stock-against-stock", action="store_true", help="use the stock program twice, to find this tool's noise")
-    add("--out", type=Path, help="keep the logs and stores in this directory")
-    add("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if unknown := set(arguments.families) - set(FAMILIES):
         parser.error(f"no such family: {', '.join(unknown)}")
@@ -81,18 +69,5 @@ def compare(arguments: argparse.Namespace) -> bool:
     return not confirmed
 
 
-def main() -> int:
-    """Returns the exit status."""
-    arguments = parse_arguments()
-    if not arguments.isolated:
-        peers = arguments.peers or subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
-        os.environ.update(GOGC="600", GOMAXPROCS="1", PYTHONUNBUFFERED="1")
-        return run_isolated("ownership", [f"--peers={peers}"])
-    on_interruption(interrupt)
-    if arguments.out:
-        arguments.out.mkdir(parents=True, exist_ok=True)
-    return 0 if compare(arguments) else 1
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(twin_clusters.main("ownership", parse_arguments(), compare))

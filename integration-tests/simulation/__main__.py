@@ -1,16 +1,12 @@
 """Compares the simulated controllers and scheduler with the stock ones. README.md explains the method."""
 
 import argparse
-import os
-import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
 
-from testbed import TESTS, accepted
+from testbed import accepted, twin_clusters
 from testbed.difference import Difference
-from testbed.isolation import interrupt, on_interruption, run_isolated
-from testbed.seeds import seed_list
 
 from .placement import KINDS as PLACEMENTS
 from .run import Run, Trial
@@ -23,19 +19,11 @@ TABLE = Path(__file__).with_name("accepted.tsv")
 def parse_arguments() -> argparse.Namespace:
     """Parses the command line."""
     parser = argparse.ArgumentParser(prog="simulation", description=__doc__)
+    twin_clusters.add_arguments(parser, seeds="1-20", steps=12, at_once=30, repeats=3)
     add = parser.add_argument
-    add("server", type=Path, help="this project's kube-apiserver")
-    add("--peers", type=Path, help="the directory of the stock programs (default: that of tools/go-peers)")
     add("--kinds", type=lambda text: text.lower().split(","), default=list(KINDS), help=f"of {','.join(KINDS)}")
-    add("--seeds", type=seed_list, default=seed_list("1-20"), help="each gives a scenario per kind (default: 1-20)")
-    add("--steps", type=int, default=12, help="the steps of a scenario (default: 12)")
-    add("--at-once", type=int, default=30, help="the scenarios that share a pair of clusters (default: 30)")
-    add("--repeats", type=int, default=3, help="the further runs in which a difference must show (default: 3)")
     add("--hand-over", action="store_true", help="at the end, swap the simulated and the stock controllers")
     add("--manager-flag", action="append", default=[], help="such as --manager-flag=--controllers=*,-job")
-    add("--stock-against-stock", action="store_true", help="use the stock programs twice, to find this tool's noise")
-    add("--out", type=Path, help="keep the logs and stores in this directory")
-    add("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if unknown := set(arguments.kinds) - set(KINDS):
         parser.error(f"no such kind: {', '.join(unknown)}")
@@ -99,19 +87,5 @@ def compare(arguments: argparse.Namespace) -> bool:
     return not any(trial.found for trial in trials)
 
 
-def main() -> int:
-    """Returns the exit status."""
-    arguments = parse_arguments()
-    if not arguments.isolated:
-        peers = arguments.peers or subprocess.check_output(TESTS.parent / "tools/go-peers", text=True).strip()
-        # Go programs spend less CPU time with fewer collections and no idle threads.
-        os.environ.update(GOGC="600", GOMAXPROCS="1", PYTHONUNBUFFERED="1")
-        return run_isolated("simulation", [f"--peers={peers}"])
-    on_interruption(interrupt)
-    if arguments.out:
-        arguments.out.mkdir(parents=True, exist_ok=True)
-    return 0 if compare(arguments) else 1
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(twin_clusters.main("simulation", parse_arguments(), compare))
