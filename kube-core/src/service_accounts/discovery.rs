@@ -62,8 +62,7 @@ impl Endpoint for Discovery {
             Document::Keys => "application/jwk-set+json",
         };
         accept(&request, media)?;
-        let unready = || Status::service_unavailable("the keys of service account tokens are not ready");
-        let published = self.settings.keys.published().await.ok_or_else(unready)?;
+        let published = self.settings.keys.published().await;
         let document = match self.document {
             Document::Keys => published.keys,
             Document::Provider => object! {

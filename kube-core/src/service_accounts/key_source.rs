@@ -1,6 +1,6 @@
 //! Sources of service account token keys: files or an external signer.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use apimachinery::Value;
 use authn::{TokenError, jwt::Token};
@@ -12,15 +12,14 @@ use super::{
     keys::{self, Keys},
 };
 
-/// How long a request waits for key generation.
-const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long clients may cache file-based keys, in seconds.
 const MAX_AGE: u64 = 3600;
 
 /// The source of token signatures and verification keys.
 #[derive(Clone)]
 pub enum KeySource {
-    /// Local signing with keys from files, which may become available after startup.
+    /// Local signing with keys from files, which may become available after startup. A request waits for them until
+    /// its own deadline, since a busy machine may take long to generate one.
     Files(Arc<SetOnce<Keys>>),
     /// An external signer process (`--service-account-signing-endpoint`).
     External(Arc<ExternalSigner>),
@@ -43,9 +42,7 @@ impl KeySource {
     pub(super) async fn check_signature(&self, token: &Token<'_>) -> Result<(), TokenError> {
         match self {
             KeySource::Files(keys) => {
-                let not_ready = || TokenError::undecided("the keys of service account tokens are not ready");
-                let keys = wait(keys).await.ok_or_else(not_ready)?;
-                jwt::check_signature(token, keys).map_err(|why| TokenError::Invalid(why.to_owned()))
+                jwt::check_signature(token, keys.wait().await).map_err(|why| TokenError::Invalid(why.to_owned()))
             }
             KeySource::External(signer) => {
                 signer.check_signature(token).await.map_err(|why| TokenError::Invalid(why.to_owned()))
@@ -60,35 +57,26 @@ impl KeySource {
     pub(super) async fn sign(&self, claims: &Value) -> Result<String, String> {
         match self {
             KeySource::Files(keys) => {
-                let keys = wait(keys).await.ok_or("the signing key is not ready")?;
-                let signer = keys.signer().ok_or("this server has no signing key")?;
+                let signer = keys.wait().await.signer().ok_or("this server has no signing key")?;
                 jwt::sign(signer, claims).map_err(str::to_owned)
             }
             KeySource::External(signer) => signer.sign(claims).await,
         }
     }
 
-    /// Returns the public key information; `None` if the keys are not ready.
-    pub(super) async fn published(&self) -> Option<Published> {
+    /// Returns the public key information.
+    pub(super) async fn published(&self) -> Published {
         match self {
             KeySource::Files(source) => {
-                let keys = wait(source).await?;
-                Some(Published { keys: keys.jwks(), algorithms: keys.algorithms(), max_age: MAX_AGE })
+                let keys = source.wait().await;
+                Published { keys: keys.jwks(), algorithms: keys.algorithms(), max_age: MAX_AGE }
             }
             KeySource::External(signer) => {
                 let current = signer.current();
                 let public = || current.keys.iter().filter(|(_, excluded)| !excluded).map(|(key, _)| key);
                 let max_age = current.refresh_at.saturating_duration_since(tokio::time::Instant::now()).as_secs();
-                Some(Published { keys: keys::jwks(public()), algorithms: keys::algorithms(public()), max_age })
+                Published { keys: keys::jwks(public()), algorithms: keys::algorithms(public()), max_age }
             }
         }
     }
-}
-
-/// Waits for the keys to become available.
-async fn wait(keys: &SetOnce<Keys>) -> Option<&Keys> {
-    if let Some(keys) = keys.get() {
-        return Some(keys);
-    }
-    tokio::time::timeout(KEYS_TIMEOUT, keys.wait()).await.ok()
 }

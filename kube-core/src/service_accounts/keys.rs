@@ -60,6 +60,7 @@ impl KeyFault {
 }
 
 /// A server's signing and verification keys.
+#[derive(Default)]
 pub struct Keys {
     signing: Option<Signer>,
     checking: Vec<VerifyingKey>,

@@ -194,7 +194,9 @@ fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>, environme
         match made.and_then(|()| Ok(read_keys()?)) {
             Ok(made) => drop(keys.set(made)),
             Err(error) => {
-                tracing::error!("cannot create the service account signing key, so tokens cannot be issued: {error:#}")
+                tracing::error!("cannot create the service account signing key, so tokens cannot be issued: {error:#}");
+                // Requests would otherwise wait for it.
+                let _ = keys.set(Keys::default());
             }
         }
     });
