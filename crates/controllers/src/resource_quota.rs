@@ -36,7 +36,7 @@ const WORKERS: usize = 5;
 /// The interval between unconditional recounts (`--resource-quota-sync-period`).
 const RESYNC: Duration = Duration::from_secs(300);
 /// The delay before a follow-up recount after a status write. It catches writes that were not yet charged, or charged
-/// but not yet stored, during the count.
+/// by another server but not yet stored, during the count.
 const AGAIN: Duration = Duration::from_secs(1);
 /// The minimum time for which object changes are batched.
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -193,7 +193,7 @@ impl Controller {
     }
 
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
-        let Some(mut quota) = objects::read(&self.shared, QUOTAS, key).await? else {
+        let Some(quota) = objects::read(&self.shared, QUOTAS, key).await? else {
             self.known().recounted.remove(key);
             return Ok(Outcome::Done);
         };
@@ -204,19 +204,30 @@ impl Controller {
         let hard = spec.get("hard").cloned().unwrap_or_else(Value::object);
         let kinds = self.kinds_for(&hard).await?;
         self.counted.notify_one();
+        Recount::wait_for_charged_writes(&key.namespace).await;
         let used = self.count(key, &kinds, Recount::new(&spec, self.shared.features())).await?;
-        // Nothing was freed, so the difference may be objects that are admitted and not yet stored.
+        // Nothing was freed, so the difference may be objects that another server has admitted and not yet stored.
         if may_be_charging && only_releases(&quota, &hard, &used) {
             return Ok(Outcome::After(AGAIN.max(self.pause())));
         }
+        let latest = objects::read(&self.shared, QUOTAS, key).await?;
+        let is_same = |it: &Value| Meta::of(it).uid() == Meta::of(&quota).uid() && it.get("spec") == quota.get("spec");
+        let Some(mut latest) = latest.filter(is_same) else { return Ok(Outcome::Retry) };
+        let is_exact = version == Meta::of(&latest).resource_version();
+        if !is_exact && !may_be_charging {
+            // What was freed may not be released in full yet.
+            self.known().recounted.remove(key);
+        }
+        let used = with_later_charges(&used, &quota, &latest);
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));
-        if quota.get("status") == Some(&status) {
-            return Ok(Outcome::After(RESYNC));
+        if latest.get("status") == Some(&status) {
+            return Ok(Outcome::After(if is_exact { RESYNC } else { self.pause() }));
         }
-        quota.set(&["status"], status);
+        latest.set(&["status"], status);
         let path = key.path(QUOTAS.in_version("v1"));
-        match objects::written(self.shared.client().update(&format!("{path}/status"), &quota).await)? {
+        match objects::written(self.shared.client().update(&format!("{path}/status"), &latest).await)? {
+            Outcome::Done if !is_exact => Ok(Outcome::After(self.pause())),
             Outcome::Done => Ok(Outcome::After(AGAIN.max(self.pause()))),
             other => {
                 if !may_be_charging {
@@ -273,6 +284,22 @@ impl Controller {
     }
 }
 
+/// Adds what a quota was charged during a count, which may have missed those objects. It may also have seen them, so
+/// the sum is capped at the quota's latest usage.
+fn with_later_charges(counted: &Value, before: &Value, latest: &Value) -> Value {
+    let raised = |name: &str, counted: &Value| {
+        let charged = |quota: &Value| Quantity::from_value(quota.at(&["status", "used", name])?).ok();
+        let (before, latest, mut sum) = (charged(before)?, charged(latest)?, Quantity::from_value(counted).ok()?);
+        (before < latest && sum < latest).then(|| {
+            sum.add(&latest);
+            sum.sub(&before);
+            Value::from(if sum < latest { sum.text() } else { latest.text() })
+        })
+    };
+    let amounts = counted.as_object().into_iter().flatten();
+    amounts.map(|(name, amount)| (name.clone(), raised(name, amount).unwrap_or(amount.clone()))).collect::<Map>().into()
+}
+
 /// Returns whether a recount's only news is that less is used.
 fn only_releases(quota: &Value, hard: &Value, used: &Value) -> bool {
     let is_covered = |(name, counted): &(Str, Value)| {
@@ -307,7 +334,7 @@ fn may_use_less(kind: &StoredKind, old: &Object, new: &Object) -> bool {
     paths.iter().any(|path| differs(path))
 }
 
-/// Binding or starting a pod must not count: a recount erases the charges of its siblings that are not stored yet.
+/// Binding or starting a pod must not count: a recount erases other servers' charges for pods not stored yet.
 fn pod_may_use_less(old: &[u8], new: &[u8]) -> bool {
     let differs = |path: &[&str]| scan::field(old, path) != scan::field(new, path);
     let is_finished = |pod| matches!(scan::field(pod, &["status", "phase"]), Some(br#""Succeeded""# | br#""Failed""#));

@@ -22,6 +22,7 @@ struct Rounds {
     plugins: HashMap<&'static str, Memory>,
     whole: Option<Arc<WholeObjects>>,
     requested_version: Option<Str>,
+    held: Vec<Box<dyn std::any::Any + Send>>,
 }
 
 impl Rounds {
@@ -68,6 +69,12 @@ impl Reinvocation {
 
     fn rounds(&self) -> MutexGuard<'_, Rounds> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps a validating plugin's guard until the write has been stored or has failed.
+    #[doc(hidden)]
+    pub fn hold(&self, guard: Box<dyn std::any::Any + Send>) {
+        self.rounds().held.push(guard);
     }
 
     /// Returns whether this is the second round.

@@ -7,6 +7,7 @@
 mod charge;
 mod evaluator;
 mod extended_resources;
+mod in_flight;
 mod pods;
 mod queue;
 mod recount;
@@ -22,6 +23,7 @@ use async_trait::async_trait;
 use charge::Ask;
 use evaluator::Evaluator;
 use extended_resources::ExtendedResources;
+use in_flight::InFlight;
 use queue::Queue;
 pub use recount::Recount;
 use registry::{
@@ -148,6 +150,7 @@ impl Admission for ResourceQuota {
         if let Evaluator::DeviceClaims(extended) = &mut evaluator {
             *extended = ExtendedResources::read(&self.listers, &self.features, a.namespace, Some(object)).await?;
         }
+        a.rounds.hold(Box::new(InFlight::of_server().begin(a.namespace)));
         let ask = Ask::new(a, evaluator, object);
         match tokio::time::timeout(TIMEOUT, self.queue.decide(a.namespace, ask)).await {
             Ok(decision) => decision,

@@ -8,7 +8,7 @@ use apimachinery::{
 };
 use registry::{Listers, features::Features};
 
-use super::{evaluator::Evaluator, extended_resources::ExtendedResources, pods::is_extended_entry, scopes::Scope};
+use super::{evaluator::Evaluator, extended_resources::ExtendedResources, in_flight::InFlight, pods::is_extended_entry, scopes::Scope};
 use crate::groups::core::pods::{Amounts, add};
 
 /// The recalculated usage of one quota.
@@ -31,6 +31,12 @@ impl Recount {
             scopes: Scope::all_of(spec),
             used: hard.into_iter().flat_map(Map::keys).map(|name| (name.clone(), zero())).collect(),
         }
+    }
+
+    /// Waits until the writes that this server has charged in a namespace so far are stored or have failed.
+    #[boxed::future]
+    pub async fn wait_for_charged_writes(namespace: &str) {
+        InFlight::of_server().wait(namespace).await;
     }
 
     /// Prepares to count the namespace's claims as extended resources, if the quota limits any.
