@@ -5,16 +5,19 @@ use std::sync::Arc;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
-use super::Context;
+use super::{Context, Streamed};
 use crate::{
     error::Refusal,
     proto::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
-        RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, kv_server,
+        RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest, TxnResponse, kv_server,
         response_op::Response as Answer,
     },
     txn,
 };
+
+/// The keys in one message of a streamed range.
+const CHUNK: usize = 100;
 
 /// The KV service.
 #[derive(Clone)]
@@ -43,6 +46,20 @@ impl kv_server::Kv for Kv {
         let mut response = self.0.database.range(request).await?;
         response.header = self.whole(response.header);
         Ok(Response::new(response))
+    }
+
+    type RangeStreamStream = Streamed<RangeStreamResponse>;
+
+    /// Sends a range in chunks, of which only the last has the header and the count.
+    async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+        let mut last = self.range(request).await?.into_inner();
+        let (mut keys, mut chunks) = (std::mem::take(&mut last.kvs).into_iter(), Vec::new());
+        while keys.len() > CHUNK {
+            chunks.push(RangeResponse { kvs: keys.by_ref().take(CHUNK).collect(), ..Default::default() });
+        }
+        chunks.push(RangeResponse { kvs: keys.collect(), ..last });
+        let messages = chunks.into_iter().map(|chunk| RangeStreamResponse { range_response: Some(chunk) });
+        Ok(Response::new(Box::pin(futures_util::stream::iter(messages.map(Ok)))))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {

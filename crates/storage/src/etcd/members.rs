@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -37,6 +37,8 @@ pub(super) struct Link {
     pub(super) history: Arc<History>,
     /// How the member responds to progress requests.
     pub(super) progress: Progress,
+    /// Whether the member has answered that it has no `RangeStream`.
+    pub(super) lacks_range_stream: AtomicBool,
 }
 
 /// What the latest probe says about a member.

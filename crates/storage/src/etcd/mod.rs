@@ -18,13 +18,14 @@ mod migration;
 mod monitor;
 mod own_writes;
 mod progress;
+mod range_stream;
 mod tls;
 mod traced;
 mod watch;
 mod watch_stream;
 mod write;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::{Arc, atomic::{AtomicBool, Ordering::Relaxed}}, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -111,6 +112,7 @@ impl Default for EtcdOptions {
 /// A store backed by etcd.
 pub struct Etcd {
     shared: Arc<Shared>,
+    streams_ranges: AtomicBool,
 }
 
 struct Shared {
@@ -152,7 +154,12 @@ impl Etcd {
                 tokio::join!(compactor::run(&compacting, interval), compactor::follow(&compacting, interval));
             });
         }
-        Ok(Arc::new(Etcd { shared }))
+        Ok(Arc::new(Etcd { shared, streams_ranges: false.into() }))
+    }
+
+    /// Reads ranges with `RangeStream` from the members that have it (the EtcdRangeStream feature gate).
+    pub fn enable_range_stream(&self) {
+        self.streams_ranges.store(true, Relaxed);
     }
 
     /// Waits until every member refuses connections or requests.
@@ -320,7 +327,9 @@ impl Store for Etcd {
             }
             let options = GetOptions::new().with_range(end.clone()).with_limit(page as i64);
             let options = options.with_revision(at.unwrap_or(0) as i64);
-            let (mut answer, revision, link) = match self.shared.get(&from, &options).await {
+            let (key, options, streams) = (from.as_slice(), &options, self.streams_ranges.load(Relaxed));
+            let read = self.shared.call(|link| async move { range_stream::read_page(&link, key, options, streams).await });
+            let ((kvs, answer), link) = match read.await {
                 Ok(_) if at.is_some() && epoch.is_over() => return Err(Error::Compacted { oldest: 0 }),
                 Ok(answered) => answered,
                 Err(Failure::TooLarge) if page > 1 => {
@@ -329,13 +338,13 @@ impl Store for Etcd {
                 }
                 Err(failed) => return Err(self.shared.explain(failed, at.unwrap_or(0)).await),
             };
+            let revision = link.history.saw(answer.header());
             if found.items.is_empty() {
                 // Later pages report a later revision, although they are read at this one.
                 found.revision = revision;
             }
             at.get_or_insert(revision);
-            let (count, kvs) = (answer.count() as usize, answer.take_kvs());
-            found.remaining = count.saturating_sub(kvs.len());
+            found.remaining = (answer.count() as usize).saturating_sub(kvs.len());
             let Some(last) = kvs.last() else { return Ok(found) };
             from = last.key().to_vec();
             from.push(0);

@@ -104,7 +104,8 @@ impl Monitor {
                 _ if history.epoch.is_over() => {}
                 None => {
                     history.saw(answer.header());
-                    return Ok((Arc::new(Link { connection, kv, history, progress }), term_of(&answer)));
+                    let link = Link { connection, kv, history, progress, lacks_range_stream: false.into() };
+return Ok((Arc::new(link), term_of(&answer)));
                 }
                 // A member that was wiped or restored alone must not displace the cluster.
                 Some(why) if self.members.is_reachable() => {

@@ -61,7 +61,11 @@ pub(super) async fn open(config: &Config, egress: &Egress, remote: &config::Etcd
 }
 
 async fn connect(config: &Config, egress: &Egress, remote: &config::Etcd, servers: Vec<String>) -> Result<Arc<Etcd>> {
-    Ok(Etcd::connect(options(config, egress, remote, servers)?).await?)
+    let etcd = Etcd::connect(options(config, egress, remote, servers)?).await?;
+    if config.features.is_on("EtcdRangeStream") {
+        etcd.enable_range_stream();
+    }
+    Ok(etcd)
 }
 
 /// Returns the settings for one etcd cluster.
