@@ -2,6 +2,7 @@
 
 mod deadline;
 mod gzip;
+mod gzip_stream;
 mod piece;
 
 use std::{

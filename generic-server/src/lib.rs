@@ -25,6 +25,7 @@
 
 mod activity;
 mod body;
+mod compress;
 #[doc(hidden)]
 pub mod config_files;
 #[doc(hidden)]

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use flate2::{Compress, Compression, Crc, Decompress, FlushCompress, FlushDecompress};
 
 /// The size at which content is split into pieces, which are decompressed one at a time.
-const LIMIT: usize = 64 * 1024;
+pub(super) const LIMIT: usize = 64 * 1024;
 /// The empty final block that ends a deflate stream.
 const LAST_BLOCK: [u8; 2] = [3, 0];
 /// The header of a gzip member: deflate, no name, no time, an unknown system.
-const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
+pub(super) const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
 /// A cached part of a body: plain, compressed, or both.
 #[derive(Debug)]
@@ -23,8 +23,8 @@ pub struct Piece {
 
 /// Deflate blocks that reference no earlier data and end on a byte boundary.
 #[derive(Debug)]
-struct Packed {
-    blocks: Bytes,
+pub(super) struct Packed {
+    pub(super) blocks: Bytes,
     crc: Crc,
 }
 
@@ -62,7 +62,7 @@ impl Piece {
 }
 
 impl Packed {
-    fn of(text: &[u8], level: Compression) -> Packed {
+    pub(super) fn of(text: &[u8], level: Compression) -> Packed {
         let mut compress = Compress::new(level, false);
         let mut blocks = Vec::with_capacity(text.len() / 6 + 64);
         loop {
@@ -121,6 +121,11 @@ impl PieceWriter {
     }
 }
 
+/// Returns the end of a gzip member whose content has this checksum.
+pub(super) fn trailer(crc: &Crc) -> Bytes {
+    [&LAST_BLOCK[..], &crc.sum().to_le_bytes(), &crc.amount().to_le_bytes()].concat().into()
+}
+
 /// Returns these pieces as a gzip member chained from their cached blocks, and its length.
 pub(super) fn gzip(pieces: Vec<Arc<Piece>>) -> (impl Iterator<Item = Bytes> + Send, u64) {
     let mut crc = Crc::new();
@@ -130,11 +135,8 @@ pub(super) fn gzip(pieces: Vec<Arc<Piece>>) -> (impl Iterator<Item = Bytes> + Se
         crc.combine(&packed.crc);
         length += packed.blocks.len();
     }
-    let mut end = LAST_BLOCK.to_vec();
-    end.extend_from_slice(&crc.sum().to_le_bytes());
-    end.extend_from_slice(&crc.amount().to_le_bytes());
     let blocks = pieces.into_iter().map(|piece| piece.as_packed().blocks.clone());
-    let chain = std::iter::once(Bytes::from_static(&HEADER)).chain(blocks).chain(std::iter::once(Bytes::from(end)));
+    let chain = std::iter::once(Bytes::from_static(&HEADER)).chain(blocks).chain(std::iter::once(trailer(&crc)));
     (chain, length as u64)
 }
 

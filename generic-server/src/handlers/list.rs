@@ -76,8 +76,17 @@ pub(super) async fn read_page(
         prefix.push_str(name);
         limit = 1;
     }
-    let snapshot = match registry.cache().read_prefix(at, &prefix, limit).await {
+    let spares_store =
+        at == ReadAt::Latest && registry.settings().features.is_on("ConsistentListFromCacheSkipTimeoutFallback");
+    let read = match spares_store {
+        true => registry.cache().read_prefix_without_fallback(&prefix, limit).await,
+        false => registry.cache().read_prefix(at, &prefix, limit).await,
+    };
+    let snapshot = match read {
         Ok(snapshot) => snapshot,
+        Err(error @ CacheError::TooLarge { .. }) if spares_store => {
+            return Err(Status::too_many_requests(read_error(&error).message, 1));
+        }
         Err(CacheError::Expired { .. }) => return Err(expired(registry, options).await),
         Err(error) => return Err(read_error(&error)),
     };

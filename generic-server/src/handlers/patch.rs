@@ -1,5 +1,6 @@
 //! PATCH of an object, or of its status: JSON Patch, JSON Merge Patch, Strategic Merge Patch.
 
+use apimachinery::compatibility::has_change;
 use apimachinery::{
     Value,
     codec::{Media, json, text},
@@ -27,6 +28,9 @@ use storage::cache::ReadAt;
 
 use super::{Target, body, permission::Permitted, transform::View};
 use crate::{memory::Covered, request::Request, response::Response};
+
+/// The error for a patch that is not JSON, in the releases that check this before they look for the object.
+const NOT_JSON: &str = "invalid JSON patch";
 
 /// The kinds of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +123,9 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
 
 /// Returns the error for a malformed patch, or 404: upstream reads a patch only once it has the object.
 pub(super) async fn unless_missing(registry: &Registry, info: &RequestInfo, malformed: Status) -> Status {
+    if malformed.message == NOT_JSON {
+        return malformed;
+    }
     let found = registry.get(&info.namespace, &info.name, ReadAt::Latest).await;
     found.err().filter(Status::is_not_found).unwrap_or(malformed)
 }
@@ -141,7 +148,10 @@ impl Document {
         // A strategic merge patch reports the decoder's message without a prefix.
         let prefix = if kind == PatchType::Strategic { "" } else { "error decoding patch: " };
         let (patch, mut oddities) =
-            json::decode_strict(bytes).map_err(|e| Status::bad_request(format!("{prefix}{e}")))?;
+            json::decode_strict(bytes).map_err(|e| match has_change("PatchSyntaxCheckedFirst") {
+true => Status::bad_request(NOT_JSON),
+false => Status::bad_request(format!("{prefix}{e}")),
+})?;
         Size::of(&patch).map_err(Status::request_entity_too_large)?; // applying it copies it
         match kind {
             PatchType::Json if validation != FieldValidation::Ignore => {

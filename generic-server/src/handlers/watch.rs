@@ -33,6 +33,7 @@ use crate::{
     metrics::Metrics,
     negotiate::{Form, readable_media},
     offload,
+    compress,
     request::Request,
     response,
     response::Response,
@@ -72,6 +73,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         initial_events_end: options.send_initial_events == Some(true),
         timeout: options.timeout.or_else(|| default_timeout(target.registry.settings().min_watch_timeout)),
     };
+    let may_compress = watch.initial_events_end && watch.bookmarks && features.is_on("WatchListCompression");
     let listing = watch.initial_events_end.then(|| {
         let scope = match watch.scope {
             Scope::Object { .. } => "resource",
@@ -100,7 +102,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     if is_websocket(&target.request.headers) {
         return websocket::watch(&mut target.request, body, media);
     }
-    Ok(response::bytes(StatusCode::OK, content_type, body))
+    let response = response::bytes(StatusCode::OK, content_type, body);
+    Ok(if may_compress { compress::watch_list(&target.request, response) } else { response })
 }
 
 /// Returns the default watch timeout: between the minimum and twice that, so watches do not all end at once.

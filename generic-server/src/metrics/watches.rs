@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use apimachinery::compatibility::has_change;
 use histograms::{Histogram, HistogramVec, owned::Removable};
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, exponential_buckets};
 use registry::resource::Resource;
@@ -18,6 +19,8 @@ pub(crate) struct WatchMetrics {
 /// Bucket bounds, in seconds.
 const LISTINGS: [f64; 17] =
     [0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 4.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0];
+/// The bounds that Kubernetes 1.37 adds.
+const MORE_LISTINGS: [f64; 8] = [1.25, 1.5, 3.0, 5.0, 90.0, 120.0, 180.0, 300.0];
 
 /// One watch's series, looked up when it starts.
 pub(crate) struct WatchCounter {
@@ -37,7 +40,12 @@ impl WatchMetrics {
             "apiserver_watch_list_duration_seconds",
             "Time until watches that begin with a list have sent it, in seconds.",
         );
-        let listings = listings.buckets(LISTINGS.to_vec());
+        let mut bounds = LISTINGS.to_vec();
+        if has_change("MoreWatchListBuckets") {
+            bounds.extend(MORE_LISTINGS);
+            bounds.sort_by(f64::total_cmp);
+        }
+        let listings = listings.buckets(bounds);
         WatchMetrics {
             listings: per_resource(families, HistogramVec::new(listings, &["group", "version", "resource", "scope"])),
             events: per_resource(families, IntCounterVec::new(events, &labels)),

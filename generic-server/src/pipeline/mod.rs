@@ -7,7 +7,6 @@ mod audit;
 pub mod authenticate;
 mod authentication_metrics;
 mod authorize;
-mod compress;
 mod concurrency;
 mod cors;
 mod deadline;

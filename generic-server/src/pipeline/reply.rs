@@ -6,8 +6,8 @@ use apimachinery::{Str, codec::Media, meta::status::Status};
 use authn::TokenNotes;
 use http::{HeaderValue, header};
 
-use super::{Cors, Pipeline, authenticate, compress, concurrency::Admitted, resolve::AUDIT_ID};
-use crate::{
+use super::{Cors, Pipeline, authenticate, concurrency::Admitted, resolve::AUDIT_ID};
+use crate::{compress, 
     negotiate::Accepted,
     request::Request,
     response::{self, NO_CACHE, Response},

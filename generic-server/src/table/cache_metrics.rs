@@ -2,6 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use apimachinery::compatibility::has_change;
 use arc_swap::ArcSwap;
 use histograms::families;
 use prometheus::{
@@ -9,14 +10,14 @@ use prometheus::{
     proto::{LabelPair, Metric, MetricFamily, MetricType},
 };
 use registry::Lister;
-use storage::cache::{FoundBy, Metrics, Waits};
+use storage::cache::{FoundBy, Initializations, Metrics, Waits};
 
 use super::ResourceTable;
 
 /// A metrics collector for the watch caches of the resources in the given tables.
 pub struct CacheMetrics {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
-    described: Vec<Desc>,
+    described: Vec<(&'static Family, Desc)>,
 }
 
 /// A metric family.
@@ -41,6 +42,8 @@ enum Read {
     Several(fn(&Metrics, &Lister) -> Labelled),
     /// Read wait times.
     Waits,
+    /// The times that filling it took.
+    Initializations,
 }
 
 /// Metric values keyed by label values.
@@ -64,7 +67,16 @@ const fn of_few(name: &'static str, help: &'static str, read: fn(&Metrics) -> u6
     family(name, help, MetricType::COUNTER, Read::Any(read))
 }
 
-const FAMILIES: [Family; 19] = [
+const fn several(
+    name: &'static str,
+    help: &'static str,
+    labels: &'static [&'static str],
+    read: fn(&Metrics, &Lister) -> Labelled,
+) -> Family {
+    Family { labels, ..family(name, help, MetricType::COUNTER, Read::Several(read)) }
+}
+
+static FAMILIES: [Family; 17] = [
     gauge("apiserver_resource_objects", "Stored objects by resource.", |m| m.objects),
     Family {
         gate: Some("SizeBasedListCostEstimate"),
@@ -82,6 +94,42 @@ const FAMILIES: [Family; 19] = [
     counter("apiserver_watch_cache_initializations_total", "Times that a watch cache was filled.", |m| m.lists),
     of_few("etcd_bookmark_total", "Times that the storage has told how far it is.", |m| m.bookmarks),
     of_few("apiserver_init_events_total", "Objects that watches have begun with.", |m| m.initial_events),
+    several(            "apiserver_cache_list_total",
+            "Lists that a watch cache has answered.",
+&["index"], |m, lister| searches(m, lister, |(lists, _)| lists)),
+    several(            "apiserver_cache_list_fetched_objects_total",
+            "Objects that a watch cache has looked at for lists.",
+&["index"], |m, lister| searches(m, lister, |(_, objects)| objects)),
+    of_few("apiserver_cache_list_returned_objects_total", "Objects that a watch cache has listed.", |m| m.listed),
+    several(            "apiserver_watch_cache_consistent_read_total",
+            "Reads of the latest state, by whether a watch cache has answered them.",
+&["success", "fallback"], |m, _| latest_reads(m)),
+    family(
+        "apiserver_watch_cache_read_wait_seconds",
+        "Time that reads have waited for a watch cache to be fresh, in seconds.",
+        MetricType::HISTOGRAM,
+        Read::Waits,
+    ),
+    Family {
+        gate: Some("CacheInitializationMetrics"),
+        ..family(
+            "apiserver_watch_cache_initialization_duration_seconds",
+            "Time that filling a watch cache has taken, in seconds.",
+            MetricType::HISTOGRAM,
+            Read::Initializations,
+        )
+    },
+    Family {
+        gate: Some("CacheInitializationMetrics"),
+        ..several("apiserver_watch_cache_initialization_errors_total", "Failures to fill a watch cache.", &[], |_, lister| {
+            let errors = lister.cache().initializations().errors;
+            Vec::from_iter((errors > 0).then_some((Vec::new(), errors)))
+        })
+    },
+];
+
+/// The families of lists from the store.
+static STORE_LISTS: [Family; 4] = [
     counter("apiserver_storage_list_total", "Lists that were read from the storage.", |m| m.lists + m.store_reads),
     counter("apiserver_storage_list_fetched_objects_total", "Objects that lists have read from the storage.", |m| {
         m.store_objects
@@ -92,41 +140,34 @@ const FAMILIES: [Family; 19] = [
     counter("apiserver_storage_list_returned_objects_total", "Objects that lists of the storage have given.", |m| {
         m.store_objects
     }),
-    Family {
-        labels: &["index"],
-        ..family(
-            "apiserver_cache_list_total",
-            "Lists that a watch cache has answered.",
-            MetricType::COUNTER,
-            Read::Several(|m, lister| searches(m, lister, |(lists, _)| lists)),
-        )
-    },
-    Family {
-        labels: &["index"],
-        ..family(
-            "apiserver_cache_list_fetched_objects_total",
-            "Objects that a watch cache has looked at for lists.",
-            MetricType::COUNTER,
-            Read::Several(|m, lister| searches(m, lister, |(_, objects)| objects)),
-        )
-    },
-    of_few("apiserver_cache_list_returned_objects_total", "Objects that a watch cache has listed.", |m| m.listed),
-    Family {
-        labels: &["success", "fallback"],
-        ..family(
-            "apiserver_watch_cache_consistent_read_total",
-            "Reads of the latest state, by whether a watch cache has answered them.",
-            MetricType::COUNTER,
-            Read::Several(|m, _| latest_reads(m)),
-        )
-    },
-    family(
-        "apiserver_watch_cache_read_wait_seconds",
-        "Time that reads have waited for a watch cache to be fresh, in seconds.",
-        MetricType::HISTOGRAM,
-        Read::Waits,
-    ),
 ];
+
+/// The same families where they also count the lists from a watch cache.
+static UNIFIED_LISTS: [Family; 4] = [
+    several("apiserver_storage_list_total", "Lists, by their source.", &["storage", "index"], |m, lister| {
+        by_storage_and_index(m.lists + m.store_reads, searches(m, lister, |(lists, _)| lists))
+    }),
+    several("apiserver_storage_list_fetched_objects_total", "Objects that lists have read.", &["storage", "index"], |m, lister| {
+        by_storage_and_index(m.store_objects, searches(m, lister, |(_, objects)| objects))
+    }),
+    // Upstream counts none for a watch cache.
+    several("apiserver_storage_list_evaluated_objects_total", "Objects that lists have tested.", &["storage"], |m, _| {
+        by_storage(m.store_objects, 0)
+    }),
+    several("apiserver_storage_list_returned_objects_total", "Objects that lists have given.", &["storage"], |m, _| {
+        by_storage(m.store_objects, m.listed)
+    }),
+];
+
+fn by_storage(stored: u64, cached: u64) -> Labelled {
+    vec![(vec!["etcd".to_owned()], stored), (vec!["watchcache".to_owned()], cached)]
+}
+
+fn by_storage_and_index(stored: u64, mut cached: Labelled) -> Labelled {
+    cached.iter_mut().for_each(|(labels, _)| labels.insert(0, "watchcache".to_owned()));
+    cached.push((vec!["etcd".to_owned(), String::new()], stored));
+    cached
+}
 
 /// Returns a search statistic for each index that has been used.
 fn searches(metrics: &Metrics, lister: &Lister, read: fn((u64, u64)) -> u64) -> Labelled {
@@ -158,11 +199,12 @@ fn latest_reads(metrics: &Metrics) -> Labelled {
 impl CacheMetrics {
     /// Creates the collector for the resources in these tables.
     pub fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
-        let describe = |family: &Family| {
+        let describe = |family: &'static Family| {
             let labels: Vec<&str> = LABELS.iter().chain(family.labels).copied().collect();
-            families::describe(family.name, family.help, &labels)
+            (family, families::describe(family.name, family.help, &labels))
         };
-        CacheMetrics { tables, described: FAMILIES.iter().map(describe).collect() }
+        let lists = if has_change("UnifiedListMetrics") { &UNIFIED_LISTS } else { &STORE_LISTS };
+        CacheMetrics { tables, described: FAMILIES.iter().chain(lists).map(describe).collect() }
     }
 
     /// Returns the lister and cache metrics of each distinct resource whose cache is running.
@@ -184,16 +226,16 @@ impl CacheMetrics {
 
 impl Collector for CacheMetrics {
     fn desc(&self) -> Vec<&Desc> {
-        self.described.iter().collect()
+        self.described.iter().map(|(_, desc)| desc).collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         let caches = self.read();
-        let collect = |(family, desc): (&Family, &Desc)| {
+        let collect = |(family, desc): &(&Family, Desc)| {
             let series = caches.iter().flat_map(|(lister, seen)| family.series(lister, seen));
             families::family(desc, family.kind, series.collect())
         };
-        FAMILIES.iter().zip(&self.described).filter_map(collect).collect()
+        self.described.iter().filter_map(collect).collect()
     }
 }
 
@@ -213,6 +255,11 @@ impl Family {
                 let Waits { counts, sum } = &seen.waits;
                 let labels = self.labels(lister, &[]);
                 vec![families::histogram(labels, Waits::BOUNDS, counts.iter().copied(), sum.as_secs_f64())]
+            }
+            Read::Initializations => {
+                let Initializations { counts, sum, .. } = lister.cache().initializations();
+                let labels = self.labels(lister, &[]);
+                vec![families::histogram(labels, Initializations::BOUNDS, counts.iter().copied(), sum.as_secs_f64())]
             }
             Read::Any(_) | Read::Waits => Vec::new(),
         }

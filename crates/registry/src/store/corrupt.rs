@@ -15,7 +15,7 @@ use storage::{
 };
 
 use super::{Deleted, Lister, Registry, Write};
-use crate::admission::{Attributes, Operation};
+use crate::admission::Operation;
 
 /// The maximum number of corrupt objects that a list reports.
 const MAX_NAMED: usize = 100;
@@ -55,10 +55,16 @@ impl Lister {
             .take(MAX_NAMED)
             .map(|b| Cause { field: b.key.to_string(), ..Cause::new("UnexpectedServerResponse", corrupt(&b.key, b)) })
             .collect();
-        if entries.len() > MAX_NAMED {
+        let mut message = format!("failed to read one or more {resource} from the storage");
+        let names_cause = self.settings.features.is_on("ListErrorNamesCause");
+        if let Some((first, others)) = causes.split_first().filter(|_| names_cause) {
+            let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+            message = format!("{message}: {}{more}", first.message);
+        }
+        // Those releases stop at the limit, and do not look whether more follow.
+        if entries.len() + usize::from(names_cause) > MAX_NAMED {
             causes.push(Cause::new("FieldValueTooMany", "too many errors, the list is truncated"));
         }
-        let message = format!("failed to read one or more {resource} from the storage");
         Status::new(500, reason::STORE_READ_ERROR, message).with_details(Details {
             name: "list".into(),
             group: resource.group,
@@ -87,8 +93,17 @@ impl Lister {
     }
 
     async fn unreadable_entry(&self, namespace: &str, name: &str) -> Result<CacheEntry, Status> {
-        match self.entry(&self.key(namespace, name), ReadAt::Latest).await? {
+        let (key, by_storage) = (self.key(namespace, name), self.settings.features.is_on("UnsafeDeletionInStorage"));
+        match self.entry(&key, ReadAt::Latest).await? {
             Some(entry @ CacheEntry::Broken(_)) => Ok(entry),
+            None if by_storage => Err(Status::not_found(&self.group_resource(), name)),
+            Some(_) if by_storage => {
+                let why = format!(
+                    "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: unsafe \
+                     deletion is not allowed because the object is decodable from storage"
+                );
+                Err(Status::conflict(&self.group_resource(), name, why))
+            }
             _ => {
                 // Upstream names the resource where a kind should be.
                 let kind = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
@@ -101,15 +116,18 @@ impl Lister {
 }
 
 impl Registry {
-    /// Deletes the unreadable object `name`, ignoring preconditions and finalizers. Rejects any other with 422.
+    /// Deletes the unreadable object `name`, ignoring preconditions and finalizers. Rejects any other.
     #[boxed::future]
     pub async fn delete_unreadable(&self, write: &mut Write<'_>, name: &str) -> Result<Deleted, Status> {
         let key = self.key(write.namespace, name);
         // Only the revision that was found unreadable is deleted, so an object that is repaired meanwhile stays.
         let entry = self.unreadable_entry(write.namespace, name).await?;
-        let attributes = Attributes { dry_run: false, ..write.attributes(Operation::Delete, name, None) };
+        let attributes = write.attributes(Operation::Delete, name, None);
         self.admission.mutate(&attributes, &mut Value::Null, write.warnings).await?;
         self.admission.validate(&attributes, &Value::Null, write.warnings).await?;
+        if write.options.dry_run {
+            return Ok(Deleted::Unread);
+        }
         match self.store.delete(&key, entry.revision()).await {
             // Another request may have deleted it first.
             Ok(_) | Err(StoreError::Conflict { current: None }) => Ok(Deleted::Unread),

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use apimachinery::compatibility::has_change;
 use apimachinery::{
     Str, Value,
     codec::{Media, cbor, yaml},
@@ -207,12 +208,18 @@ fn parse_applied(
 ) -> Result<(Value, Option<String>), Status> {
     if media == Media::Cbor {
         let config =
-            cbor::decode(bytes).map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
+            cbor::decode(bytes).map_err(|error| Status::bad_request(format!("error decoding {}: {error}", body_name())))?;
         return Ok((if config.is_null() { Value::object() } else { config }, None));
     }
     let strict = validation != FieldValidation::Ignore;
     let bad =
-        |e: yaml::YamlError| Status::bad_request(format!("error decoding YAML: error converting YAML to JSON: {e}"));
+        |e: yaml::YamlError| {
+        // Upstream's first check lets pass what looks like JSON.
+        Status::bad_request(match has_change("PatchSyntaxCheckedFirst") && !bytes.trim_ascii_start().starts_with(b"{") {
+            true => format!("error encoding patch: {e}"),
+            false => format!("error decoding {}: error converting YAML to JSON: {e}", body_name()),
+        })
+    };
     let decoded = yaml::decode_fully(bytes).map_err(bad)?;
     warnings.extend(decoded.warnings.iter().map(ToString::to_string));
     if bytes.starts_with(b"{") && has_character_beyond_yaml(bytes) {
@@ -230,8 +237,9 @@ fn parse_applied(
                 _ => "number",
             };
             return Err(Status::bad_request(format!(
-                "error decoding YAML: error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {found} into Go \
-                 value of type map[string]interface {{}}"
+                "error decoding {}: error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {found} into Go \
+                 value of type map[string]interface {{}}",
+                body_name()
             )));
         }
     };
@@ -258,7 +266,12 @@ fn has_character_beyond_yaml(mut json: &[u8]) -> bool {
 }
 
 fn refuse_repeated(report: &str) -> Status {
-    Status::bad_request(format!("error strict decoding YAML: error converting YAML to JSON: {report}"))
+    Status::bad_request(format!("error strict decoding {}: error converting YAML to JSON: {report}", body_name()))
+}
+
+/// Returns what errors call the body of an apply.
+fn body_name() -> &'static str {
+    if has_change("PatchSyntaxCheckedFirst") { "patch" } else { "YAML" }
 }
 
 /// An applied configuration, as it was read.

@@ -23,6 +23,8 @@ pub(super) struct Listed<'a> {
     pub(super) prefix: &'a str,
     /// The page size, or 0 for no limit.
     pub(super) limit: usize,
+    /// Whether the store is read if the cache does not catch up in time.
+    pub(super) falls_back: bool,
 }
 
 impl Listed<'_> {

@@ -1,9 +1,11 @@
 //! Plain counters of a cache; the server exports them under upstream's names.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{Mutex, PoisonError, atomic::{AtomicU64, Ordering}},
     time::Duration,
 };
+
+use super::Cache;
 
 /// The current counter and gauge values of one cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +79,30 @@ impl Waits {
     pub const BOUNDS: [f64; 13] = [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0];
 }
 
+/// The lists that have filled a cache, or failed to.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Initializations {
+    /// Non-cumulative counts for each of [`Initializations::BOUNDS`], plus an overflow bucket.
+    pub counts: [u64; 13],
+    /// The total time of those that succeeded.
+    pub sum: Duration,
+    /// The number that failed.
+    pub errors: u64,
+}
+
+impl Initializations {
+    /// The buckets' upper bounds, in seconds.
+    pub const BOUNDS: [f64; 12] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
+}
+
+impl Cache {
+    /// Returns the durations and failures of the lists that fill the cache.
+    pub fn initializations(&self) -> Initializations {
+        *self.shared.counters.initializations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Counters {
     pub(super) changes: Counter,
@@ -95,9 +121,22 @@ pub(super) struct Counters {
     listed: Counter,
     waits: [Counter; 14],
     waited: Counter,
+    initializations: Mutex<Initializations>,
 }
 
 impl Counters {
+    /// Records how long it took to fill the cache, or `None` for a failure.
+    pub(super) fn initialized(&self, time: Option<Duration>) {
+        let mut all = self.initializations.lock().unwrap_or_else(PoisonError::into_inner);
+        match time {
+            Some(time) => {
+                all.counts[Initializations::BOUNDS.partition_point(|bound| *bound < time.as_secs_f64())] += 1;
+                all.sum += time;
+            }
+            None => all.errors += 1,
+        }
+    }
+
     /// Records a served client list.
     pub(super) fn found(&self, by: FoundBy, looked_at: usize, answered: usize) {
         let (lists, objects) = &self.searches[by as usize];

@@ -46,7 +46,7 @@ pub use change::{Change, EventType, Everything, Filter, WatchEvent};
 pub use encodings::FormId;
 pub use follow::{Followed, Follower};
 pub use index::Term;
-pub use metrics::{FoundBy, Metrics, Waits};
+pub use metrics::{FoundBy, Initializations, Metrics, Waits};
 pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object};
 pub use packed_strings::{Fields, Labels};
 pub use reader::{Cache, CacheError, ReadAt};

@@ -141,7 +141,14 @@ impl Cache {
     /// Like [`Cache::read`], for a list of the keys that start with `prefix`, in pages of `limit` (0 for no limit).
     /// Other keys in the snapshot may be older than its revision. That saves an old etcd dozens of messages.
     pub async fn read_prefix(&self, at: ReadAt, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
-        self.read_for(at, Some(Listed { prefix, limit })).await
+        self.read_for(at, Some(Listed { prefix, limit, falls_back: true })).await
+    }
+
+    /// Like [`Cache::read_prefix`] of the latest state, but if the feed lags, it fails with [`CacheError::TooLarge`]
+    /// and spares the store.
+    #[boxed::future]
+    pub async fn read_prefix_without_fallback(&self, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
+        self.read_for(ReadAt::Latest, Some(Listed { prefix, limit, falls_back: false })).await
     }
 
     async fn read_for(&self, at: ReadAt, listed: Option<Listed<'_>>) -> Result<Snapshot, CacheError> {
@@ -349,7 +356,7 @@ impl Cache {
                 }
                 match Box::pin(self.catch_up(listed)).await {
                     // The feed is lagging, so read from the store directly.
-                    Err(CacheError::TooLarge { .. }) => {
+                    Err(CacheError::TooLarge { .. }) if listed.is_none_or(|listed| listed.falls_back) => {
                         *from_store = true;
                         self.read_from_store(None).await
                     }

@@ -125,7 +125,10 @@ async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>) {
 async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &mut bool) -> Error {
     if !*listed {
         shared.counters.lists.add(1);
-        match list(store, shared, None).await {
+        let begun = Instant::now();
+        let found = list(store, shared, None).await;
+        shared.counters.initialized(found.is_ok().then(|| begun.elapsed()));
+        match found {
             Ok(snapshot) => shared.replace(snapshot),
             Err(error) => return error,
         }

@@ -19,7 +19,7 @@ use super::{
     names,
     selector::validate_labels,
 };
-use crate::{Map, Str, Value, value::Path};
+use crate::{Map, Str, Value, compatibility::has_change, value::Path};
 
 /// The finalizer of an Orphan deletion.
 pub const FINALIZER_ORPHAN: &str = "orphan";
@@ -124,6 +124,9 @@ fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<Fie
     if new.resource_version().is_empty() {
         errors.push(FieldError::invalid(path.field("resourceVersion"), "", "must be specified for an update"));
     }
+    if new.generation() < 0 && has_change("DeclarativeObjectMeta") {
+        errors.push(FieldError::invalid(path.field("generation"), new.generation(), "must be greater than or equal to 0"));
+    }
     if new.generation() < old.generation() {
         errors.push(FieldError::invalid(path.field("generation"), new.generation(), "must not be decremented"));
     }
@@ -220,7 +223,12 @@ pub fn validate_managed_fields(entries: &[Value], path: &Path<'_>) -> Vec<FieldE
         let text = |key: &str| entry.get(key).and_then(Value::as_str).unwrap_or("");
         let operation = text("operation");
         if !matches!(operation, "Apply" | "Update") {
-            errors.push(FieldError::invalid(path.field("operation"), operation, "must be `Apply` or `Update`"));
+            let path = path.field("operation");
+            errors.push(match (has_change("DeclarativeObjectMeta"), operation) {
+                (true, "") => FieldError::required(path, "must not be empty"),
+                (true, _) => FieldError::not_supported(path, operation, ["Apply", "Update"]),
+                (false, _) => FieldError::invalid(path, operation, "must be `Apply` or `Update`"),
+            });
         }
         let fields_type = text("fieldsType");
         if !matches!(fields_type, "" | "FieldsV1") {

@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 
 use crate::{
+    compatibility::has_change,
     json::encode_text,
     meta::{
         accessor::{Meta, OwnerReference},
@@ -18,11 +19,11 @@ pub(super) fn validate_owner_references(meta: Meta<'_>, path: &Path<'_>, errors:
         let shown: Vec<String> = meta.owner_references().map(owner_json).collect();
         BadValue::verbatim(format!("[{}]", shown.join(",")))
     });
-    for owner in meta.owner_references() {
+    for (index, owner) in meta.owner_references().enumerate() {
         if is_full(errors) {
             break;
         }
-        validate_owner_reference(owner, path, errors);
+        validate_owner_reference(owner, path, index, errors);
         if !owner.is_controller() {
             continue;
         }
@@ -41,14 +42,23 @@ pub(super) fn validate_owner_references(meta: Meta<'_>, path: &Path<'_>, errors:
     }
 }
 
-fn validate_owner_reference(owner: OwnerReference<'_>, path: &Path<'_>, errors: &mut Vec<FieldError>) {
+fn validate_owner_reference(owner: OwnerReference<'_>, list: &Path<'_>, index: usize, errors: &mut Vec<FieldError>) {
+    let (is_declarative, item) = (has_change("DeclarativeObjectMeta"), list.index(index));
+    let path = if is_declarative { &item } else { list };
+    let empty = |field: &'static str| match is_declarative {
+        true => FieldError::required(path.field(field), "must not be empty"),
+        false => FieldError::invalid(path.field(field), "", "must not be empty"),
+    };
     let kind = GroupVersionKind::from_api_version(owner.api_version(), owner.kind());
-    if kind.version.is_empty() {
-        errors.push(FieldError::invalid(path.field("apiVersion"), owner.api_version(), "version must not be empty"));
+    if is_declarative && owner.api_version().is_empty() {
+        errors.push(empty("apiVersion"));
+    } else if kind.version.is_empty() {
+        let detail = if is_declarative { "must be <group>/<version> or <version>" } else { "version must not be empty" };
+        errors.push(FieldError::invalid(path.field("apiVersion"), owner.api_version(), detail));
     }
     for (field, text) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
         if text.is_empty() {
-            errors.push(FieldError::invalid(path.field(field), "", "must not be empty"));
+            errors.push(empty(field));
         }
     }
     if kind.group.is_empty() && kind.version == "v1" && kind.kind == "Event" {

@@ -10,7 +10,7 @@ use crate::{body::Body, request::Request, response::Response};
 const THRESHOLD: u64 = 128 * 1024;
 
 /// Returns whether the response may be compressed: output of the chain's own handlers and metrics, but never a watch.
-pub(super) fn allowed(request: &Request) -> bool {
+pub(crate) fn allowed(request: &Request) -> bool {
     let info = &request.info;
     let ours = info.is_resource
         || ["/api", "/apis", "/openapi/v2", "/metrics"].iter().any(|root| info.path.trim_end_matches('/') == *root);
@@ -23,12 +23,23 @@ fn takes_gzip(accepted: &str) -> bool {
 }
 
 /// Compresses a response known to be large. Endless streams and proxied responses are left unchanged.
-pub(super) fn compress(response: Response) -> Response {
+pub(crate) fn compress(response: Response) -> Response {
     let large = response.body().size_hint().lower() > THRESHOLD;
     if !large || response.body().is_proxied() || response.headers().contains_key(header::CONTENT_ENCODING) {
         return response;
     }
-    let mut response = response.map(Body::gzip);
+    with_gzip_headers(response.map(Body::gzip))
+}
+
+/// Compresses a watch that begins with a list, if the client accepts that.
+pub(crate) fn watch_list(request: &Request, response: Response) -> Response {
+    match request.header(header::ACCEPT_ENCODING).is_some_and(takes_gzip) {
+        true => with_gzip_headers(response.map(Body::gzip_stream)),
+        false => response,
+    }
+}
+
+fn with_gzip_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.remove(header::CONTENT_LENGTH);
     headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
