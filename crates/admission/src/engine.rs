@@ -21,7 +21,7 @@ use crate::{
     attributes::{Request, WriteAttributes, is_own_document},
     authz_cache::CachingAuthorizer,
     conditions::Verdict,
-    matching::{Labelled, Matched, brings_namespace, is_exempt},
+    matching::{Labelled, Matched, brings_namespace, is_review},
     mirror::ParamMirrors,
     params::ParamError,
     rest_mapper::RestMapper,
@@ -151,7 +151,7 @@ impl Engine {
         object: &Value,
     ) -> Result<Option<MatchedWrite<'a>>, Status> {
         let subject = WriteAttributes::of(a);
-        match is_exempt(&subject) {
+        match is_review(a.row) {
             true => Ok(None),
             false => self.look_at(subject, object).await.map(Some),
         }

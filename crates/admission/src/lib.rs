@@ -52,6 +52,7 @@ pub use manifest::{
 use outbound::Resolver;
 use policy::metrics::Metrics;
 use registry::{Lister, Listers, admission::Admission};
+pub use matching::REVIEWS;
 pub use rest_mapper::RestMapper;
 use source::{Hook, PolicySource};
 

@@ -248,9 +248,9 @@ pub(crate) fn is_of_policies(row: &Resource) -> bool {
     row.group == "admissionregistration.k8s.io" && POLICIES.contains(&row.plural.as_str())
 }
 
-/// Returns whether a write is only a review, and so exempt from policies of any source.
-pub(crate) fn is_exempt(subject: &WriteAttributes<'_>) -> bool {
-    const REVIEWS: [(&str, &str); 6] = [
+/// The groups and resources that are exempt from policies of any source, and with the feature gate
+/// ExcludeAdmissionWebhookVirtualResources also from webhooks.
+pub const REVIEWS: [(&str, &str); 6] = [
         ("authentication.k8s.io", "selfsubjectreviews"),
         ("authentication.k8s.io", "tokenreviews"),
         ("authorization.k8s.io", "localsubjectaccessreviews"),
@@ -258,8 +258,10 @@ pub(crate) fn is_exempt(subject: &WriteAttributes<'_>) -> bool {
         ("authorization.k8s.io", "selfsubjectrulesreviews"),
         ("authorization.k8s.io", "subjectaccessreviews"),
     ];
-    let resource = &subject.resource;
-    REVIEWS.contains(&(resource.group.as_str(), resource.resource.as_str()))
+
+/// Returns whether a row is one of [`REVIEWS`].
+pub(crate) fn is_review(row: &Resource) -> bool {
+    REVIEWS.contains(&(row.group.as_str(), row.plural.as_str()))
 }
 
 /// Returns whether a namespace write is matched by the labels in the request.

@@ -209,7 +209,8 @@ fn endpoint(slices: &[Value], port_name: &str, family: &str) -> Option<(String, 
         let port = port.as_i64().and_then(|port| u16::try_from(port).ok())?;
         let is_ready = |e: &&Value| e.at(&["conditions", "ready"]).and_then(Value::as_bool).unwrap_or(true);
         let endpoints = slice.get("endpoints").and_then(Value::as_array)?;
-        from_any(endpoints, any)
+        // The same offset would never reach some endpoints of equally long slices.
+        from_any(endpoints, any / slices.len())
             .filter(is_ready)
             .find_map(|e| e.get("addresses").and_then(Value::as_array)?.first()?.as_str())
             .map(|address| (address.to_owned(), port))

@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Value,
-    meta::{go_text::quote, status::Status},
+    meta::{Quantity, go_text::quote, status::Status},
     schema::{Schema, align_quantities},
 };
 use async_trait::async_trait;
@@ -62,6 +62,12 @@ fn needed(schema: &Schema, new: &Value, old: &Value) -> Vec<&'static str> {
     if !resources(&spec(new)).semantic_eq(&resources(&spec(aligned.as_ref().unwrap_or(old)))) {
         needed.push("InPlacePodLevelResourcesVerticalScaling");
     }
+    // Validation has refused this change for any other volume, and without the feature gate.
+    let sizes = |pod: &Value| -> Vec<Option<Quantity>> {
+        let volumes = pod.at(&["spec", "volumes"]).and_then(Value::as_array).unwrap_or_default();
+        volumes.iter().map(|volume| Quantity::from_value(volume.at(&["emptyDir", "sizeLimit"])?).ok()).collect()
+    };
+    let resizes_volume = sizes(new) != sizes(old);
     let containers =
         |pod: &Value| pod.at(&["spec", "initContainers"]).and_then(Value::as_array).unwrap_or_default().to_vec();
     let (new, old) = (containers(new), containers(old));
@@ -71,6 +77,9 @@ fn needed(schema: &Schema, new: &Value, old: &Value) -> Vec<&'static str> {
     };
     if old.iter().zip(&new).any(resized) {
         needed.push("InPlacePodVerticalScalingInitContainers");
+    }
+    if resizes_volume {
+        needed.push("InPlacePodVerticalScalingMemoryBackedVolumes");
     }
     needed
 }

@@ -125,6 +125,11 @@ const GATED: [(&str, &[&str]); 7] = [
     ("PodTopologyLabels", &["PodTopologyLabelsAdmission"]),
 ];
 
+/// Returns whether the emulated release no longer has a plugin.
+pub fn is_removed(name: &str, features: &Features) -> bool {
+    matches!(name, "PodGroupWorkloadExists" | "JobValidation") && features.is_on("WorkloadPluginsRemoved")
+}
+
 /// Returns whether a plugin is inactive because all of its feature gates are disabled.
 pub fn is_idle(name: &str, features: &Features) -> bool {
     GATED.iter().any(|(plugin, gates)| *plugin == name && !gates.iter().any(|gate| features.is_on(gate)))

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use apimachinery::{Str, Value, meta::status::Status, object};
+use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
 use generic_server::tasks::Task;
 use registry::{
@@ -41,7 +41,7 @@ impl Admission for Priority {
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
         let is_class = a.is_of("scheduling.k8s.io", "priorityclasses");
-        let is_group = self.groups && a.is_of("scheduling.k8s.io", "podgroups");
+        let is_group = self.groups && ["podgroups", "compositepodgroups"].iter().any(|of| a.is_of("scheduling.k8s.io", of));
         !match (a.operation, a.subresource) {
             (Operation::Create, "") => a.is_of("", "pods") || is_class || is_group,
             (Operation::Update, "") => a.is_of("", "pods") || is_class,
@@ -52,7 +52,8 @@ impl Admission for Priority {
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         match (a.row.plural.as_str(), a.old) {
             ("pods", None) => self.resolve(a, object).await?,
-            ("podgroups", _) => self.resolve_group(a, object).await?,
+            ("podgroups", _) => self.resolve_group(a, object, "pod group").await?,
+("compositepodgroups", _) => self.resolve_group(a, object, "composite pod group").await?,
             ("pods", Some(old)) => {
                 // Preserve values set by admission even if the client omits them.
                 for member in ["priority", "preemptionPolicy"] {
@@ -85,10 +86,23 @@ fn is_default(class: &Value) -> bool {
     class.get("globalDefault").and_then(Value::as_bool).unwrap_or(false)
 }
 
+/// Gives a pod or a group the preemption policy of its class. `noun` names the object in errors.
+fn set_preemption_policy(a: &Attributes<'_>, object: &mut Value, class: Option<&Value>, noun: &str) -> Result<(), Status> {
+    let policy = class.and_then(|class| class.str_at(&["preemptionPolicy"])).unwrap_or("PreemptLowerPriority");
+    if let Some(asked) = object.str_at(&["spec", "preemptionPolicy"]).filter(|asked| *asked != policy) {
+        let why = format!(
+            "the string value of PreemptionPolicy ({asked}) must not be provided in {noun} spec; priority admission \
+             controller computed {policy} from the given PriorityClass name"
+        );
+        return Err(a.forbidden(object, why));
+    }
+    object.set(&["spec", "preemptionPolicy"], policy);
+    Ok(())
+}
+
 impl Priority {
     async fn resolve(&self, a: &Attributes<'_>, pod: &mut Value) -> Result<(), Status> {
         let (priority, class) = self.established(a, pod).await?;
-        let of = |key: &str| class.as_ref().and_then(|c| c.get(key)).cloned();
         if let Some(asked) = pod.at(&["spec", "priority"]).and_then(Value::as_i64)
             && asked != priority
         {
@@ -101,36 +115,25 @@ impl Priority {
             ));
         }
         pod.set(&["spec", "priority"], priority);
-        let policy = of("preemptionPolicy").and_then(|v| v.as_shared_str().cloned());
-        let policy = policy.unwrap_or(Str::new_static("PreemptLowerPriority"));
-        if let Some(asked) = pod.str_at(&["spec", "preemptionPolicy"])
-            && asked != policy
-        {
-            return Err(a.forbidden(
-                pod,
-                format!(
-                    "the string value of PreemptionPolicy ({asked}) must not be provided in pod spec; priority admission \
-                     controller computed {policy} from the given PriorityClass name"
-                ),
-            ));
-        }
-        pod.set(&["spec", "preemptionPolicy"], policy);
-        Ok(())
+        set_preemption_policy(a, pod, class.as_ref(), "pod")
     }
 
     /// Resolves a pod group's priority from its class.
-    async fn resolve_group(&self, a: &Attributes<'_>, group: &mut Value) -> Result<(), Status> {
-        let (priority, _) = self.established(a, group).await?;
+    async fn resolve_group(&self, a: &Attributes<'_>, group: &mut Value, noun: &str) -> Result<(), Status> {
+        let (priority, class) = self.established(a, group).await?;
         if let Some(asked) = group.at(&["spec", "priority"]).and_then(Value::as_i64)
             && asked != priority
         {
             let why = format!(
-                "priority set in the pod group ({asked}) must match the priority computed ({priority}) based on the priority \
+                "priority set in the {noun} ({asked}) must match the priority computed ({priority}) based on the priority \
                  class set in the spec"
             );
             return Err(a.forbidden(group, why));
         }
         group.set(&["spec", "priority"], priority);
+        if self.classes.settings().features.is_on("PodGroupPreemptionPolicy") {
+            set_preemption_policy(a, group, class.as_ref(), noun)?;
+        }
         Ok(())
     }
 

@@ -47,6 +47,8 @@ pub struct NodeAuthorizer {
     keeps_to_own: bool,
     /// Whether nodes have resource slices (the DynamicResourceAllocation gate).
     has_slices: bool,
+    /// Whether nodes report the status of their CSINode (the CSIVolumeHealth gate), if the release has that status.
+    reports_health: Option<bool>,
 }
 
 impl NodeAuthorizer {
@@ -60,6 +62,7 @@ impl NodeAuthorizer {
                 .iter()
                 .any(|gate| features.is_on(gate)),
             keeps_to_own: features.is_on("AuthorizeNodeWithSelectors"),
+            reports_health: features.is_on("CSINodeStatusAccess").then(|| features.is_on("CSIVolumeHealth")),
             has_slices: features.is_on("DynamicResourceAllocation"),
         }
     }
@@ -109,7 +112,7 @@ impl NodeAuthorizer {
                     return named(Kind::Account);
                 }
                 ("coordination.k8s.io", "leases") => return lease(node, info),
-                ("storage.k8s.io", "csinodes") => return csi_node(node, info),
+                ("storage.k8s.io", "csinodes") => return csi_node(node, info, self.reports_health),
                 ("resource.k8s.io", "resourceslices") => return self.slice(node, info),
                 ("", "nodes") if self.keeps_to_own => return own_node(node, info),
                 ("", "pods") if self.keeps_to_own => return pod(node, info),
@@ -199,13 +202,18 @@ fn lease(node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
     allow(is_own, "can only access node lease with the same name as the requesting node")
 }
 
-fn csi_node(node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
+fn csi_node(node: &str, info: &RequestInfo, reports_health: Option<bool>) -> Result<Outcome, Str> {
     let verb = info.verb_name();
+    if let Some(is_enabled) = reports_health.filter(|_| info.subresource == "status") {
+        allow(is_enabled, "CSINode status access requires CSIVolumeHealth feature")?;
+        allow(matches!(verb, "get" | "update" | "patch"), "can only get, update, or patch CSINode status")?;
+    } else {
     allow(
         matches!(verb, "get" | "create" | "update" | "patch" | "delete"),
         "can only get, create, update, patch, or delete a CSINode",
     )?;
     allow(info.subresource.is_empty(), "cannot authorize CSINode subresources")?;
+}
     let is_own = verb == "create" || info.name == node;
     allow(is_own, "can only access CSINode with the same name as the requesting node")
 }

@@ -22,7 +22,7 @@ use crate::{
     conditions::Conditions,
     manifest,
     manifest::{Loaded, Static},
-    matching::{Matches, is_configuration},
+    matching::{Matches, is_configuration, is_review},
     source::agree_in,
     webhook::review::Version,
 };
@@ -151,6 +151,9 @@ impl WebhookSource {
     /// # Errors
     /// 503 until the caches have synced, and while a configuration is unreadable.
     pub(super) async fn hooks(&self, row: &Resource) -> Result<Option<Hooks>, Status> {
+        if is_review(row) && self.configurations.settings().features.is_on("ExcludeAdmissionWebhookVirtualResources") {
+            return Ok(None);
+        }
         let files = manifest::current(self.files.as_ref());
         if is_configuration(row) {
             return Ok(files);

@@ -103,6 +103,9 @@ impl<'a> Assembly<'a> {
             None => (bind.port == 0 && !environment.is_dry_run()).then(|| listen(bind)).transpose()?,
         };
         let address = bound.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
+        if config.features.is_on("WebhookRoundTripLoadBalancing") {
+            outbound::Webhook::resolve_before_proxying();
+        }
         if config.features.is_on("NativeHistograms") {
             histograms::enable_native();
         }

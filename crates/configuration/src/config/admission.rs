@@ -4,7 +4,7 @@ use std::path::Path;
 
 use admission::PluginConfig;
 use apimachinery::{config::suggestion, go_text::quote};
-use kube_core::admission::{PluginSettings, is_idle};
+use kube_core::admission::{PluginSettings, is_idle, is_removed};
 use registry::features::GateState;
 
 use super::{Findings, admission_file, manifests, plugin_files};
@@ -21,7 +21,7 @@ const fn row(name: &'static str, default: bool) -> Plugin {
     Plugin { name, default }
 }
 
-/// Every admission plugin of v1.36 in the order in which they run.
+/// Every admission plugin, in the order in which they run.
 #[rustfmt::skip]
 static PLUGINS: [Plugin; 41] = [
     row("AlwaysAdmit", false),
@@ -88,11 +88,13 @@ impl Admission {
                 "admission-control and enable-admission-plugins/disable-admission-plugins flags are mutually exclusive",
             );
         }
+        let features = features.features();
+        let known = || PLUGINS.iter().filter(|plugin| !is_removed(plugin.name, &features));
         let lists =
             [("enable-admission-plugins", &on), ("disable-admission-plugins", &off), ("admission-control", &exactly)];
         for (flag, list) in lists {
-            for name in list.iter().filter(|name| !is_known(name)) {
-                let meant = suggestion(name, PLUGINS.iter().map(|plugin| plugin.name));
+            for name in list.iter().filter(|name| known().all(|plugin| plugin.name != name.as_str())) {
+                let meant = suggestion(name, known().map(|plugin| plugin.name));
                 findings.error(format!("{flag} plugin {} is unknown{meant}", quote(name)));
             }
         }
@@ -103,7 +105,6 @@ impl Admission {
                 both.join(" ")
             ));
         }
-        let features = features.features();
         let has = |list: &[String], name: &str| list.iter().any(|given| given == name);
         let runs = |plugin: &&Plugin| {
             let Plugin { name, default } = plugin;
@@ -111,7 +112,7 @@ impl Admission {
                 if exactly.is_empty() { has(&on, name) || (*default && !has(&off, name)) } else { has(&exactly, name) };
             wanted && !is_idle(name, &features)
         };
-        let plugins: Vec<_> = PLUGINS.iter().filter(runs).map(|plugin| plugin.name).collect();
+        let plugins: Vec<_> = known().filter(runs).map(|plugin| plugin.name).collect();
         let mut settings = PluginSettings {
             not_ready_toleration_seconds: flags.int("default-not-ready-toleration-seconds"),
             unreachable_toleration_seconds: flags.int("default-unreachable-toleration-seconds"),
@@ -158,9 +159,6 @@ fn configure(
     Ok(())
 }
 
-fn is_known(name: &str) -> bool {
-    PLUGINS.iter().any(|plugin| plugin.name == name)
-}
 
 #[cfg(test)]
 mod tests {

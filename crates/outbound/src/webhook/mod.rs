@@ -4,7 +4,7 @@ mod target;
 
 use std::{
     fmt::Display,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::{AtomicBool, Ordering::Relaxed}},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use bytes::Bytes;
 use histograms::owned::Owner;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use reload::Watched;
+use server_local::ServerLocal;
 use tokio::time::Instant;
 use traces::Dial;
 
@@ -41,6 +42,8 @@ use crate::{
 
 /// The maximum retries when a webhook asks to retry later (same as client-go).
 const MAX_RETRIES: usize = 10;
+
+static RESOLVES_FIRST: ServerLocal<AtomicBool> = ServerLocal::new(AtomicBool::default);
 
 /// A webhook. Its client is created on the first call.
 pub struct Webhook {
@@ -95,6 +98,12 @@ pub struct Call {
 }
 
 impl Webhook {
+    /// Makes this server resolve a webhook's service before it chooses a forward proxy (the feature gate
+    /// WebhookRoundTripLoadBalancing). A call without a proxy always picks its own endpoint.
+    pub fn resolve_before_proxying() {
+        RESOLVES_FIRST.get().store(true, Relaxed);
+    }
+
     /// Creates a webhook. `bundle` holds the CAs for its certificate.
     pub fn new(target: WebhookTarget, bundle: Vec<u8>, services: Arc<Resolver>) -> Self {
         let (network, server_name) = match &target {
@@ -290,12 +299,16 @@ impl Webhook {
             request.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
         let host = request.uri().host().unwrap_or_default().to_owned();
-        // As upstream, a forward proxy is chosen by the service's name, and resolves that name itself.
+        // Otherwise a forward proxy is chosen by the service's name, and resolves that name itself.
+        let resolves_first = RESOLVES_FIRST.get().load(Relaxed);
         if let (WebhookTarget::Service { service, .. }, Some(services)) = (&self.target, services)
-            && (services.egress.router.is_some() || !client.is_proxied(request.uri()))
+            && (resolves_first || services.egress.router.is_some() || !client.is_proxied(request.uri()))
         {
             services.ready().await.map_err(|error| hop.failed(format!("cannot read services: {error}")))?;
             resolve(services, service, &mut request).map_err(|why| hop.failed(why))?;
+            if !resolves_first || services.egress.router.is_some() {
+                request.extensions_mut().insert(Direct);
+            }
         }
         let (to, port) = host_and_port(request.uri());
         let dialled = format!("{to}:{port}");
@@ -355,7 +368,6 @@ fn resolve(services: &Resolver, service: &ServiceRef, request: &mut Request<Byte
     if let Some(host) = named.authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok()) {
         request.headers_mut().insert(header::HOST, host);
     }
-    request.extensions_mut().insert(Direct);
     Ok(())
 }
 

@@ -37,6 +37,7 @@ pub(super) struct NodeRestriction {
     pods: Arc<Lister>,
     nodes: Arc<Lister>,
     accounts: Arc<Lister>,
+    authorizer: Arc<dyn Authorizer>,
     /// The token audience checker, or `None` if audiences are unrestricted (ServiceAccountNodeAudienceRestriction).
     audiences: Option<Audiences>,
     features: Features,
@@ -58,6 +59,7 @@ impl NodeRestriction {
             pods: lister("", "pods"),
             nodes: lister("", "nodes"),
             accounts: lister("", "serviceaccounts"),
+            authorizer: authorizer.clone(),
             audiences: features.is_on("ServiceAccountNodeAudienceRestriction").then(audiences),
             features: features.clone(),
         }
@@ -78,7 +80,7 @@ impl Admission for NodeRestriction {
         }
         match (a.row.group.as_str(), a.row.plural.as_str(), a.subresource) {
             ("", "pods", "") => self.pod(a, object, node).await,
-            ("", "pods", "status") => refused(a, object, pod_status(a, object, node)),
+            ("", "pods", "status") => refused(a, object, pod_status(a, object, node, &self.features)),
             ("", "pods", "eviction") => {
                 let why = format!("node {node} can only evict pods with spec.nodeName set to itself");
                 self.on_node(a, object, node, a.name, &why).await.map(|_| ())
@@ -97,11 +99,7 @@ impl Admission for NodeRestriction {
                 token::check(a, object, node, &self.pods, self.audiences.as_ref()).await
             }
             ("coordination.k8s.io", "leases", _) => refused(a, object, lease(a, object, node)),
-            ("storage.k8s.io", "csinodes", _) => {
-                let own = named(a, object) == node;
-                let why = "can only access CSINode with the same name as the requesting node";
-                refused(a, object, holds(own, why))
-            }
+            ("storage.k8s.io", "csinodes", _) => refused(a, object, csi_node(a, object, node, &self.features)),
             ("resource.k8s.io", "resourceslices", _) => refused(a, object, slice(a, object, node)),
             ("certificates.k8s.io", "podcertificaterequests", _) => self.pod_certificate(a, object, node).await,
             ("certificates.k8s.io", "certificatesigningrequests", _) => {
@@ -199,12 +197,13 @@ impl NodeRestriction {
 
     async fn pod_certificate(&self, a: &Attributes<'_>, request: &Value, node: &str) -> Result<(), Status> {
         let enabled = self.features.is_on("PodCertificateRequest");
-        let known = PodCertificates { pods: &self.pods, nodes: &self.nodes, accounts: &self.accounts, enabled };
+        let signers = self.features.is_on("NodeSignerRestriction").then_some(&*self.authorizer);
+        let known = PodCertificates { pods: &self.pods, nodes: &self.nodes, accounts: &self.accounts, enabled, signers };
         known.check(a, request, node).await
     }
 }
 
-fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), String> {
+fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str, features: &Features) -> Result<(), String> {
     let Some(old) = a.old.filter(|_| a.operation == Operation::Update) else {
         return Err(format!("unexpected operation {:?}", a.operation.name()));
     };
@@ -221,7 +220,19 @@ fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), String>
     let claims = same(&["status", "resourceClaimStatuses"]);
     holds(claims, format_args!("node {} cannot update resource claim statues", Quoted(node)))?;
     let extended = same(&["status", "extendedResourceClaimStatus"]);
-    holds(extended, format_args!("node {} cannot update extended resource claim status", Quoted(node)))
+    holds(extended, format_args!("node {} cannot update extended resource claim status", Quoted(node)))?;
+    let allocatable =
+        same(&["status", "nodeAllocatableResourceClaimStatuses"]) || !features.is_on("NodeAllocatableClaimRestriction");
+    holds(allocatable, format_args!("node {} cannot update node allocatable resource claim statuses", Quoted(node)))
+}
+
+fn csi_node(a: &Attributes<'_>, object: &Value, node: &str, features: &Features) -> Result<(), String> {
+    holds(named(a, object) == node, "can only access CSINode with the same name as the requesting node")?;
+    let Some(old) = a.old.filter(|_| a.subresource == "status") else { return Ok(()) };
+    holds(features.is_on("CSIVolumeHealth"), "CSIVolumeHealth feature gate is disabled")?;
+    let spec = |object: &Value| object.get("spec").cloned().unwrap_or_default();
+    let is_same = spec(object).semantic_eq(&spec(old));
+    holds(is_same, format_args!("node {} is not allowed to modify CSINode spec via status", Quoted(node)))
 }
 
 /// Checks a node's claim status update. With `recovers` (gate RecoverVolumeExpansionFailure), nodes may also report the

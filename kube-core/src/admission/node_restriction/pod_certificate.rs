@@ -2,8 +2,10 @@
 
 use apimachinery::{
     Value,
-    meta::{Meta, go_text::quote, status::Status},
+    meta::{GvrRef, Meta, go_text::quote, status::Status},
+    request::{RequestInfo, resource_info},
 };
+use auth::Authorizer;
 use registry::{
     Lister,
     admission::{Attributes, Operation},
@@ -12,6 +14,9 @@ use registry::{
 use super::{holds, node_name, refused};
 use crate::admission::{found, is_mirror};
 
+/// The verb that authorizes a kubelet to ask a signer that no volume of the pod names.
+const VERB: &str = "request-serviceaccounts-podcertificate-signer";
+
 /// Listers for resolving the names in a request.
 pub(super) struct PodCertificates<'a> {
     pub(super) pods: &'a Lister,
@@ -19,6 +24,8 @@ pub(super) struct PodCertificates<'a> {
     pub(super) accounts: &'a Lister,
     /// Whether the PodCertificateRequest gate is enabled.
     pub(super) enabled: bool,
+    /// The authorizer of [`VERB`], or `None` if a node may ask any signer.
+    pub(super) signers: Option<&'a dyn Authorizer>,
 }
 
 impl PodCertificates<'_> {
@@ -70,7 +77,24 @@ impl PodCertificates<'_> {
                 "PodCertificateRequest for pod {pod_name} names service account UID {named}, which differs from the running \
                  service account ({known})"
             )
-        })
+        })?;
+        self.check_signer(a, request, &pod, &pod_name).await
+    }
+
+    async fn check_signer(&self, a: &Attributes<'_>, request: &Value, pod: &Value, name: &str) -> Result<(), Status> {
+        let text = |member: &str| request.str_at(&["spec", member]).unwrap_or_default();
+        let signer = text("signerName");
+        let Some(authorizer) = self.signers.filter(|_| !mounts(pod, signer)) else { return Ok(()) };
+        // RBAC would read a slash as the start of a subresource.
+        let info = resource_info(VERB, GvrRef::new(&a.row.group, &a.row.version, &signer.replace('/', ":")));
+        let info = RequestInfo { namespace: a.namespace.into(), name: text("serviceAccountName").into(), ..info };
+        let decision = auth::decide(authorizer, &info, a.user).await?;
+        let (signer, user) = (quote(signer), &a.user.name);
+        let why = match &decision.error {
+            Some(error) => format!("error authorizing {user} to request podcertificaterequests for signer {signer}: {error}"),
+            None => format!("pod {name} does not mount a podCertificate projected volume for signer {signer}"),
+        };
+        refused(a, request, holds(decision.is_allowed(), why))
     }
 
     async fn find(&self, registry: &Lister, namespace: &str, name: &str, what: &str) -> Result<Value, Status> {
@@ -79,6 +103,12 @@ impl PodCertificates<'_> {
             Status::new(500, "", format!("while retrieving {what} named in the PodCertificateRequest: {}", why.message))
         })
     }
+}
+
+fn mounts(pod: &Value, signer: &str) -> bool {
+    let volumes = pod.at(&["spec", "volumes"]).and_then(Value::as_array).unwrap_or_default();
+    let mut sources = volumes.iter().filter_map(|volume| volume.at(&["projected", "sources"])?.as_array()).flatten();
+    sources.any(|source| source.str_at(&["podCertificate", "signerName"]) == Some(signer))
 }
 
 fn pod_fits(pod: &Value, name: &str, account: &str, node: &str) -> Result<(), String> {

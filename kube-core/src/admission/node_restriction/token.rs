@@ -98,11 +98,15 @@ impl Audiences {
             return Ok(());
         }
         let (audience, user) = (quote(audience), &a.user.name);
-        let why = match &decision.error {
-            Some(error) => format!("error authorizing {user} to request tokens for this audience: {error}"),
-            None => format!("{user} is not authorized to request tokens for this audience"),
+        let (prefix, subject) = match self.claims.settings().features.is_on("ShortAudienceRefusal") {
+            true => (String::new(), format!("audience {audience}")),
+            false => (format!("audience {audience} not found in pod spec volume, "), "this audience".to_owned()),
         };
-        Err(a.forbidden(request, format!("audience {audience} not found in pod spec volume, {why}")))
+        let why = match &decision.error {
+            Some(error) => format!("{prefix}error authorizing {user} to request tokens for {subject}: {error}"),
+            None => format!("{prefix}{user} is not authorized to request tokens for {subject}"),
+        };
+        Err(a.forbidden(request, why))
     }
 
     /// Returns whether a pod volume requests a token for the audience, as a file or through its driver.

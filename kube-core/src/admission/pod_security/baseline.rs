@@ -23,7 +23,7 @@ const CAPABILITIES: [&str; 13] = [
 ];
 
 /// Safe sysctls, oldest first.
-const SYSCTLS: [&str; 12] = [
+const SYSCTLS: [&str; 14] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
     "net.ipv4.tcp_syncookies",
@@ -36,6 +36,8 @@ const SYSCTLS: [&str; 12] = [
     "net.ipv4.tcp_keepalive_probes",
     "net.ipv4.tcp_rmem", // 1.32
     "net.ipv4.tcp_wmem",
+    "net.ipv4.tcp_slow_start_after_idle", // 1.37
+    "net.ipv4.tcp_notsent_lowat",
 ];
 
 /// Confined SELinux process types, oldest first.
@@ -276,6 +278,10 @@ pub(super) fn sysctls_29(pod: &Pod<'_>) -> Option<Finding> {
 }
 
 pub(super) fn sysctls_32(pod: &Pod<'_>) -> Option<Finding> {
+    sysctls_beyond(pod, &SYSCTLS[..12])
+}
+
+pub(super) fn sysctls_37(pod: &Pod<'_>) -> Option<Finding> {
     sysctls_beyond(pod, &SYSCTLS)
 }
 

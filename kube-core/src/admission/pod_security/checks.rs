@@ -1,6 +1,6 @@
 //! The table of Pod Security checks, and the reporting of violations.
 
-use apimachinery::{Map, Value, meta::Meta};
+use apimachinery::{Map, Value, compatibility::release, meta::Meta};
 
 use super::{
     baseline as b,
@@ -77,7 +77,7 @@ const fn restricted(name: &'static str, versions: &'static [(u32, CheckPod)], re
     Check { name, level: Level::Restricted, versions, replaces }
 }
 
-/// Every check of v1.36, in reporting order.
+/// Every check, in reporting order.
 const CHECKS: [Check; 19] = [
     baseline("appArmorProfile", &[(0, b::app_armor)]),
     baseline("capabilities_baseline", &[(0, b::capabilities)]),
@@ -89,7 +89,7 @@ const CHECKS: [Check; 19] = [
     baseline("procMount", &[(0, b::proc_mount), (35, b::proc_mount_of_own_users)]),
     baseline("seLinuxOptions", &[(0, b::se_linux), (31, b::se_linux_31)]),
     baseline("seccompProfile_baseline", &[(0, b::seccomp_annotations), (19, b::seccomp)]),
-    baseline("sysctls", &[(0, b::sysctls), (27, b::sysctls_27), (29, b::sysctls_29), (32, b::sysctls_32)]),
+    baseline("sysctls", &[(0, b::sysctls), (27, b::sysctls_27), (29, b::sysctls_29), (32, b::sysctls_32), (37, b::sysctls_37)]),
     baseline("windowsHostProcess", &[(0, b::host_process)]),
     restricted("allowPrivilegeEscalation", &[(8, r::escalation), (25, r::escalation_25)], ""),
     restricted("capabilities_restricted", &[(22, r::capabilities), (25, r::capabilities_25)], "capabilities_baseline"),
@@ -113,6 +113,8 @@ pub(super) fn findings(demand: Demand, pod: &Pod<'_>) -> Vec<Finding> {
     if demand.level == Level::Privileged {
         return Vec::new();
     }
+    // A release does not know the standards of later ones.
+    let demand = Demand { version: demand.version.min(Version::Minor(release())), ..demand };
     let made = |check: &&Check| check.level <= demand.level && check.at(demand.version).is_some();
     let is_replaced = |check: &Check| CHECKS.iter().filter(made).any(|stricter| stricter.replaces == check.name);
     let checks = CHECKS.iter().filter(made).filter(|check| !is_replaced(check));

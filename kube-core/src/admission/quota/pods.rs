@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use apimachinery::compatibility::has_change;
 use apimachinery::{
     Str, Value,
     meta::{Quantity, quantity::Format},
@@ -93,15 +94,40 @@ pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
     let infeasible = is_infeasible(pod);
     let of =
         |container: &Value, kind| of_container(infeasible, container, given.get(&container.str_at(&["name"])), kind);
-    let mut requests = pod_amounts(spec, "requests", &|container| of(container, "requests"));
+    let total = |kind| match !given.is_empty() && has_change("ResizeCountedPerPod") {
+        true => of_pod(infeasible, spec, &given, kind),
+        false => pod_amounts(spec, kind, &|container| of(container, kind)),
+    };
+    let mut requests = total("requests");
     add(&mut requests, &overhead);
-    let mut limits = pod_amounts(spec, "limits", &|container| of(container, "limits"));
+    let mut limits = total("limits");
     for (name, limit) in limits.iter_mut().filter(|(_, limit)| !limit.is_zero()) {
         if let Some(more) = overhead.get(name) {
             limit.add(more);
         }
     }
     usage_of(&requests, &limits)
+}
+
+/// Returns the largest of a pod's desired, allocated and actuated totals. Unlike a sum of [`of_container`], it does not
+/// grow while a resize moves resources between containers.
+fn of_pod(infeasible: bool, spec: &Value, statuses: &HashMap<Option<&str>, &Value>, kind: &str) -> Amounts {
+    // Each container counts with the first of these members that its status has.
+    let total = |members: &[&[&str]]| {
+        pod_amounts(spec, kind, &|container| {
+            let status = statuses.get(&container.str_at(&["name"]));
+            let reported = members.iter().find_map(|path| status?.at(path));
+            amounts_in(reported.or(container.at(&["resources", kind]).filter(|_| !infeasible)))
+        })
+    };
+    let mut most = total(&[]);
+    if kind == "requests" {
+        raise(&mut most, &total(&[&["resources", kind], &["allocatedResources"]]));
+        raise(&mut most, &total(&[&["allocatedResources"]]));
+    } else {
+        raise(&mut most, &total(&[&["resources", kind]]));
+    }
+    most
 }
 
 /// Returns a container's usage: the maximum of its desired and allocated resources, which differ during a resize. An

@@ -7,6 +7,7 @@ mod matching;
 mod policies;
 mod printers;
 mod rules;
+mod excluded_resources;
 mod static_names;
 mod webhooks;
 

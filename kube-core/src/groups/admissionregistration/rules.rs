@@ -2,7 +2,7 @@
 
 use apimachinery::{Value, object};
 
-use super::{policies, static_names, webhooks};
+use super::{excluded_resources, policies, static_names, webhooks};
 use crate::{
     defaults::{each, pointer, within},
     strategy::Rules,
@@ -67,7 +67,7 @@ pub(super) const VALIDATING_WEBHOOKS: Rules = Rules::PLAIN
         static_names::check(cx, configuration, errors);
     })
     .validate_update(webhooks::configuration_update)
-    .warn(|_, new, _| static_names::warn(new));
+    .warn(|features, new, _| [static_names::warn(new), excluded_resources::warn(features, new)].concat());
 
 /// The rules for mutating webhook configurations.
 pub(super) const MUTATING_WEBHOOKS: Rules = Rules {

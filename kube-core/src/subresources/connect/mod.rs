@@ -6,6 +6,7 @@ pub(crate) mod local_ports;
 mod log;
 mod metrics;
 mod options;
+mod backends;
 mod proxy;
 mod rewrite;
 pub(crate) mod simulated;
@@ -71,6 +72,7 @@ struct Outlets {
     services: Arc<Registry>,
     nodes: Arc<Registry>,
     endpoints: Arc<Lister>,
+    slices: Arc<Lister>,
     kubelets: Kubelets,
     /// The client for pod, service and node targets other than the kubelet.
     plain: HttpsClient,
@@ -104,6 +106,7 @@ pub(crate) fn endpoints(
         services: registries.of("", "services").clone(),
         nodes: registries.of("", "nodes").clone(),
         endpoints: lister("endpoints"),
+        slices: registries.of("discovery.k8s.io", "endpointslices").lister().clone(),
         kubelets,
         plain: plain_client(dial)?,
         rate: settings.rate,

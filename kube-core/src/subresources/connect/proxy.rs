@@ -15,6 +15,7 @@ use outbound::HttpsClient;
 
 use super::{
     Outlets, admit,
+    backends::{self, Backend},
     local_ports::{self, LOCAL_PORTS_ADVICE, local_port},
     rewrite::{Place, cleaned, rewritten},
     simulated,
@@ -123,37 +124,21 @@ impl Proxy {
         if let Some(local) = self.local_service(namespace, name, &port).await? {
             return Ok(self.plain(scheme, local));
         }
-        let none = |of: &str| Status::service_unavailable(format!("no endpoints available for service {}", quote(of)));
-        let endpoints = match self.outlets.endpoints.get_value(namespace, name).await {
-            Ok(endpoints) => endpoints,
-            Err(status) if status.is_not_found() => {
-                return Err(Status::not_found(&self.outlets.services.group_resource(), name));
-            }
-            Err(status) => return Err(status),
+        let (mut found, shown) = match self.outlets.slices.settings().features.is_on("ServiceProxyByEndpointSlices") {
+            true => (backends::of_slices(&self.outlets, namespace, name, &port).await?, name),
+            false => (backends::of_endpoints(&self.outlets, namespace, name, &port).await?, id),
         };
-        let subsets = endpoints.at(&["subsets"]).and_then(Value::as_array).unwrap_or_default();
-        if subsets.is_empty() {
-            return Err(none(name));
-        }
-        let (mut open, mut refusal) = (Vec::new(), None);
-        for subset in subsets {
-            let list = |key: &str| subset.get(key).and_then(Value::as_array).unwrap_or_default();
-            let named = list("ports").iter().find(|p| p.str_at(&["name"]).unwrap_or_default() == port);
-            let Some(number) = named.and_then(|p| p.get("port")).and_then(Value::as_i64) else { continue };
-            for address in list("addresses") {
-                if let Some((ip, pod)) = self.checked_ip(namespace, address).await {
-                    match self.local_pod(&pod, number).await {
-                        Ok(local) => open.push(local.unwrap_or_else(|| authority(ip, &number.to_string()))),
-                        Err(status) => refusal = Some(status),
-                    }
-                }
+        found.sort_by_cached_key(|backend| (backend.is_secondary, uuid::Uuid::new_v4()));
+        let mut refusal = backends::none_for(shown);
+        for backend in &found {
+            let Some(pod) = self.pod_behind(namespace, backend).await else { continue };
+            match self.local_pod(&pod, backend.port).await {
+                Ok(Some(local)) => return Ok(self.plain(scheme, local)),
+                Ok(None) => return Ok(self.plain(scheme, authority(&backend.ip, &backend.port.to_string()))),
+                Err(status) => refusal = status,
             }
         }
-        if open.is_empty() {
-            return Err(refusal.unwrap_or_else(|| none(id)));
-        }
-        let any = uuid::Uuid::new_v4().as_u64_pair().0 as usize % open.len();
-        Ok(self.plain(scheme, open.swap_remove(any)))
+        Err(refusal)
     }
 
     /// Returns the local address of a pod's port, or `None` for a real pod. Fails for a simulated one that has none.
@@ -179,15 +164,14 @@ impl Proxy {
         named.and_then(|p| p.get("port")?.as_i64()).map_or(Ok(None), |n| local_authority(&service, n, Some(port)))
     }
 
-    /// Returns an endpoint's IP and the referenced pod, if the IP is that pod's, since anyone may have written the endpoint.
-    async fn checked_ip<'v>(&self, namespace: &str, address: &'v Value) -> Option<(&'v str, Value)> {
-        let ip = address.str_at(&["ip"])?;
-        if address.str_at(&["targetRef", "namespace"]) != Some(namespace) {
+    /// Returns the pod that a backend refers to, if the address is that pod's.
+    async fn pod_behind(&self, namespace: &str, backend: &Backend) -> Option<Value> {
+        if backend.target.str_at(&["namespace"]) != Some(namespace) {
             return None;
         }
-        let pod = self.outlets.pods.get_value(namespace, address.str_at(&["targetRef", "name"])?).await.ok()?;
-        let is_own = pod_ips(&pod).any(|own| own == ip);
-        is_own.then_some((ip, pod))
+        let pod = self.outlets.pods.get_value(namespace, backend.target.str_at(&["name"])?).await.ok()?;
+        let is_own = pod_ips(&pod).any(|own| own == backend.ip.as_str());
+        is_own.then_some(pod)
     }
 
     async fn node(&self, id: &str) -> Result<Location<'_>, Status> {

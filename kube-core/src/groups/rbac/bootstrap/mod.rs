@@ -1,8 +1,9 @@
 //! The bootstrap roles and bindings.
 //!
-//! `policy.json` holds the v1.36 defaults: an array with one object per role or binding, without the common fields (see
-//! [`object_of`]). An entry, rule or path with a `gate` applies only if that feature is enabled. Additions by an
-//! administrator are kept; anything missing is restored at every startup, unless the annotation opts out.
+//! `policy.json` holds the defaults: an array with one object per role or binding, without the common fields (see
+//! [`object_of`]). An entry, rule or path with a `gate` applies only if the features that it lists are on, or off
+//! after a `!`. Additions by an administrator are kept; anything missing is restored at every startup, unless
+//! the annotation opts out.
 
 use std::sync::Arc;
 
@@ -82,7 +83,8 @@ async fn split_from_discovery(bindings: &Registry, wanted: &Value) -> Result<(),
 
 /// Returns whether an entry, rule or path applies with these features.
 fn is_wanted(part: &Value, features: &Features) -> bool {
-    part.str_at(&["gate"]).is_none_or(|gate| features.is_on(gate))
+    let mut gates = part.str_at(&["gate"]).unwrap_or_default().split_whitespace();
+    gates.all(|gate| features.is_on(gate.trim_start_matches('!')) != gate.starts_with('!'))
 }
 
 /// Returns the permissions common to all nodes: the rules of the `system:node` role.
