@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use apimachinery::Str;
+use apimachinery::{Str, meta::{GrRef, status::Status}};
 use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers, features::Features};
 use tokio::sync::watch;
@@ -65,6 +65,12 @@ impl ControllerContext {
     /// Returns the enabled features.
     pub fn features(&self) -> &Features {
         &self.definitions.settings().features
+    }
+
+    /// Returns a version in which a resource is served.
+    pub(crate) fn served_version(&self, of: GrRef<'_>) -> Result<Str, Status> {
+        let version = self.kinds.list().resource(of).map(|kind| kind.version.clone());
+        version.ok_or_else(|| Status::service_unavailable(format!("{} are not served", of.resource)))
     }
 
     /// Returns the lister for a built-in kind that is always served.

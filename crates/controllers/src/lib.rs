@@ -46,6 +46,7 @@ mod storage_versions;
 mod term;
 mod token_secrets;
 mod ttl_after_finished;
+mod unused_claims;
 mod volume_protection;
 mod workqueue;
 

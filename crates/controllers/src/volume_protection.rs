@@ -19,6 +19,7 @@ use crate::{
     objects,
     objects::{Each, Key},
     ready::Ready,
+    unused_claims,
     workqueue::{Backoff, Outcome, Queue},
 };
 
@@ -88,6 +89,8 @@ pub(crate) async fn claims(shared: Arc<ControllerContext>, ready: Ready) {
             added.add(namespace.into());
         }
     };
+    let reports_use = shared.features().is_on("PersistentVolumeClaimUnusedSinceTime");
+    let report_use = unused_claims::run(shared.clone());
     let sync = move |namespace: Str| {
         let (shared, waiting) = (shared.clone(), waiting.clone());
         async move { sync_claims(&shared, &waiting, namespace).await }
@@ -102,6 +105,7 @@ pub(crate) async fn claims(shared: Arc<ControllerContext>, ready: Ready) {
         () = follow(&claims, of_claim, || ready.synced()) => {}
         () = follow(&pods, of_pod, || {}) => {}
         () = work => {}
+        () = report_use, if reports_use => {}
     }
 }
 

@@ -36,7 +36,8 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     if left > 0 {
         return Ok(Outcome::After(Duration::from_secs(left.unsigned_abs())));
     }
-    objects::delete(&shared.client(), &key.path(REQUESTS.in_version("v1beta1")), Deletion::unchanged(&request)).await
+    let path = key.path(REQUESTS.in_version(&shared.served_version(REQUESTS)?));
+    objects::delete(&shared.client(), &path, Deletion::unchanged(&request)).await
 }
 
 /// Returns the seconds until a request is no longer needed.

@@ -27,7 +27,7 @@ use crate::{
 const BUNDLES: GrRef<'static> = GrRef::new("certificates.k8s.io", "clustertrustbundles");
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 /// The API versions to write, in order of preference.
-const VERSIONS: [&str; 2] = ["v1beta1", "v1alpha1"];
+const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
 
 #[derive(Clone)]
 struct Metrics {

@@ -119,8 +119,12 @@ fn is_stale(result: Result<(), Status>) -> Result<bool, Status> {
 
 async fn write(shared: &ControllerContext, migration: &Value) -> Result<Outcome, Status> {
     let name = segment(Meta::of(migration).name()).to_string();
-    let path = format!("/apis/{}/v1beta1/{}/{name}/status", MIGRATIONS.group, MIGRATIONS.resource);
-    written(shared.client().update(&path, migration).await)
+    // The migration was read in its storage version, which has the same fields but may not be served.
+    let api_version = format!("{}/{}", MIGRATIONS.group, shared.served_version(MIGRATIONS)?);
+    let path = format!("/apis/{api_version}/{}/{name}/status", MIGRATIONS.resource);
+    let mut migration = migration.clone();
+    migration.set(&["apiVersion"], api_version);
+    written(shared.client().update(&path, &migration).await)
 }
 
 async fn fail(shared: &ControllerContext, mut migration: Value, why: &str) -> Result<Outcome, Status> {
@@ -162,10 +166,32 @@ async fn proceed(
     let Ok(until) = until.parse() else {
         return fail(shared, migration, "the resourceVersion of the status is no number").await;
     };
-    match objects::migrate(shared, &kind, began.max(until)).await? {
-        Some(why) => fail(shared, migration, &format!("migration encountered unhandled error: {why}")).await,
+    let progress = objects::migrate(shared, &kind, began.max(until)).await?;
+    conclude(shared, migration, progress).await
+}
+
+/// Records the outcome of a pass over the objects.
+async fn conclude(shared: &ControllerContext, mut migration: Value, progress: objects::Progress) -> Result<Outcome, Status> {
+    let objects::Progress { total, left, error } = progress;
+    let reports = shared.features().is_on("MigrationProgress");
+    if reports {
+        state::report(&mut migration, left, total);
+    }
+    match error {
+        Some(status) if objects::may_pass(&status) => {
+            // Differs: the error is left out, as each new wording would start another pass without a backoff.
+            if reports {
+                write(shared, &migration).await?;
+            }
+            Err(status)
+        }
+        Some(status) => {
+            let count = if reports { format!("{left}/{total} not yet migrated. ") } else { String::new() };
+            fail(shared, migration, &format!("{count}migration encountered unhandled error: {}", status.message)).await
+        }
         None => {
-            state::add(&mut migration, state::SUCCEEDED, "StorageVersionMigrationSucceeded", "");
+            let message = if reports { "Migration completed" } else { "" };
+            state::add(&mut migration, state::SUCCEEDED, "StorageVersionMigrationSucceeded", message);
             write(shared, &migration).await
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     codec::json,
+    go_text::quote,
     meta::{GrRef, Meta, status::Status},
     object,
     request::Verb,
@@ -37,34 +38,43 @@ pub(super) fn find(shared: &ControllerContext, resource: &Resource) -> Result<Ar
     if can { Ok(kind) } else { Err(lacks(&kind.version)) }
 }
 
-/// Rewrites the objects last written at or before this revision, since later ones need no migration. Returns the reason
-/// if that fails permanently.
-pub(super) async fn migrate(
-    shared: &ControllerContext,
-    kind: &StoredKind,
-    until: u64,
-) -> Result<Option<String>, Status> {
+/// How far a pass over a resource's objects came.
+pub(super) struct Progress {
+    pub(super) total: usize,
+    pub(super) left: usize,
+    /// The error of the write that stopped it.
+    pub(super) error: Option<Status>,
+}
+
+/// Rewrites the objects last written at or before this revision, since later ones need no migration.
+pub(super) async fn migrate(shared: &ControllerContext, kind: &StoredKind, until: u64) -> Result<Progress, Status> {
     let snapshot = kind.lister.current().await?;
     let client = shared.client();
+    let merges = shared.features().is_on("MigrationByMergePatch");
+    let patch_type = if merges { "application/merge-patch+json" } else { "application/apply-patch+yaml" };
     // Success drops the old stored versions, so an unreadable object must not be skipped.
-    for object in all(&kind.lister, &snapshot, "")?.into_iter().filter(|object| object.revision() <= until) {
-        match write(&client, kind, object).await {
+    let mut objects = all(&kind.lister, &snapshot, "")?;
+    let total = objects.len();
+    objects.retain(|object| object.revision() <= until);
+    for (done, object) in objects.iter().enumerate() {
+        // A 404 that names no object says that the version is no longer served.
+        let is_gone = |status: &Status| status.is_not_found() && status.message.contains(&quote(object.name()));
+        match write(&client, kind, object, patch_type).await {
             Ok(()) => {}
-            Err(status) if status.is_conflict() => {}
-            Err(status) if may_pass(&status) => return Err(status),
-            Err(status) => return Ok(Some(status.message)),
+            Err(status) if status.is_conflict() || is_gone(&status) => {}
+            Err(status) => return Ok(Progress { total, left: objects.len() - done, error: Some(status) }),
         }
     }
-    Ok(None)
+    Ok(Progress { total, left: 0, error: None })
 }
 
 /// Returns whether an error is transient.
-fn may_pass(status: &Status) -> bool {
+pub(super) fn may_pass(status: &Status) -> bool {
     ["ServerTimeout", "TooManyRequests", "ServiceUnavailable", "InternalError", "Timeout"].iter().any(|r| status.is(r))
 }
 
-/// Sends an empty apply for an object, provided that it is unchanged.
-async fn write(client: &Client, kind: &StoredKind, object: &Object) -> Result<(), Status> {
+/// Sends an empty patch for an object, provided that it is unchanged.
+async fn write(client: &Client, kind: &StoredKind, object: &Object, patch_type: &'static str) -> Result<(), Status> {
     let value = kind.lister.decode(&object.json())?;
     let meta = Meta::of(&value);
     let config = object! {
@@ -73,6 +83,6 @@ async fn write(client: &Client, kind: &StoredKind, object: &Object) -> Result<()
     };
     let path = format!("{}?fieldManager={NAME}", kind.path(object.namespace().unwrap_or_default(), object.name()));
     let body: Bytes = json::encode(&config).into();
-    let types = ("application/json", "application/apply-patch+yaml");
+    let types = ("application/json", patch_type);
     client.send(Method::PATCH, &path, types, body).await.map(drop)
 }

@@ -47,6 +47,19 @@ pub(super) fn add(migration: &mut Value, kind: &str, reason: &str, message: &str
     migration.set(&["status", "conditions"], Value::from(all));
 }
 
+/// Says in the running condition how many objects are left.
+pub(super) fn report(migration: &mut Value, left: usize, total: usize) {
+    let message = match left {
+        0 => format!("The migration is running, {total} objects verified migrated"),
+        _ => format!("The migration is running, {left}/{total} objects not yet migrated"),
+    };
+    let mut all = conditions(migration).to_vec();
+    if let Some(running) = all.iter_mut().find(|condition| condition.str_at(&["type"]) == Some(RUNNING)) {
+        running.set(&["message"], message);
+    }
+    migration.set(&["status", "conditions"], Value::from(all));
+}
+
 /// Marks the migration as no longer running.
 pub(super) fn end_turn(migration: &mut Value) {
     let generation = Meta::of(migration).generation();

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::{
     Value,
-    meta::{Meta, status::Status},
+    meta::{Meta, Timestamp, status::Status},
     object,
 };
 use claims::Claims;
@@ -16,12 +16,14 @@ use plan::Goal;
 
 use super::{
     dependents::Dependent,
-    fields::{Fields, count},
+    fields::{Fields, condition, count, new_condition, replace_condition},
     history::{self, History},
     kind::Owned,
     owner::{Owner, patch_metadata},
     pod::Pod,
 };
+
+const PROGRESSING: &str = "Progressing";
 
 pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     if owner.meta().is_terminating() {
@@ -49,13 +51,16 @@ fn ordinal(set: &str, pod: &str) -> Option<i64> {
 fn goal<'a>(owner: &Owner, revision: &'a str, cutoff: i64) -> Goal<'a> {
     let spec = owner.object.part(&["spec"]);
     let (start, replicas) = (spec.int(&["ordinals", "start"]), spec.int(&["replicas"]));
-    let is_rolling = spec.text(&["updateStrategy", "type"]) != "OnDelete";
+    let (strategy, features) = (spec.text(&["updateStrategy", "type"]), owner.context().features());
+    let is_rolling = !matches!(strategy, "OnDelete" | "Recreate");
     let unavailable = spec.amount(&["updateStrategy", "rollingUpdate", "maxUnavailable"]).rounded_down(replicas);
     Goal {
         ordinals: start..start + replicas,
         is_ordered: spec.text(&["podManagementPolicy"]) != "Parallel",
         updated_from: is_rolling.then_some(start + spec.int(&["updateStrategy", "rollingUpdate", "partition"])),
-        unavailable: owner.context().features().is_on("MaxUnavailableStatefulSet").then_some(unavailable.max(1)),
+        unavailable: features.is_on("MaxUnavailableStatefulSet").then_some(unavailable.max(1)),
+        replaces_unavailable: features.is_on("StatefulSetReplacesUnavailable"),
+        recreates: strategy == "Recreate" && features.is_on("StatefulSetRecreateStrategy"),
         revision,
         cutoff,
     }
@@ -107,8 +112,9 @@ fn status(owner: &Owner, goal: &Goal<'_>, current: &str, pods: &[&Pod]) -> Value
     let at = |revision: &str| count(pods.iter().filter(|pod| !pod.is_terminating && pod.revision == revision));
     let ready = count(pods.iter().filter(|pod| pod.is_ready()));
     let is_updated = [count(pods), ready, at(goal.revision)] == [goal.ordinals.end - goal.ordinals.start; 3];
-    let current = if is_updated && goal.updated_from.is_some() { goal.revision } else { current };
-    object! {
+    let completes = goal.updated_from.is_some() || owner.context().features().is_on("StatefulSetCompletesAnyUpdate");
+    let current = if is_updated && completes { goal.revision } else { current };
+    let mut status = object! {
         "observedGeneration" => owner.meta().generation(),
         "replicas" => count(pods),
         "readyReplicas" => ready,
@@ -118,5 +124,22 @@ fn status(owner: &Owner, goal: &Goal<'_>, current: &str, pods: &[&Pod]) -> Value
         "updateRevision" => goal.revision,
         "updatedReplicas" => at(goal.revision),
         "collisionCount" => owner.object.int(&["status", "collisionCount"]),
+    };
+    if goal.recreates {
+        status.set(&["conditions"], owner.object.part(&["status", "conditions"]));
+        if pods.iter().any(|pod| pod.revision != goal.revision) {
+            set_progress(&mut status, "True", "RecreateInProgress", "Deleting old revision pods");
+        } else if current != goal.revision {
+            set_progress(&mut status, "True", "RecreateInProgress", "Waiting for new-revision pods to be created");
+        } else if is_updated && condition(&status, PROGRESSING).is_some() {
+            set_progress(&mut status, "False", "RecreateCompleted", "All pods recreated successfully");
+        }
     }
+    status
+}
+
+fn set_progress(status: &mut Value, state: &str, reason: &str, message: &str) {
+    let unchanged = condition(status, PROGRESSING).filter(|known| known.text(&["status"]) == state);
+    let since = unchanged.and_then(|known| known.time(&["lastTransitionTime"])).unwrap_or(Timestamp::now().seconds());
+    replace_condition(status, PROGRESSING, Some(new_condition(PROGRESSING, state, reason, message, since)));
 }

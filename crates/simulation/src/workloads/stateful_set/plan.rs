@@ -13,10 +13,14 @@ pub(super) struct Goal<'a> {
     pub(super) ordinals: Range<i64>,
     /// Whether each step waits for the pods before it (`OrderedReady`).
     pub(super) is_ordered: bool,
-    /// The first ordinal that a rolling update replaces, or `None` with `OnDelete`.
+    /// The first ordinal that a rolling update replaces, or `None` with another strategy.
     pub(super) updated_from: Option<i64>,
     /// `maxUnavailable`, if its feature gate is on.
     pub(super) unavailable: Option<i64>,
+    /// Whether outdated pods that do not serve are replaced regardless of `unavailable`.
+    pub(super) replaces_unavailable: bool,
+    /// Whether all outdated pods must be gone before any pod is created (`Recreate`).
+    pub(super) recreates: bool,
     /// The revision that pods are updated to.
     pub(super) revision: &'a str,
     /// See [`Pod::is_available`].
@@ -34,6 +38,11 @@ impl Goal<'_> {
     /// Returns the next step, given the pods by their ordinals. It first fills gaps, then scales down, then updates.
     pub(super) fn step<'a>(&self, pods: &BTreeMap<i64, &'a Pod>) -> Step<'a> {
         let mut step = Step::default();
+        let old = || pods.values().copied().filter(|pod| pod.revision != self.revision);
+        if self.recreates && old().next().is_some() {
+            step.delete.extend(old().filter(|pod| !pod.is_terminating).take(BURST));
+            return step;
+        }
         for ordinal in self.ordinals.clone() {
             match pods.get(&ordinal) {
                 None => step.create.push(ordinal),
@@ -73,7 +82,9 @@ impl Goal<'_> {
         };
         let serving = count(pods.range(self.ordinals.clone()).filter(|(_, pod)| self.serves(pod)));
         let spare = serving - (self.ordinals.end - self.ordinals.start - unavailable);
-        turns.flatten().filter(is_outdated).take(length(spare)).collect()
+        let (free, others): (Vec<&Pod>, Vec<&Pod>) =
+            turns.flatten().filter(is_outdated).partition(|pod| self.replaces_unavailable && !self.serves(pod));
+        free.into_iter().chain(others.into_iter().take(length(spare))).collect()
     }
 }
 
@@ -83,7 +94,7 @@ mod tests {
     use crate::workloads::pod::Phase;
 
     fn goal(ordinals: Range<i64>, is_ordered: bool) -> Goal<'static> {
-        Goal { ordinals, is_ordered, updated_from: Some(0), unavailable: None, revision: "", cutoff: 0 }
+        Goal { ordinals, is_ordered, updated_from: Some(0), unavailable: None, replaces_unavailable: false, recreates: false, revision: "", cutoff: 0 }
     }
 
     /// `pods` has a letter for each ordinal: ready, unready, old, terminating, failed, or `-` for none.
