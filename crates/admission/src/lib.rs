@@ -49,10 +49,10 @@ use engine::Engine;
 pub use manifest::{
     ClientFault, ManifestError, ManifestFault, Manifests, ObjectFault, PluginConfig, SUFFIX as STATIC_SUFFIX,
 };
+pub use matching::REVIEWS;
 use outbound::Resolver;
 use policy::metrics::Metrics;
 use registry::{Lister, Listers, admission::Admission};
-pub use matching::REVIEWS;
 pub use rest_mapper::RestMapper;
 use source::{Hook, PolicySource};
 

@@ -251,13 +251,13 @@ pub(crate) fn is_of_policies(row: &Resource) -> bool {
 /// The groups and resources that are exempt from policies of any source, and with the feature gate
 /// ExcludeAdmissionWebhookVirtualResources also from webhooks.
 pub const REVIEWS: [(&str, &str); 6] = [
-        ("authentication.k8s.io", "selfsubjectreviews"),
-        ("authentication.k8s.io", "tokenreviews"),
-        ("authorization.k8s.io", "localsubjectaccessreviews"),
-        ("authorization.k8s.io", "selfsubjectaccessreviews"),
-        ("authorization.k8s.io", "selfsubjectrulesreviews"),
-        ("authorization.k8s.io", "subjectaccessreviews"),
-    ];
+    ("authentication.k8s.io", "selfsubjectreviews"),
+    ("authentication.k8s.io", "tokenreviews"),
+    ("authorization.k8s.io", "localsubjectaccessreviews"),
+    ("authorization.k8s.io", "selfsubjectaccessreviews"),
+    ("authorization.k8s.io", "selfsubjectrulesreviews"),
+    ("authorization.k8s.io", "subjectaccessreviews"),
+];
 
 /// Returns whether a row is one of [`REVIEWS`].
 pub(crate) fn is_review(row: &Resource) -> bool {

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
-use apimachinery::{Str, meta::{GrRef, status::Status}};
+use apimachinery::{
+    Str,
+    meta::{GrRef, status::Status},
+};
 use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers, features::Features};
 use tokio::sync::watch;

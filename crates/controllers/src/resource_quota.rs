@@ -199,7 +199,8 @@ impl Controller {
         };
         let version = Str::from(Meta::of(&quota).resource_version());
         let may_be_charging =
-            self.known().recounted.insert(key.clone(), version.clone()).is_some_and(|it| it != version);
+            self.known().recounted.insert(key.clone(), version.clone()).is_some_and(|it| it != version)
+                && !self.shared.single;
         let spec = quota.get("spec").cloned().unwrap_or(Value::Null);
         let hard = spec.get("hard").cloned().unwrap_or_else(Value::object);
         let kinds = self.kinds_for(&hard).await?;
@@ -214,10 +215,6 @@ impl Controller {
         let is_same = |it: &Value| Meta::of(it).uid() == Meta::of(&quota).uid() && it.get("spec") == quota.get("spec");
         let Some(mut latest) = latest.filter(is_same) else { return Ok(Outcome::Retry) };
         let is_exact = version == Meta::of(&latest).resource_version();
-        if !is_exact && !may_be_charging {
-            // What was freed may not be released in full yet.
-            self.known().recounted.remove(key);
-        }
         let used = with_later_charges(&used, &quota, &latest);
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));

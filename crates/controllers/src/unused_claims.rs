@@ -69,7 +69,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>) {
 }
 
 async fn sync(shared: &ControllerContext, references: &References, key: &Key) -> Result<Outcome, Status> {
-    let is_kept = |claim: &Value| claim.str_at(&["status", "phase"]) == Some("Bound") && !Meta::of(claim).is_terminating();
+    let is_kept =
+        |claim: &Value| claim.str_at(&["status", "phase"]) == Some("Bound") && !Meta::of(claim).is_terminating();
     let Some(mut claim) = objects::read(shared, CLAIMS, key).await?.filter(is_kept) else { return Ok(Outcome::Done) };
     let is_used = references.lock().unwrap_or_else(PoisonError::into_inner).contains_key(key);
     let (status, reason, message) = match is_used {

@@ -30,10 +30,10 @@ use super::{
 };
 use crate::{
     body::Body,
+    compress,
     metrics::Metrics,
     negotiate::{Form, readable_media},
     offload,
-    compress,
     request::Request,
     response,
     response::Response,

@@ -7,7 +7,8 @@ use authn::TokenNotes;
 use http::{HeaderValue, header};
 
 use super::{Cors, Pipeline, authenticate, concurrency::Admitted, resolve::AUDIT_ID};
-use crate::{compress, 
+use crate::{
+    compress,
     negotiate::Accepted,
     request::Request,
     response::{self, NO_CACHE, Response},

@@ -94,16 +94,22 @@ static FAMILIES: [Family; 17] = [
     counter("apiserver_watch_cache_initializations_total", "Times that a watch cache was filled.", |m| m.lists),
     of_few("etcd_bookmark_total", "Times that the storage has told how far it is.", |m| m.bookmarks),
     of_few("apiserver_init_events_total", "Objects that watches have begun with.", |m| m.initial_events),
-    several(            "apiserver_cache_list_total",
-            "Lists that a watch cache has answered.",
-&["index"], |m, lister| searches(m, lister, |(lists, _)| lists)),
-    several(            "apiserver_cache_list_fetched_objects_total",
-            "Objects that a watch cache has looked at for lists.",
-&["index"], |m, lister| searches(m, lister, |(_, objects)| objects)),
+    several("apiserver_cache_list_total", "Lists that a watch cache has answered.", &["index"], |m, lister| {
+        searches(m, lister, |(lists, _)| lists)
+    }),
+    several(
+        "apiserver_cache_list_fetched_objects_total",
+        "Objects that a watch cache has looked at for lists.",
+        &["index"],
+        |m, lister| searches(m, lister, |(_, objects)| objects),
+    ),
     of_few("apiserver_cache_list_returned_objects_total", "Objects that a watch cache has listed.", |m| m.listed),
-    several(            "apiserver_watch_cache_consistent_read_total",
-            "Reads of the latest state, by whether a watch cache has answered them.",
-&["success", "fallback"], |m, _| latest_reads(m)),
+    several(
+        "apiserver_watch_cache_consistent_read_total",
+        "Reads of the latest state, by whether a watch cache has answered them.",
+        &["success", "fallback"],
+        |m, _| latest_reads(m),
+    ),
     family(
         "apiserver_watch_cache_read_wait_seconds",
         "Time that reads have waited for a watch cache to be fresh, in seconds.",
@@ -121,10 +127,15 @@ static FAMILIES: [Family; 17] = [
     },
     Family {
         gate: Some("CacheInitializationMetrics"),
-        ..several("apiserver_watch_cache_initialization_errors_total", "Failures to fill a watch cache.", &[], |_, lister| {
-            let errors = lister.cache().initializations().errors;
-            Vec::from_iter((errors > 0).then_some((Vec::new(), errors)))
-        })
+        ..several(
+            "apiserver_watch_cache_initialization_errors_total",
+            "Failures to fill a watch cache.",
+            &[],
+            |_, lister| {
+                let errors = lister.cache().initializations().errors;
+                Vec::from_iter((errors > 0).then_some((Vec::new(), errors)))
+            },
+        )
     },
 ];
 
@@ -147,13 +158,19 @@ static UNIFIED_LISTS: [Family; 4] = [
     several("apiserver_storage_list_total", "Lists, by their source.", &["storage", "index"], |m, lister| {
         by_storage_and_index(m.lists + m.store_reads, searches(m, lister, |(lists, _)| lists))
     }),
-    several("apiserver_storage_list_fetched_objects_total", "Objects that lists have read.", &["storage", "index"], |m, lister| {
-        by_storage_and_index(m.store_objects, searches(m, lister, |(_, objects)| objects))
-    }),
+    several(
+        "apiserver_storage_list_fetched_objects_total",
+        "Objects that lists have read.",
+        &["storage", "index"],
+        |m, lister| by_storage_and_index(m.store_objects, searches(m, lister, |(_, objects)| objects)),
+    ),
     // Upstream counts none for a watch cache.
-    several("apiserver_storage_list_evaluated_objects_total", "Objects that lists have tested.", &["storage"], |m, _| {
-        by_storage(m.store_objects, 0)
-    }),
+    several(
+        "apiserver_storage_list_evaluated_objects_total",
+        "Objects that lists have tested.",
+        &["storage"],
+        |m, _| by_storage(m.store_objects, 0),
+    ),
     several("apiserver_storage_list_returned_objects_total", "Objects that lists have given.", &["storage"], |m, _| {
         by_storage(m.store_objects, m.listed)
     }),

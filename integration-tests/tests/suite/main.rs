@@ -67,6 +67,7 @@ mod proxies;
 mod races;
 mod readme;
 mod refusals;
+mod release_changes;
 mod reloads;
 mod remote_objects;
 mod repeated_applies;

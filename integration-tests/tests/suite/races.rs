@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use integration_tests::{Etcd, Reply, Server, send};
+use integration_tests::{Answer, Etcd, Reply, Server, Watch, Webhook, send};
 use serde_json::{Value, json};
 
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -144,4 +144,38 @@ fn with_etcd_writers_win_and_clients_see_their_own_writes() {
     race(&servers);
     sees_its_own_writes(&servers[..1], 0);
     at_once(6, |client| sees_its_own_writes(&servers, client));
+}
+
+/// The webhook holds a create between the charges of its two quotas, while a deletion has the first one recounted.
+#[test]
+fn quota_recount_keeps_pending_charge() {
+    let mut server = Server::prepare();
+    server.set_arguments(&["--controllers=resourcequota"]);
+    server.run();
+    let (port, quotas) = (server.port(), "/api/v1/namespaces/default/resourcequotas");
+    let used = |quota: &Value| quota["status"]["used"]["configmaps"].clone();
+    server.made(CONFIGMAPS, json!({"metadata": {"name": "old"}}));
+    for name in ["a", "b"] {
+        server.made(quotas, json!({"metadata": {"name": name}, "spec": {"hard": {"configmaps": "2"}}}));
+        server.in_the_end("it is counted", || used(&get(port, &format!("{quotas}/{name}")).json()) == "1");
+    }
+    let webhook = Webhook::start(&["127.0.0.1"], move |review| {
+        if send(port, "DELETE", &format!("{CONFIGMAPS}/old"), "", b"").expect("an answer").status == 200 {
+            // Time for a recount that does not wait.
+            std::thread::sleep(std::time::Duration::from_millis(300));
+        }
+        Answer::Json(crate::kube_rs::allow(&review))
+    });
+    let hook = json!({
+        "name": "a.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
+        "clientConfig": {"url": format!("https://127.0.0.1:{}", webhook.port()), "caBundle": webhook.bundle()},
+        "rules": [{"operations": ["UPDATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["resourcequotas/status"]}],
+        "matchConditions": [{"name": "second", "expression": "request.name == 'b'"}],
+    });
+    let configurations = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    server.made(configurations, json!({"metadata": {"name": "a"}, "webhooks": [hook]}));
+    let path = format!("{quotas}?watch=1&timeoutSeconds=30&fieldSelector=metadata.name%3Da");
+    let mut watch = Watch::open(port, &path).expect("a watch");
+    server.made(CONFIGMAPS, json!({"metadata": {"name": "new"}}));
+    assert_eq!([(); 3].map(|()| used(&watch.next_event().expect("an event")["object"])), ["1", "2", "1"]);
 }

@@ -186,3 +186,20 @@ fn what_nobody_can_decode_keeps_no_server_from_starting_and_harms_itself_alone()
     assert_eq!(server.request("GET", CONFIGMAPS, None).status, 200);
     assert!(!server.log().contains("panicked"), "{}", server.log());
 }
+
+#[test]
+fn newer_release_allows_a_dry_run() {
+    let mut server = with_lost(2, false);
+    server.kill();
+    let file = format!("--encryption-provider-config={}", server.dir().join("encryption.yaml").display());
+    server.set_arguments(&[&file, "--emulated-version=1.37"]);
+    server.run();
+    let (_, listed) = message(&server.request("GET", SECRETS, None));
+    assert!(listed.contains("from the storage: StorageError: corrupt") && listed.ends_with("(and 1 more)"), "{listed}");
+    let delete = |name: &str, dry_run: &[&str]| {
+        let options = json!({"ignoreStoreReadErrorWithClusterBreakingPotential": true, "dryRun": dry_run});
+        server.request("DELETE", &format!("{SECRETS}/{name}"), Some(&options)).status
+    };
+    let statuses = [delete("well", &[]), delete("lost0", &["All"]), delete("lost0", &[]), delete("lost0", &[])];
+    assert_eq!(statuses, [409, 200, 200, 404]);
+}

@@ -1,5 +1,7 @@
 //! Workloads on simulated nodes (`--simulate-nodes`).
 
+mod release_changes;
+
 use std::time::{Duration, Instant};
 
 use integration_tests::{Server, send};
@@ -22,8 +24,12 @@ struct Cluster(Server);
 
 impl Cluster {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(flags: &[&str]) -> Self {
         let mut server = Server::prepare();
-        server.set_arguments(&["--simulate-nodes=3", "--controllers=*"]);
+        server.set_arguments(&[&["--simulate-nodes=3", "--controllers=*"], flags].concat());
         server.run();
         let account = "/api/v1/namespaces/default/serviceaccounts/default";
         server.in_the_end("pods find an account", || server.request("GET", account, None).status == 200);

@@ -41,7 +41,8 @@ impl Admission for Priority {
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
         let is_class = a.is_of("scheduling.k8s.io", "priorityclasses");
-        let is_group = self.groups && ["podgroups", "compositepodgroups"].iter().any(|of| a.is_of("scheduling.k8s.io", of));
+        let is_group =
+            self.groups && ["podgroups", "compositepodgroups"].iter().any(|of| a.is_of("scheduling.k8s.io", of));
         !match (a.operation, a.subresource) {
             (Operation::Create, "") => a.is_of("", "pods") || is_class || is_group,
             (Operation::Update, "") => a.is_of("", "pods") || is_class,
@@ -53,7 +54,7 @@ impl Admission for Priority {
         match (a.row.plural.as_str(), a.old) {
             ("pods", None) => self.resolve(a, object).await?,
             ("podgroups", _) => self.resolve_group(a, object, "pod group").await?,
-("compositepodgroups", _) => self.resolve_group(a, object, "composite pod group").await?,
+            ("compositepodgroups", _) => self.resolve_group(a, object, "composite pod group").await?,
             ("pods", Some(old)) => {
                 // Preserve values set by admission even if the client omits them.
                 for member in ["priority", "preemptionPolicy"] {
@@ -87,7 +88,12 @@ fn is_default(class: &Value) -> bool {
 }
 
 /// Gives a pod or a group the preemption policy of its class. `noun` names the object in errors.
-fn set_preemption_policy(a: &Attributes<'_>, object: &mut Value, class: Option<&Value>, noun: &str) -> Result<(), Status> {
+fn set_preemption_policy(
+    a: &Attributes<'_>,
+    object: &mut Value,
+    class: Option<&Value>,
+    noun: &str,
+) -> Result<(), Status> {
     let policy = class.and_then(|class| class.str_at(&["preemptionPolicy"])).unwrap_or("PreemptLowerPriority");
     if let Some(asked) = object.str_at(&["spec", "preemptionPolicy"]).filter(|asked| *asked != policy) {
         let why = format!(

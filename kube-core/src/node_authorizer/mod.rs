@@ -62,7 +62,7 @@ impl NodeAuthorizer {
                 .iter()
                 .any(|gate| features.is_on(gate)),
             keeps_to_own: features.is_on("AuthorizeNodeWithSelectors"),
-            reports_health: features.is_on("CSINodeStatusAccess").then(|| features.is_on("CSIVolumeHealth")),
+            reports_health: features.is_on("CSINodeStatus").then(|| features.is_on("CSIVolumeHealth")),
             has_slices: features.is_on("DynamicResourceAllocation"),
         }
     }
@@ -208,12 +208,12 @@ fn csi_node(node: &str, info: &RequestInfo, reports_health: Option<bool>) -> Res
         allow(is_enabled, "CSINode status access requires CSIVolumeHealth feature")?;
         allow(matches!(verb, "get" | "update" | "patch"), "can only get, update, or patch CSINode status")?;
     } else {
-    allow(
-        matches!(verb, "get" | "create" | "update" | "patch" | "delete"),
-        "can only get, create, update, patch, or delete a CSINode",
-    )?;
-    allow(info.subresource.is_empty(), "cannot authorize CSINode subresources")?;
-}
+        allow(
+            matches!(verb, "get" | "create" | "update" | "patch" | "delete"),
+            "can only get, create, update, patch, or delete a CSINode",
+        )?;
+        allow(info.subresource.is_empty(), "cannot authorize CSINode subresources")?;
+    }
     let is_own = verb == "create" || info.name == node;
     allow(is_own, "can only access CSINode with the same name as the requesting node")
 }

@@ -159,7 +159,6 @@ fn configure(
     Ok(())
 }
 
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,12 +8,20 @@ use apimachinery::{
     schema::{Schema, Shape},
 };
 use generic_server::metrics::MetricsFilter;
+use registry::features::Minor;
 
 use super::Findings;
 use crate::flags::Parsed;
 
-/// Builds the metrics filter from the flags.
-pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
+/// Deprecated families, with the release that hides them.
+const HIDDEN: [(&str, u32); 3] = [
+    ("apiserver_cache_list_total", 37),
+    ("apiserver_cache_list_fetched_objects_total", 37),
+    ("apiserver_cache_list_returned_objects_total", 37),
+];
+
+/// Builds a release's metrics filter from the flags.
+pub(super) fn shown(flags: &Parsed, release: u32, findings: &mut Findings) -> MetricsFilter {
     let mut shown =
         MetricsFilter { disabled: flags.list("disabled-metrics").into_iter().collect(), ..Default::default() };
     let manifest = flags.text("allow-metric-labels-manifest");
@@ -27,7 +35,7 @@ pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
         allow(&mut shown, &key, &values, findings);
     }
     let hidden = flags.text("show-hidden-metrics-for-version");
-    let before = previous_minor();
+    let before = Minor(release - 1).to_string();
     if !hidden.is_empty() && hidden != before {
         findings.error(format!(
             "metrics.showHiddenMetricsForVersion: Invalid value: {}: must be omitted or have the value '{before}'; \
@@ -35,14 +43,9 @@ pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
             quote(&hidden)
         ));
     }
+    let shown_as = if hidden.is_empty() { release } else { release - 1 };
+    shown.disabled.extend(HIDDEN.iter().filter(|(_, since)| *since <= shown_as).map(|(name, _)| (*name).to_owned()));
     shown
-}
-
-/// Returns the previous minor version. No metric has been hidden since then.
-fn previous_minor() -> String {
-    let mut parts = env!("CARGO_PKG_VERSION").split('.');
-    let (major, minor) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    format!("{major}.{}", minor.parse::<u32>().map_or(0, |minor| minor.saturating_sub(1)))
 }
 
 /// Allows these comma-separated values for `FAMILY,LABEL`.
@@ -73,7 +76,7 @@ mod tests {
     fn check(arguments: &[&str]) -> (MetricsFilter, Vec<String>) {
         let flags = parse(arguments.iter().map(Into::into)).expect("flags");
         let mut findings = Findings::checking_files();
-        let shown = shown(&flags, &mut findings);
+        let shown = shown(&flags, 36, &mut findings);
         (shown, findings.into_messages())
     }
 

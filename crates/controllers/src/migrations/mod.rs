@@ -171,7 +171,11 @@ async fn proceed(
 }
 
 /// Records the outcome of a pass over the objects.
-async fn conclude(shared: &ControllerContext, mut migration: Value, progress: objects::Progress) -> Result<Outcome, Status> {
+async fn conclude(
+    shared: &ControllerContext,
+    mut migration: Value,
+    progress: objects::Progress,
+) -> Result<Outcome, Status> {
     let objects::Progress { total, left, error } = progress;
     let reports = shared.features().is_on("MigrationProgress");
     if reports {

@@ -207,18 +207,19 @@ fn parse_applied(
     warnings: &mut Vec<String>,
 ) -> Result<(Value, Option<String>), Status> {
     if media == Media::Cbor {
-        let config =
-            cbor::decode(bytes).map_err(|error| Status::bad_request(format!("error decoding {}: {error}", body_name())))?;
+        let config = cbor::decode(bytes)
+            .map_err(|error| Status::bad_request(format!("error decoding {}: {error}", body_name())))?;
         return Ok((if config.is_null() { Value::object() } else { config }, None));
     }
     let strict = validation != FieldValidation::Ignore;
-    let bad =
-        |e: yaml::YamlError| {
+    let bad = |e: yaml::YamlError| {
         // Upstream's first check lets pass what looks like JSON.
-        Status::bad_request(match has_change("PatchSyntaxCheckedFirst") && !bytes.trim_ascii_start().starts_with(b"{") {
-            true => format!("error encoding patch: {e}"),
-            false => format!("error decoding {}: error converting YAML to JSON: {e}", body_name()),
-        })
+        Status::bad_request(
+            match has_change("PatchSyntaxCheckedFirst") && !bytes.trim_ascii_start().starts_with(b"{") {
+                true => format!("error encoding patch: {e}"),
+                false => format!("error decoding {}: error converting YAML to JSON: {e}", body_name()),
+            },
+        )
     };
     let decoded = yaml::decode_fully(bytes).map_err(bad)?;
     warnings.extend(decoded.warnings.iter().map(ToString::to_string));

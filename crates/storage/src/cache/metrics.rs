@@ -1,7 +1,10 @@
 //! Plain counters of a cache; the server exports them under upstream's names.
 
 use std::{
-    sync::{Mutex, PoisonError, atomic::{AtomicU64, Ordering}},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 

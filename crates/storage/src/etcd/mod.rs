@@ -25,7 +25,14 @@ mod watch;
 mod watch_stream;
 mod write;
 
-use std::{path::PathBuf, sync::{Arc, atomic::{AtomicBool, Ordering::Relaxed}}, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -328,7 +335,8 @@ impl Store for Etcd {
             let options = GetOptions::new().with_range(end.clone()).with_limit(page as i64);
             let options = options.with_revision(at.unwrap_or(0) as i64);
             let (key, options, streams) = (from.as_slice(), &options, self.streams_ranges.load(Relaxed));
-            let read = self.shared.call(|link| async move { range_stream::read_page(&link, key, options, streams).await });
+            let read =
+                self.shared.call(|link| async move { range_stream::read_page(&link, key, options, streams).await });
             let ((kvs, answer), link) = match read.await {
                 Ok(_) if at.is_some() && epoch.is_over() => return Err(Error::Compacted { oldest: 0 }),
                 Ok(answered) => answered,

@@ -105,7 +105,7 @@ impl Monitor {
                 None => {
                     history.saw(answer.header());
                     let link = Link { connection, kv, history, progress, lacks_range_stream: false.into() };
-return Ok((Arc::new(link), term_of(&answer)));
+                    return Ok((Arc::new(link), term_of(&answer)));
                 }
                 // A member that was wiped or restored alone must not displace the cluster.
                 Some(why) if self.members.is_reachable() => {

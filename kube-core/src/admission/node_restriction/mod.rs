@@ -198,7 +198,8 @@ impl NodeRestriction {
     async fn pod_certificate(&self, a: &Attributes<'_>, request: &Value, node: &str) -> Result<(), Status> {
         let enabled = self.features.is_on("PodCertificateRequest");
         let signers = self.features.is_on("NodeSignerRestriction").then_some(&*self.authorizer);
-        let known = PodCertificates { pods: &self.pods, nodes: &self.nodes, accounts: &self.accounts, enabled, signers };
+        let known =
+            PodCertificates { pods: &self.pods, nodes: &self.nodes, accounts: &self.accounts, enabled, signers };
         known.check(a, request, node).await
     }
 }

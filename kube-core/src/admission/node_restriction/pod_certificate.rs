@@ -91,7 +91,9 @@ impl PodCertificates<'_> {
         let decision = auth::decide(authorizer, &info, a.user).await?;
         let (signer, user) = (quote(signer), &a.user.name);
         let why = match &decision.error {
-            Some(error) => format!("error authorizing {user} to request podcertificaterequests for signer {signer}: {error}"),
+            Some(error) => {
+                format!("error authorizing {user} to request podcertificaterequests for signer {signer}: {error}")
+            }
             None => format!("pod {name} does not mount a podCertificate projected volume for signer {signer}"),
         };
         refused(a, request, holds(decision.is_allowed(), why))

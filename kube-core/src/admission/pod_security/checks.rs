@@ -89,7 +89,10 @@ const CHECKS: [Check; 19] = [
     baseline("procMount", &[(0, b::proc_mount), (35, b::proc_mount_of_own_users)]),
     baseline("seLinuxOptions", &[(0, b::se_linux), (31, b::se_linux_31)]),
     baseline("seccompProfile_baseline", &[(0, b::seccomp_annotations), (19, b::seccomp)]),
-    baseline("sysctls", &[(0, b::sysctls), (27, b::sysctls_27), (29, b::sysctls_29), (32, b::sysctls_32), (37, b::sysctls_37)]),
+    baseline(
+        "sysctls",
+        &[(0, b::sysctls), (27, b::sysctls_27), (29, b::sysctls_29), (32, b::sysctls_32), (37, b::sysctls_37)],
+    ),
     baseline("windowsHostProcess", &[(0, b::host_process)]),
     restricted("allowPrivilegeEscalation", &[(8, r::escalation), (25, r::escalation_25)], ""),
     restricted("capabilities_restricted", &[(22, r::capabilities), (25, r::capabilities_25)], "capabilities_baseline"),

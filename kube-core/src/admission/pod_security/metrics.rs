@@ -1,10 +1,7 @@
 //! Counts Pod Security evaluations, exemptions and errors.
 
 use prometheus::{IntCounter, IntCounterVec, Opts};
-use registry::{
-    admission::{Attributes, Operation},
-    features::BINARY,
-};
+use registry::admission::{Attributes, Operation};
 use server_local::ServerLocal;
 
 use super::policy::{Demand, Level, Version};
@@ -56,7 +53,7 @@ pub(super) fn evaluated(a: &Attributes<'_>, mode: &str, demand: Demand, is_allow
     let version = match demand.version {
         _ if demand.level == Level::Privileged => "latest",
         // Labels can name any version, so the unknown ones share a series.
-        Version::Minor(minor) if minor > BINARY => "future",
+        Version::Minor(minor) if minor > apimachinery::compatibility::release() => "future",
         _ => version,
     };
     count(&FAMILIES.get().evaluations, &[if is_allowed { "allow" } else { "deny" }, level, version, mode], a);

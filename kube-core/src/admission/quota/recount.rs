@@ -8,7 +8,10 @@ use apimachinery::{
 };
 use registry::{Listers, features::Features};
 
-use super::{evaluator::Evaluator, extended_resources::ExtendedResources, in_flight::InFlight, pods::is_extended_entry, scopes::Scope};
+use super::{
+    evaluator::Evaluator, extended_resources::ExtendedResources, in_flight::InFlight, pods::is_extended_entry,
+    scopes::Scope,
+};
 use crate::groups::core::pods::{Amounts, add};
 
 /// The recalculated usage of one quota.

@@ -2,12 +2,12 @@
 
 mod authorization;
 mod conversion;
+mod excluded_resources;
 mod expressions;
 mod matching;
 mod policies;
 mod printers;
 mod rules;
-mod excluded_resources;
 mod static_names;
 mod webhooks;
 

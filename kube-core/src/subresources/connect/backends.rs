@@ -19,11 +19,17 @@ pub(super) fn none_for(service: &str) -> Status {
 }
 
 /// Returns the backends of a named port from the Service's Endpoints.
-pub(super) async fn of_endpoints(outlets: &Outlets, namespace: &str, name: &str, port: &str) -> Result<Vec<Backend>, Status> {
-    let endpoints = outlets.endpoints.get_value(namespace, name).await.map_err(|status| match status.is_not_found() {
-        true => Status::not_found(&outlets.services.group_resource(), name),
-        false => status,
-    })?;
+pub(super) async fn of_endpoints(
+    outlets: &Outlets,
+    namespace: &str,
+    name: &str,
+    port: &str,
+) -> Result<Vec<Backend>, Status> {
+    let endpoints =
+        outlets.endpoints.get_value(namespace, name).await.map_err(|status| match status.is_not_found() {
+            true => Status::not_found(&outlets.services.group_resource(), name),
+            false => status,
+        })?;
     if items(&endpoints, "subsets").is_empty() {
         return Err(none_for(name));
     }
@@ -39,7 +45,12 @@ pub(super) async fn of_endpoints(outlets: &Outlets, namespace: &str, name: &str,
 }
 
 /// Returns the backends of a named port from the Service's EndpointSlices.
-pub(super) async fn of_slices(outlets: &Outlets, namespace: &str, name: &str, port: &str) -> Result<Vec<Backend>, Status> {
+pub(super) async fn of_slices(
+    outlets: &Outlets,
+    namespace: &str,
+    name: &str,
+    port: &str,
+) -> Result<Vec<Backend>, Status> {
     let own = outlets.services.get_value("default", "kubernetes").await.unwrap_or_default();
     let primary = own.get("spec").and_then(|spec| items(spec, "ipFamilies").first());
     let (snapshot, mut backends) = (outlets.slices.current().await?, Vec::new());
@@ -49,7 +60,8 @@ pub(super) async fn of_slices(outlets: &Outlets, namespace: &str, name: &str, po
         let Some(port) = port_number(&slice, port) else { continue };
         let is_ready = |endpoint: &&Value| endpoint.at(&["conditions", "ready"]) != Some(&Value::Bool(false));
         backends.extend(items(&slice, "endpoints").iter().filter(is_ready).filter_map(|endpoint| {
-            let (ip, target) = (items(endpoint, "addresses").first()?.as_str()?.into(), endpoint.get("targetRef")?.clone());
+            let (ip, target) =
+                (items(endpoint, "addresses").first()?.as_str()?.into(), endpoint.get("targetRef")?.clone());
             Some(Backend { ip, port, target, is_secondary: slice.get("addressType") != primary })
         }));
     }

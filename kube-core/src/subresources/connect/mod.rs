@@ -1,12 +1,12 @@
 //! Requests proxied to kubelets (logs, exec, attach, port-forward) and to nodes, pods, and services.
 
+mod backends;
 mod container;
 mod kubelet;
 pub(crate) mod local_ports;
 mod log;
 mod metrics;
 mod options;
-mod backends;
 mod proxy;
 mod rewrite;
 pub(crate) mod simulated;

@@ -125,7 +125,11 @@ fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<Fie
         errors.push(FieldError::invalid(path.field("resourceVersion"), "", "must be specified for an update"));
     }
     if new.generation() < 0 && has_change("DeclarativeObjectMeta") {
-        errors.push(FieldError::invalid(path.field("generation"), new.generation(), "must be greater than or equal to 0"));
+        errors.push(FieldError::invalid(
+            path.field("generation"),
+            new.generation(),
+            "must be greater than or equal to 0",
+        ));
     }
     if new.generation() < old.generation() {
         errors.push(FieldError::invalid(path.field("generation"), new.generation(), "must not be decremented"));

@@ -53,7 +53,8 @@ fn validate_owner_reference(owner: OwnerReference<'_>, list: &Path<'_>, index: u
     if is_declarative && owner.api_version().is_empty() {
         errors.push(empty("apiVersion"));
     } else if kind.version.is_empty() {
-        let detail = if is_declarative { "must be <group>/<version> or <version>" } else { "version must not be empty" };
+        let detail =
+            if is_declarative { "must be <group>/<version> or <version>" } else { "version must not be empty" };
         errors.push(FieldError::invalid(path.field("apiVersion"), owner.api_version(), detail));
     }
     for (field, text) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {

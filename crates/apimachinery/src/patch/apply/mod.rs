@@ -381,7 +381,9 @@ fn track(
             set_managers(new, managers);
         }
         // This does not pass by itself, and the other version's entries would make later applies fail too.
-        Err(Failure::Mismatch(_)) => drop(take_managers(new)),
+        Err(Failure::Mismatch(_)) if !crate::compatibility::has_change("ManagedFieldsAlwaysKept") => {
+            drop(take_managers(new))
+        }
         // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36.2 drops all managers.
         Err(_) => keep(new),
     }

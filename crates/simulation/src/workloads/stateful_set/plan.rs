@@ -94,7 +94,16 @@ mod tests {
     use crate::workloads::pod::Phase;
 
     fn goal(ordinals: Range<i64>, is_ordered: bool) -> Goal<'static> {
-        Goal { ordinals, is_ordered, updated_from: Some(0), unavailable: None, replaces_unavailable: false, recreates: false, revision: "", cutoff: 0 }
+        Goal {
+            ordinals,
+            is_ordered,
+            updated_from: Some(0),
+            unavailable: None,
+            replaces_unavailable: false,
+            recreates: false,
+            revision: "",
+            cutoff: 0,
+        }
     }
 
     /// `pods` has a letter for each ordinal: ready, unready, old, terminating, failed, or `-` for none.

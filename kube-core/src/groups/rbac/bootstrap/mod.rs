@@ -229,7 +229,10 @@ mod tests {
         let rules = entries.iter().flat_map(|entry| items(entry, "rules"));
         let parts = rules.flat_map(|rule| items(&rule, "nonResourceURLs").into_iter().chain([rule]));
         for gate in parts.chain(entries.iter().cloned()).filter_map(|part| part.str_at(&["gate"]).map(str::to_owned)) {
-            assert!(registry::features::gates::find(&gate).is_some(), "{gate}");
+            for name in gate.replace('!', "").split(' ') {
+                let is_change = apimachinery::compatibility::CHANGES.iter().any(|(change, _)| *change == name);
+                assert!(is_change || registry::features::gates::find(name).is_some(), "{name}");
+            }
         }
     }
 

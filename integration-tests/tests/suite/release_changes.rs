@@ -1,0 +1,150 @@
+//! What Kubernetes 1.37 changes in the generic server, admission and authorization, and that 1.36 lacks it.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    process::{Child, Command},
+};
+
+use integration_tests::{Etcd, Proxy, Server, etcd_binary, free_port, raw, scenario::parse};
+use serde_json::json;
+
+use crate::{kube_rs, scenarios::target};
+
+const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
+const NEWER: &str = "--emulated-version=1.37";
+
+fn start(arguments: &[&str]) -> Server {
+    let mut server = Server::prepare();
+    server.set_arguments(arguments);
+    server.run();
+    server
+}
+
+#[test]
+fn answers_follow_the_release() {
+    for (minor, other) in [(36, "[37] "), (37, "[36] ")] {
+        let server = start(&[
+            &format!("--emulated-version=1.{minor}"),
+            "--authorization-mode=Node",
+            "--enable-admission-plugins=NodeRestriction",
+            "--disable-admission-plugins=ServiceAccount",
+            "--feature-gates=PodCertificateRequest=true,CSIVolumeHealth=true,StorageVersionMigrator=true",
+            "--runtime-config=certificates.k8s.io/v1beta1=true",
+        ]);
+        // A line that begins with a minor version is only for that release.
+        let lines: Vec<_> =
+            include_str!("../release_changes.http").lines().filter(|it| !it.starts_with(other)).collect();
+        let scenarios = parse(&lines.join("\n").replace(&format!("[{minor}] "), "")).expect("scenarios");
+        let played = scenarios.iter().map(|one| one.play(&target(server.port()), &one.line.to_string()));
+        assert_eq!(played.filter_map(Result::err).collect::<Vec<_>>(), [""; 0], "1.{minor}");
+
+        server.request("GET", CONFIGMAPS, None);
+        let metrics = server.request("GET", "/metrics", None).text();
+        let has =
+            ["apiserver_cache_list_total", "storage=\"watchcache\"", "watch_cache_initialization_duration_seconds"];
+        assert_eq!(has.map(|text| metrics.contains(text)), [minor == 36, minor == 37, minor == 37]);
+    }
+}
+
+#[test]
+fn watch_lists_are_compressed() {
+    let (older, newer) = (start(&[]), start(&[NEWER]));
+    let large = "x".repeat(200_000);
+    newer.made(CONFIGMAPS, json!({"metadata": {"name": "large"}, "data": {"k": large}}));
+    let watch = |(server, query, encoding): (&Server, &str, &str)| {
+        let request = format!(
+            "GET {CONFIGMAPS}?watch=1&timeoutSeconds=1&allowWatchBookmarks=true{query} HTTP/1.1\r\nHost: localhost\r\n\
+             Authorization: Bearer admintoken\r\nAccept-Encoding: {encoding}\r\nConnection: close\r\n\r\n"
+        );
+        raw(server.port(), request.as_bytes()).expect("an answer")
+    };
+    let list = "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan";
+    let cases = [(&newer, list, "gzip"), (&newer, "", "gzip"), (&newer, list, "br"), (&older, list, "gzip")];
+    let replies = std::thread::scope(|scope| {
+        cases.map(|case| scope.spawn(move || watch(case))).map(|thread| thread.join().expect("no panic"))
+    });
+    let is_encoded = replies.each_ref().map(|reply| reply.headers.iter().any(|(name, _)| name == "content-encoding"));
+    assert_eq!(is_encoded, [true, false, false, false]);
+    let mut text = String::new();
+    flate2::read::GzDecoder::new(&replies[0].body[..]).read_to_string(&mut text).expect("one whole gzip member");
+    assert!(text.contains(&large) && text.contains("initial-events-end") && replies[0].body.len() < 20_000);
+}
+
+/// Checks that a server loads what an earlier run has stored. The roles take more than one chunk.
+fn reloads_from(url: &str) {
+    let mut server = start(&[NEWER, &format!("--etcd-servers={url}")]);
+    let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+    (0..40).for_each(|n| drop(server.made(roles, json!({"metadata": {"name": format!("r{n}")}}))));
+    let before = server.request("GET", roles, None).json();
+    server.kill();
+    server.run();
+    assert_eq!(server.request("GET", roles, None).json()["items"], before["items"]);
+}
+
+#[test]
+fn old_etcd_gets_plain_ranges() {
+    let etcd = Etcd::start();
+    reloads_from(&etcd.url());
+}
+
+#[test]
+fn ranges_are_streamed() {
+    struct Running(Child);
+    impl Drop for Running {
+        fn drop(&mut self) {
+            let _ = self.0.kill().and_then(|()| self.0.wait());
+        }
+    }
+    let (folder, address) = (tempfile::tempdir().expect("a folder"), format!("127.0.0.1:{}", free_port()));
+    let flags =
+        format!("--unsafe-no-fsync --listen-client-urls=http://{address} --advertise-client-urls=http://{address}");
+    let _etcd = Running(Command::new(etcd_binary()).args(flags.split(' ')).current_dir(&folder).spawn().expect("etcd"));
+    reloads_from(&format!("http://{address}"));
+    let (mut connection, mut metrics) = (TcpStream::connect(address).expect("connected"), String::new());
+    connection.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("sent");
+    connection.read_to_string(&mut metrics).expect("text");
+    assert!(metrics.contains(r#"grpc_code="OK",grpc_method="RangeStream""#), "{metrics}");
+}
+
+#[test]
+fn calls_reach_the_endpoints_of_slices() {
+    let webhook = kube_rs::allowing(&["hook.default.svc"]);
+    let port = webhook.port();
+    // The proxy stands in for the pods' network.
+    let (proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
+    let mut server = Server::prepare();
+    server.set_env("HTTPS_PROXY", &address);
+    server.set_env("NO_PROXY", "localhost");
+    server.set_arguments(&[NEWER, "--enable-aggregator-routing", "--disable-admission-plugins=ServiceAccount"]);
+    server.run();
+    let (services, pods) = ("/api/v1/namespaces/default/services", "/api/v1/namespaces/default/pods");
+    server.made(services, json!({"metadata": {"name": "hook"}, "spec": {"ports": [{"port": 443}]}}));
+    for hosts in [[1, 2], [3, 4]] {
+        let pod = json!({"namespace": "default", "name": "p"});
+        let slice = json!({
+            "metadata": {"generateName": "hook-", "labels": {"kubernetes.io/service-name": "hook"}},
+            "addressType": "IPv4", "ports": [{"port": 8443}],
+            "endpoints": hosts.map(|host| json!({"addresses": [format!("192.0.2.{host}")], "targetRef": pod})),
+        });
+        server.made("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slice);
+    }
+    let proxied = || server.request("GET", &format!("{services}/https:hook:443/proxy"), None).status;
+    assert_eq!(proxied(), 503, "no pod has one of the addresses");
+    server.made(pods, json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}));
+    server.request("PATCH", &format!("{pods}/p/status"), Some(&json!({"status": {"podIP": "192.0.2.3"}})));
+    assert_eq!(proxied(), 301, "the redirect to a path with a slash comes once a backend is found");
+
+    let hook = json!({
+        "name": "a.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "hook"}, "caBundle": webhook.bundle()},
+        "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],
+    });
+    let configurations = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    server.made(configurations, json!({"metadata": {"name": "a"}, "webhooks": [hook]}));
+    let reaches_all = (0..200).any(|_| {
+        server.made(CONFIGMAPS, json!({"metadata": {"generateName": "c"}}));
+        (1..=4).all(|host| proxy.asked().contains(&format!("192.0.2.{host}:8443")))
+    });
+    assert!(reaches_all, "{:?}", proxy.asked());
+}
