@@ -195,7 +195,7 @@ impl Config {
                 retry: findings.duration(flags, "coordinated-leadership-retry-period"),
             },
             allow_privileged: flags.bool("allow-privileged"),
-            shown_metrics: metrics::shown(flags, &mut findings),
+            shown_metrics: metrics::shown(flags, versions.binary(), &mut findings),
             version: version::reported(&flags.text("version"), versions.binary()),
             egress: egress::selections(flags, &mut findings),
             tracing: features.is_on("APIServerTracing").then(|| values::tracing(flags, &mut findings)).flatten(),

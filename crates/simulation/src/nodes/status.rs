@@ -95,6 +95,12 @@ pub(super) fn reported(mut node: Value, behavior: &Behavior, address: IpAddr) ->
     node
 }
 
+/// Returns this build's version, or the first of a later release that the server acts as.
+fn kubelet_version() -> String {
+    let release = format!("v1.{}.", apimachinery::compatibility::release());
+    if VERSION.starts_with(&release) { VERSION.to_owned() } else { release + "0" }
+}
+
 /// Returns what a kubelet says of itself once.
 fn registration(name: &str) -> Value {
     // A label's value is shorter than a node's name can be.
@@ -107,7 +113,7 @@ fn registration(name: &str) -> Value {
         "daemonEndpoints" => object! { "kubeletEndpoint" => object! { "Port" => 10250 } },
         "nodeInfo" => object! {
             "architecture" => "amd64", "operatingSystem" => "linux", "osImage" => "Simulated",
-            "kernelVersion" => "simulated", "kubeletVersion" => VERSION,
+            "kernelVersion" => "simulated", "kubeletVersion" => kubelet_version(),
             "containerRuntimeVersion" => concat!("simulated://", env!("CARGO_PKG_VERSION")),
         },
     };
