@@ -104,7 +104,7 @@ fn ranges_are_streamed() {
     let (mut connection, mut metrics) = (TcpStream::connect(address).expect("connected"), String::new());
     connection.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("sent");
     connection.read_to_string(&mut metrics).expect("text");
-    assert!(metrics.contains(r#"grpc_code="OK",grpc_method="RangeStream""#), "{metrics}");
+    assert!(metrics.contains(r#"grpc_code="Ok",grpc_method="RangeStream""#), "{metrics}");
 }
 
 #[test]
