@@ -49,6 +49,7 @@ use engine::Engine;
 pub use manifest::{
     ClientFault, ManifestError, ManifestFault, Manifests, ObjectFault, PluginConfig, SUFFIX as STATIC_SUFFIX,
 };
+pub use matching::REVIEWS;
 use outbound::Resolver;
 use policy::metrics::Metrics;
 use registry::{Lister, Listers, admission::Admission};

@@ -69,6 +69,7 @@ mod races;
 mod readme;
 mod refusals;
 mod releases;
+mod release_changes;
 mod reloads;
 mod remote_objects;
 mod repeated_applies;

@@ -2,6 +2,7 @@
 
 mod authorization;
 mod conversion;
+mod excluded_resources;
 mod expressions;
 mod matching;
 mod policies;

@@ -1,5 +1,6 @@
 //! Requests proxied to kubelets (logs, exec, attach, port-forward) and to nodes, pods, and services.
 
+mod backends;
 mod container;
 mod kubelet;
 pub(crate) mod local_ports;
@@ -71,6 +72,7 @@ struct Outlets {
     services: Arc<Registry>,
     nodes: Arc<Registry>,
     endpoints: Arc<Lister>,
+    slices: Arc<Lister>,
     kubelets: Kubelets,
     /// The client for pod, service and node targets other than the kubelet.
     plain: HttpsClient,
@@ -104,6 +106,7 @@ pub(crate) fn endpoints(
         services: registries.of("", "services").clone(),
         nodes: registries.of("", "nodes").clone(),
         endpoints: lister("endpoints"),
+        slices: registries.of("discovery.k8s.io", "endpointslices").lister().clone(),
         kubelets,
         plain: plain_client(dial)?,
         rate: settings.rate,
