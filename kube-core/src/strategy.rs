@@ -402,6 +402,10 @@ impl Strategy for KindStrategy {
         self.rules.features.iter().map(|feature| feature.gate).filter(|gate| self.features.is_on(gate)).collect()
     }
 
+    fn merges_equal_causes(&self) -> bool {
+        self.features.is_on("DistinctCauses")
+    }
+
     fn is_confidential(&self) -> bool {
         self.rules.is_confidential
     }

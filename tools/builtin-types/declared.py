@@ -80,7 +80,9 @@ def list_rules(field: golang.Field) -> Iterator[str]:
     if items := enforced(field.markers, "item"):
         yield f"{items[0].prefix}exclusive=" + ",".join(it.argument.removeprefix("type: ") for it in items)
     if not enforced(field.markers, "customUnique"):
-        yield from (f"{it.prefix}unique" for it in enforced(field.markers, "listType", "unique") if it.value != "atomic")
+        yield from (
+            f"{it.prefix}unique" for it in enforced(field.markers, "listType", "unique") if it.value != "atomic"
+        )
 
 
 def member(owner: golang.Type, field: golang.Field) -> Member:

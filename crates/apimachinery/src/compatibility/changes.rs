@@ -11,6 +11,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("ComputedQOSClass", 37), // a pod's QoS class is computed for each container, and never taken from the client
     ("DeclarativeWording", 37), // hand-written errors have the paths and types of their declared twins
     ("DisruptionBudgetCauses", 37), // an eviction that a broken budget forbids has a cause
+    ("DistinctCauses", 37), // a rule that runs twice gives one cause
     ("EffectiveDefaultClass", 37), // a table marks only the newest default storage class
     ("ExtendedClaimHealth", 37), // a container's device health may name the claim for extended resources
     ("NodeAllocatableOverhead", 37), // a pod's claims list `mapping` and `overhead`, not `resources`

@@ -64,6 +64,11 @@ pub trait Strategy: Send + Sync {
         None
     }
 
+    /// Returns whether equal validation errors are reported as one cause.
+    fn merges_equal_causes(&self) -> bool {
+        false
+    }
+
     /// Returns whether the objects hold credentials. The cache then never compresses one against another, so that the
     /// time to read one tells nothing about the others.
     fn is_confidential(&self) -> bool {

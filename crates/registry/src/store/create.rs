@@ -170,7 +170,7 @@ impl Registry {
         }
         let name = metadata::text(&object, "name").to_owned();
         if !errors.is_empty() {
-            return Err(Status::invalid(&self.group_kind(), &name, errors));
+            return Err(self.invalid(&name, errors));
         }
         write.warnings.extend(strategy.warnings(&object, None));
         if let Some(change) = change {

@@ -333,7 +333,7 @@ impl Registry {
         let (tolerated, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|e| e.tolerated);
         write.warnings.extend(tolerated.iter().map(ToString::to_string));
         if !errors.is_empty() {
-            return Err(Status::invalid(&self.group_kind(), metadata::text(new, "name"), errors));
+            return Err(self.invalid(metadata::text(new, "name"), errors));
         }
         match write.subresource {
             "" | "scale" => write.warnings.extend(strategy.warnings(new, Some(old))),

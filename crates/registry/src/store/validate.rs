@@ -1,12 +1,15 @@
 //! Validates objects in isolation against their kind's rules, whether they come from a client or from a file on the
 //! server.
 
+use std::collections::HashSet;
+
 use apimachinery::{
     Value,
-    meta::{FieldError, Meta, validation},
+    meta::{FieldError, Meta, status::Status, validation},
     value::Path,
 };
 
+use super::Registry;
 use crate::resource::{Resource, WriteContext};
 
 /// Validates a new object's metadata and applies its kind's rules. The object must be defaulted and in the row's
@@ -30,4 +33,18 @@ fn findings_in_metadata(row: &Resource, object: &Value) -> Vec<FieldError> {
         errors.extend(validation::validate_kube_finalizers(Meta::of(object), &at));
     }
     errors
+}
+
+impl Registry {
+    /// Returns the refusal of an invalid object.
+    pub(super) fn invalid(&self, name: &str, errors: Vec<FieldError>) -> Status {
+        let mut status = Status::invalid(&self.group_kind(), name, errors);
+        if self.row.strategy.merges_equal_causes()
+            && let Some(details) = &mut status.details
+        {
+            let mut seen = HashSet::new();
+            details.causes.retain(|cause| seen.insert((cause.field.clone(), cause.message.clone())));
+        }
+        status
+    }
 }

@@ -63,6 +63,7 @@ pub(super) fn level(cx: &WriteContext<'_>, level: &Field<'_>, errors: &mut Error
                 limited.required("must not be empty when type is Limited", errors);
             }
         }
+        "" if errors.has("DeclarativeWording") => kind.required("", errors),
         _ => kind.not_supported(&["Exempt", "Limited"], errors),
     }
     equals_the_fixed(&spec, name, errors);
@@ -109,6 +110,7 @@ fn check_limited(limited: &Field<'_>, errors: &mut Errors) {
         "Reject" => {}
         "Queue" if queuing.is_set() => check_queuing(&queuing, errors),
         "Queue" => queuing.required("must not be empty if limited.limitResponse.type is Limited", errors),
+        "" if errors.has("DeclarativeWording") => response.at("type").required("", errors),
         _ => response.at("type").not_supported(&["Queue", "Reject"], errors),
     }
     lendable(limited, errors);

@@ -16,19 +16,33 @@ pub(super) fn named(name: &str) -> Option<Format> {
     let format: Format = match name {
         "k8s-extended-resource-name" => extended_resource,
         "k8s-label-key" => |text, errors| text.check(names::qualified_name, errors),
-        "k8s-long-name" => |text, errors| text.check(names::dns1123_subdomain, errors),
-        "k8s-long-name-caseless" => |text, errors| text.check(names::caseless_dns1123_subdomain, errors),
+        "k8s-long-name" => |text, errors| text.check(subdomain, errors),
+        "k8s-long-name-caseless" => {
+            |text, errors| text.check(|it| in_bytes(names::caseless_dns1123_subdomain(it)), errors)
+        }
         "k8s-path-segment-name" => |text, errors| text.check(names::path_segment_name, errors),
         "k8s-prefixed-label-key" => prefixed_label_key,
         "k8s-resource-fully-qualified-name" => attribute,
         "k8s-resource-pool-name" => pool,
-        "k8s-short-name" => |text, errors| text.check(names::dns1123_label, errors),
+        "k8s-short-name" => |text, errors| text.check(|it| in_bytes(names::dns1123_label(it)), errors),
         "k8s-uuid" => uuid,
         "EvictionRequestSpec.requester" | "EvictionResponder.name" => unreserved_domain,
         "EvictionResponder.priority" => unreserved_priority,
         _ => return None,
     };
     Some(format)
+}
+
+/// Gives a name's limit in bytes, where hand-written rules give it in characters.
+fn in_bytes(messages: Vec<String>) -> Vec<String> {
+    messages
+        .into_iter()
+        .map(|message| message.strip_suffix(" characters").map(|it| format!("{it} bytes")).unwrap_or(message))
+        .collect()
+}
+
+fn subdomain(name: &str) -> Vec<String> {
+    in_bytes(names::dns1123_subdomain(name))
 }
 
 fn extended_resource(name: &Field<'_>, errors: &mut Errors) {
@@ -66,7 +80,7 @@ fn attribute(name: &Field<'_>, errors: &mut Errors) {
         Some((domain, id)) => {
             match domain {
                 "" => part(domain, MAX_DOMAIN, empty, "prefix "),
-                _ => part(domain, MAX_DOMAIN, names::dns1123_subdomain, "prefix: "),
+                _ => part(domain, MAX_DOMAIN, subdomain, "prefix: "),
             }
             match id {
                 "" => part(id, MAX_ID, empty, "name "),
@@ -90,7 +104,7 @@ fn pool(pool: &Field<'_>, errors: &mut Errors) {
             pool.invalid(format!("segment {i}: must not be empty"), errors);
             continue;
         }
-        for message in names::dns1123_subdomain(part) {
+        for message in subdomain(part) {
             pool.invalid_as(part, format!("segment {i}: {message}"), errors);
         }
     }

@@ -23,6 +23,8 @@ const TELL_EMPTY: &[(&str, &str, &str)] = &[
     ("core", "EphemeralContainer", "resizePolicy"),
     ("core", "EphemeralContainer", "restartPolicyRules"),
     ("core", "ResourceRequirements", "claims"),
+    ("core", "PodStatus", "resourceClaimStatuses"),
+    ("core", "PodStatus", "nodeAllocatableResourceClaimStatuses"),
     ("core", "ResourceQuotaSpec", "scopes"),
     ("core", "ConfigMap", "binaryData"),
     ("core", "Secret", "data"),

@@ -80,16 +80,18 @@ fn handler(holder: &Field<'_>, kinds: &[&str], scope: &Scope<'_>, errors: &mut E
             }
             "httpGet" => http_get(&action, errors),
             "tcpSocket" => port(&action.at("port"), errors),
-            "grpc" => {
-                action.at("port").check_int(names::port_number, errors);
-                action.at("mode").some_one_of(&["Plaintext", "TLS"], errors);
-            }
+            "grpc" => grpc(&action, errors),
             _ => sleep(&action, scope, errors),
         }
     }
     if !found {
         holder.required("must specify a handler type", errors);
     }
+}
+
+fn grpc(action: &Field<'_>, errors: &mut Errors) {
+    action.at("port").check_int(names::port_number, errors);
+    action.at("mode").some_one_of(&["Plaintext", "TLS"], errors);
 }
 
 fn http_get(action: &Field<'_>, errors: &mut Errors) {

@@ -235,7 +235,7 @@ fn node_allocatable_claims(status: &Field<'_>, scope: &Scope<'_>, errors: &mut E
         if !known.contains(claim_name.text()) {
             claim_name.invalid_text("no mapping found in pod reference", errors);
         }
-        if has_overhead || claim.at("mapping").is_set() || claim.at("overhead").is_set() {
+        if has_overhead {
             return pods::claimed::validate(&claim, errors);
         }
         for field in [claim.at("containers"), resources].iter().filter(|field| field.is_empty()) {
