@@ -170,7 +170,12 @@ mod tests {
         check(&Value::Null, &active, 0, &[]);
         check(&Value::Null, &active, 60, &["must be set to the present time"]);
         check(&Value::Null, &status(["Inactive", "", "Active", STARTED]), 0, &["next in line", "has not finished"]);
-        check(&active, &status(["Active", STARTED, "Inactive", STARTED]), 0, &["field is immutable"]);
+        check(
+            &active,
+            &status(["Active", STARTED, "Inactive", STARTED]),
+            0,
+            &["must stay Active", "field is immutable"],
+        );
     }
 
     #[test]

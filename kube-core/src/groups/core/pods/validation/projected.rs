@@ -165,7 +165,7 @@ fn trust_bundle(bundle: &Field<'_>, errors: &mut Errors) {
                 name.invalid_text(format!("not a valid clustertrustbundlename: {message}"), errors);
             }
             if selector.is_set() {
-                selector.invalid("labelSelector must be unset if name is specified", errors);
+                selector.invalid_selector("labelSelector must be unset if name is specified", errors);
             }
         }
         (false, true) => {
