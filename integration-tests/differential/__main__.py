@@ -55,7 +55,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     arguments.requests = arguments.requests or (20_000 if arguments.seconds == 1e9 else 10**12)
-    arguments.families = arguments.families or FAMILIES[bool(arguments.groups or arguments.kinds) :]
+    arguments.families = arguments.families or FAMILIES[2 * bool(arguments.groups or arguments.kinds) :]
     if unknown := set(arguments.families) - set(FAMILIES):
         parser.error(f"no such family: {', '.join(unknown)}")
     if not (arguments.server or arguments.go_against_go or arguments.merge or arguments.judge):

@@ -20,7 +20,7 @@ VARYING = [
     ("uid", "-4", re.compile(r"-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}(?<=([0-9a-f]{8}-[0-9a-f]{4}.{23}))")),
     ("rv", "resourceVersion", re.compile(r'resourceVersion(?:\\*": ?\\*"|:)([2-9]|\d{2,9})\b')),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in (?:object meta: |precondition: |record \()(\d{2,9})\b")),
-    ("rv", "ResourceVersion", re.compile(r'ResourceVersion\\*": ?\\*"([2-9]|\d{2,9})\b')),
+    ("rv", "ResourceVersion", re.compile(r'ResourceVersion(?:\\*": ?\\*"|:)([2-9]|\d{2,9})\b')),
     ("rv", "ResourceVersion", re.compile(r"ResourceVersion in the precondition \((\d{2,9})\b")),
     ("continue", '"continue"', re.compile(r'"continue": ?"([\w=-]{9,})"')),
     ("token", "eyJhbGci", re.compile(r"(eyJhbGci[\w-]+\.[\w-]+\.[\w-]+)")),

@@ -19,6 +19,8 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
         if (ours.ok and go_causes) or (go.ok and our_causes):
             return list(_unmatched("cause", our_causes, go_causes))
         return [Difference("status", outcome(ours), outcome(go))]
+    if go.ok and _is_blank(go.body) and not _is_blank(ours.body):
+        return [Difference("status", outcome(ours), f"{go.status} with a blank object")]
     found = list(_unmatched("cause", our_causes, go_causes))
     bodies = [ours.body, go.body]
     if our_causes or go_causes:
@@ -40,6 +42,12 @@ def causes(answer: Answer) -> list[str]:
         return []
     listed = (answer.body.get("details") or {}).get("causes") or []
     return [f"{it.get('field', '')}: {it.get('message', '')} ({it.get('reason', '')})" for it in listed]
+
+
+def _is_blank(body: Any) -> bool:
+    """Returns whether a body is the zero value of a stored kind."""
+    is_stored = isinstance(body, dict) and not str(body.get("kind", "Status")).endswith(("Status", "Review", "List"))
+    return is_stored and not any((body.get("metadata") or {}).values())
 
 
 def _without_causes(body: Any, *, keep_message: bool) -> Any:

@@ -62,6 +62,9 @@ class Answers:
             ours, go = (re.sub(rf"^\$rv{self.step_number}x*$", "$new", it) for it in (ours, go))
         elif difference.place.endswith(".metadata.generation") and ours.isdecimal() and go.isdecimal():
             ours, go = {1: ("N", "N+1"), -1: ("N+1", "N")}.get(int(go) - int(ours), (ours, go))
+        elif difference.place.endswith(".distinctAttribute"):
+            spellings = (go, json.dumps(go), json.dumps(go, ensure_ascii=False))
+            go = "$sent" if any(it in self.request() for it in spellings) else go
         return replace(difference, ours=ours, go=go)
 
 

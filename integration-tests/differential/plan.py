@@ -17,7 +17,7 @@ from .steps import Step
 
 # The families that are mixed, with their shares of the cases. `fields` is left out once it has tried every field.
 SHARES = {"creates": 24, "updates": 18, "fields": 10, "edges": 12, "sequences": 44, "definitions": 3, "custom": 1}
-FAMILIES = ["scenarios", "samples", *SHARES]
+FAMILIES = ["scenarios", "deviations", "samples", *SHARES]
 RANDOM: dict[str, Callable[[Case, Resource], None]] = {
     "creates": objects.creates,
     "updates": objects.updates,
@@ -52,6 +52,8 @@ def fixed_cases(families: list[str], resources: list[Resource]) -> Iterator[Plan
     """Yields the cases that no seed changes."""
     if "scenarios" in families:
         yield from scenario_cases(sorted((TESTS / "scenarios").glob("*.http")))
+    if "deviations" in families:
+        yield from scenario_cases([Path(__file__).with_name(name) for name in ("agreements.http", "deviations.http")])
     run: Callable[[Case], None]
     for resource in resources if "samples" in families else ():
         run = functools.partial(objects.samples, resource=resource)

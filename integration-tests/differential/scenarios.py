@@ -18,6 +18,7 @@ FIRST_NUMBER = 1000
 # The Go server applies a write to its own behavior only after a delay.
 SLOW_GROUPS = ("admissionregistration", "apiextensions")
 _VARIABLE = re.compile(r"\$(?:uid|rv|list|continue|token|ip|ipv6x|suffix|portH?)\d+x*")
+_TIMES = re.compile(r"\$times\((\d+), ([^)]*)\)")
 _VARYING = re.compile(r"\$(?:uid|rv|list|continue|token|ip|suffix|port|now|age|number)")
 
 
@@ -43,10 +44,14 @@ def _step(number: int, block: list[str]) -> Step:
     rest, headers = block[1:arrow], {}
     while rest and (header := re.fullmatch(r"([A-Za-z0-9-]+): (.*)", rest[0])):
         headers[header[1]], rest = header[2], rest[1:]
-    body = Text("\n".join(rest[1:] if rest[:1] == ["|"] else rest))
+    body = Text(_TIMES.sub(_repeated, "\n".join(rest[1:] if rest[:1] == ["|"] else rest)))
     expected = json.loads("\n".join(block[arrow:])[7:] or "null")
     step = Step(number, method, path, body, headers, expected=expected)
     return replace(step, pause=1 if any(group in path for group in SLOW_GROUPS) else 0.03) if step.is_stored else step
+
+
+def _repeated(found: re.Match[str]) -> str:
+    return "".join(found[2].replace("#", str(number)) for number in range(int(found[1])))
 
 
 def write(title: str, exchanges: list[Exchange]) -> str:

@@ -28,6 +28,8 @@ from .webhook import Webhook
 from .wire import Reply
 
 WAIT = 5
+# A walk of a small Go map starts at one of eight places, and a fault may lie in nested maps.
+MAP_ORDERS = 100
 # What a stored object may hold that changes the Go server's answer to a later request.
 HOLDS = {
     "a huge amount": r'"-?\d{19,}"',
@@ -138,6 +140,7 @@ class Session:
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
         # If only one server takes an update of the setup, what follows would differ for no reason of its own.
         if not step.is_setup or (step.method in ("PUT", "PATCH") and exchange.ours.ok != exchange.go.ok):
+            exchange.go = self._closest_refusal(exchange)
             answers = self._judge(exchange)
             if not exchange.unexplained:
                 is_reported = functools.partial(self._is_reported, answers)
@@ -145,13 +148,30 @@ class Session:
         self.exchanges.append(exchange)
         return exchange
 
+    def _closest_refusal(self, exchange: Exchange) -> Answer:
+        """Returns the Go server's answer. Of a patch's faults it reports the first in a map's order, so it may be asked again."""
+        step, ours, server = exchange.step, exchange.ours, self._pair.servers[1]
+        if step.method != "PATCH" or not {ours.status, exchange.go.status} <= {400, 500} or self.has_stalled:
+            return exchange.go
+        go = exchange.go
+        for _ in range(MAP_ORDERS):
+            context = functools.partial(self._context, replace(exchange, go=go))
+            if go.ok or not self._is_finding(Answers(kind_of(step.path), step.number, context, ours, go)):
+                return go
+            server.connection.send(self._encode(step)[1][1])
+            go = self._read(1, step, server.connection.receive())
+        return exchange.go
+
     def _is_reported(self, answers: Answers, reply: Reply) -> bool:
         """Returns whether it would have been a finding if our server had sent this reply instead."""
         ours = copy.deepcopy(self._variables[0]).read(reply, b"", answers.step_number)
         ours = replace(ours, media_type=answers.ours.media_type, review=answers.ours.review)
+        return self._is_finding(replace(answers, ours=ours))
+
+    def _is_finding(self, answers: Answers) -> bool:
         tables = copy.copy(self._pair.accepted)
         tables.uses = Counter()
-        return any(line is None for _, line in replace(answers, ours=ours).judge(tables))
+        return any(line is None for _, line in answers.judge(tables))
 
     def _read(self, side: int, step: Step, reply: Reply) -> Answer:
         server, variables = self._pair.servers[side], self._variables[side]

@@ -15,6 +15,9 @@ PRESENT = {"remove": 14, "likely": 20, "odd": 26, "empty": 8, "null": 5, "siblin
 ABSENT = {"likely": 65, "odd": 25, "empty": 7, "null": 2, "type": 1}
 # Most types have these, so they would take most of the variations.
 COMMON = ("apiVersion", "kind", "metadata")
+# The errors about these lists grow with the square of their length, and 256 items cost as much as 5,000 other requests.
+# deviations.http has long ones.
+QUADRATIC = ("ownerReferences", "allowedTopologies")
 
 
 class Variations:
@@ -110,7 +113,8 @@ class Variations:
         elif choice < 0.94 or len(str(items)) > 300:
             added = [rng.choice(items)]
         else:
-            added = [_numbered(items[0], number) for number in range(rng.choice([4, 8, 16, 32, 64, 128, 256]))]
+            count = rng.choice([4, 8, 16, 32, 64, 128, 256])
+            added = [_numbered(items[0], number) for number in range(min(count, 32) if site.name in QUADRATIC else count)]
         return [*items[:index], *added, *items[index:]]
 
 

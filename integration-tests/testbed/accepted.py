@@ -80,17 +80,13 @@ class Accepted:
     def __init__(self, lines: list[Line]) -> None:
         self.lines = lines
         self.uses = Counter[str]()
+        self._at = functools.lru_cache(1000)(lambda place: [it for it in self.lines if it.place.fullmatch(place)])
 
     def find(self, difference: Difference, applies: Callable[[Line], bool]) -> Line | None:
         """Returns the first line that covers a difference, or the last of the masks that cover it together."""
         ours, go, masks = list(difference.ours), list(difference.go), []
-        for line in self.lines:
-            if (
-                line.place.fullmatch(difference.place)
-                and line.ours.search(difference.ours)
-                and line.go.search(difference.go)
-                and applies(line)
-            ):
+        for line in self._at(difference.place):
+            if line.ours.search(difference.ours) and line.go.search(difference.go) and applies(line):
                 if not line.is_mask:
                     self.uses[line.origin] += 1
                     return line

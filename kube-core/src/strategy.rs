@@ -45,6 +45,10 @@ pub(crate) struct Rules {
     pub(crate) is_confidential: bool,
     /// Whether an update advances the generation for a field that is then dropped because its gate is off.
     pub(crate) counts_dropped_fields: bool,
+    /// Whether an update advances the generation for an empty value in place of an absent one.
+    pub(crate) counts_empty_values: bool,
+    /// Fills in the zeros that upstream's internal type adds to an invalid request, and that admission sees.
+    pub(crate) on_request: fn(&mut Value),
     /// Whether a status update validates the changes of the metadata again.
     pub(crate) revalidates_metadata_with_status: bool,
     /// Applies defaults that depend on other members.
@@ -102,6 +106,8 @@ impl Rules {
         keeps_status: false,
         is_confidential: false,
         counts_dropped_fields: false,
+        counts_empty_values: false,
+        on_request: |_| {},
         revalidates_metadata_with_status: true,
         defaults: |_| {},
         on_read: |_, _| {},
@@ -358,6 +364,14 @@ impl Strategy for KindStrategy {
         for feature in self.rules.features.iter().filter(|feature| self.features.is_on(feature.gate)) {
             (feature.default)(object);
         }
+    }
+
+    fn default_request(&self, object: &mut Value) {
+        (self.rules.on_request)(object);
+    }
+
+    fn counts_empty_values(&self) -> bool {
+        self.rules.counts_empty_values
     }
 
     fn default_on_read(&self, object: &mut Value) {

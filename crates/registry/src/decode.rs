@@ -14,7 +14,7 @@ use apimachinery::{
         GroupVersion, GvkRef, field_error::FieldError, go_text, go_text::no_type_in, gvk::GroupKind, status::Status,
     },
     schema,
-    schema::{DecodeError, Origin, Schema, builtin, builtin::Scheme},
+    schema::{DecodeError, Notation, Origin, Schema, builtin, builtin::Scheme},
     value::TooLarge,
 };
 use bytes::Bytes;
@@ -50,6 +50,30 @@ pub fn decode_with_warnings(
     validation: FieldValidation,
     warnings: &mut Vec<String>,
 ) -> Result<(Value, Vec<String>), Status> {
+    decode_inspected(bytes, media, expected, validation, warnings, &mut |_| {})
+}
+
+/// Prepares the document of a PUT or a patch for decoding, and returns what decoding will drop from it.
+pub fn inspect_update(row: &Resource, subresource: &str, document: &mut Value) -> Notation {
+    if row.built_in {
+        return Notation::of(&row.schema, document);
+    }
+    // Upstream checks a custom resource's kind only after a status update has restored everything but the status.
+    if subresource == "status" && document.str_at(&["kind"]).is_some_and(|kind| !kind.is_empty() && kind != row.kind) {
+        document.set(&["kind"], row.kind.clone());
+    }
+    Notation::default()
+}
+
+/// Like [`decode_with_warnings`], and first shows a JSON or YAML document to `inspect`.
+pub fn decode_inspected(
+    bytes: &Bytes,
+    media: Media,
+    expected: &Expected<'_>,
+    validation: FieldValidation,
+    warnings: &mut Vec<String>,
+    inspect: &mut dyn FnMut(&mut Value),
+) -> Result<(Value, Vec<String>), Status> {
     let Expected { gvk: kind, row } = *expected;
     if media == Media::Cbor {
         let (decoded, is_replaced) = text::noting_replacement(|| expected.decode_cbor(bytes, validation));
@@ -57,7 +81,10 @@ pub fn decode_with_warnings(
         return decoded;
     }
     let (parsed, is_replaced) = text::noting_replacement(|| expected.parse(bytes, media, validation, warnings));
-    let (value, mut problems, cut) = parsed?;
+    let (mut value, mut problems, cut) = parsed?;
+    if media != Media::Protobuf {
+        inspect(&mut value);
+    }
     match media {
         Media::Json => warnings.extend(text::replaced_in_json(bytes).map(|warning| warning.to_string())),
         Media::Protobuf if is_replaced => warnings.push(text::REPLACED.to_owned()),
@@ -67,7 +94,9 @@ pub fn decode_with_warnings(
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
     let repeats_key = !problems.is_empty();
-    let conformed = conform_from(row, kind, value, text.map_or(Origin::Unknown, Origin::Text), &mut problems);
+    let unsigned = (media == Media::Yaml).then(|| unsigned_integers(bytes));
+    let origin = text.map(Origin::Text).or(unsigned.as_deref().map(Origin::Patch)).unwrap_or(Origin::Unknown);
+    let conformed = conform_from(row, kind, value, origin, &mut problems);
     let checked = match text {
         Some(text) if conformed.as_ref().map_or_else(|e| !e.is_too_large(), |_| repeats_key) => {
             expected.check_text(text)
@@ -86,6 +115,12 @@ pub fn decode_with_warnings(
         problems = in_order_of_text(bytes, row, kind);
     }
     Ok((value, problems))
+}
+
+/// Lists the integers of a YAML text that may need all 64 bits. They are parsed as floats, but keep their digits upstream.
+fn unsigned_integers(yaml: &[u8]) -> Vec<u8> {
+    let is_unsigned = |word: &&[u8]| word.len() >= 19 && str::from_utf8(word).is_ok_and(|it| it.parse::<u64>().is_ok());
+    yaml.split(|byte| !byte.is_ascii_digit()).filter(is_unsigned).collect::<Vec<_>>().join(&b',')
 }
 
 /// The apiVersion and kind of older versions that are still accepted although another is served. They have the served
@@ -123,6 +158,18 @@ impl Expected<'_> {
         shape.map_or(Ok(()), |shape| schema::check_text(shape, text))
     }
 
+    /// Checks the kind in the JSON of a built-in type that cannot be parsed as a whole.
+    fn check_declared_kind(&self, text: &[u8], validation: FieldValidation) -> Result<(), Status> {
+        if !self.row.built_in {
+            return Ok(());
+        }
+        let mut declared = Value::object();
+        for key in ["apiVersion", "kind"] {
+            declared.set(&[key], json::scan::field(text, &[key]).and_then(|member| json::decode(member).ok()));
+        }
+        self.check_kind(declared, text, Media::Json, validation).map(drop)
+    }
+
     /// Returns the document, its strict decoding errors, and whether its deepest parts were truncated. In a built-in
     /// type those may yet prove to be unknown fields, which are dropped.
     fn parse(
@@ -135,6 +182,7 @@ impl Expected<'_> {
         let strict = validation != FieldValidation::Ignore;
         // Kind detection ignores invalid numbers elsewhere.
         let json_error = |e: json::JsonError| match e {
+            json::JsonError::NumberRange(_) if let Err(other) = self.check_declared_kind(bytes, validation) => other,
             json::JsonError::NumberRange(_) if let Err(first) = self.check_text(bytes) => self.unhandled(first),
             json::JsonError::NumberRange(_) => self.unhandled(e),
             e => self.unrecognized(&format!("couldn't get version/kind; json parse error: {e}"), bytes),
@@ -178,7 +226,7 @@ impl Expected<'_> {
         }
         let no_message = || self.unhandled(no_message("unstructured.Unstructured"));
         let id = builtin::by_gvk(found).ok_or_else(no_message)?;
-        protobuf::decode_raw(id, envelope.raw).map_err(|e| match e {
+        protobuf::decode_sent(id, envelope.raw).map_err(|e| match e {
             protobuf::ProtoError::TooMany => Status::request_entity_too_large(TooLarge),
             e => self.unhandled(e),
         })

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use registry::{
-    decode::{Expected, NO_SCALE, decode_with_warnings, report},
+    decode::{Expected, NO_SCALE, decode_inspected, report},
     options::FieldValidation,
     resource::Resource,
 };
@@ -192,12 +192,25 @@ pub async fn read_object(
     validation: FieldValidation,
     warnings: &mut Vec<String>,
 ) -> Result<Value, Status> {
+    read_inspected(request, row, kind, validation, warnings, &mut |_| {}).await
+}
+
+/// Like [`read_object`], and first shows a JSON or YAML document to `inspect`.
+pub(super) async fn read_inspected(
+    request: &mut Request,
+    row: &Resource,
+    kind: GvkRef<'_>,
+    validation: FieldValidation,
+    warnings: &mut Vec<String>,
+    inspect: &mut (dyn FnMut(&mut Value) + Send),
+) -> Result<Value, Status> {
     let media = media_of(request)?;
     let bytes = read_body(request).await?;
     // The custom resource server does not know the Scale type, so it has only this one error message for it.
     let refused = |status| if row.built_in || kind.kind == row.kind { status } else { Status::bad_request(NO_SCALE) };
     let expected = Expected { gvk: kind, row };
-    let (value, problems) = decode_with_warnings(&bytes, media, &expected, validation, warnings).map_err(refused)?;
+    let (value, problems) =
+        decode_inspected(&bytes, media, &expected, validation, warnings, inspect).map_err(refused)?;
     report(&expected, validation, problems, warnings).map_err(refused)?;
     if let Some(lease) = memory::cover(request, &value, None)? {
         request.extensions.insert(Arc::new(lease));

@@ -1,5 +1,7 @@
 //! PATCH of an object, or of its status: JSON Patch, JSON Merge Patch, Strategic Merge Patch.
 
+use std::sync::Mutex;
+
 use apimachinery::{
     Value,
     codec::{Media, json, text},
@@ -12,14 +14,14 @@ use apimachinery::{
     },
     patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
     request::RequestInfo,
-    schema::{Origin, Schema, builtin::Scheme},
+    schema::{Notation, Origin, Schema, builtin::Scheme, raw},
     value::Size,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
 use registry::{
     Change, Registry, Write,
-    decode::{check_name, check_namespace, refusal, type_text},
+    decode::{check_name, check_namespace, inspect_update, refusal, type_text},
     options::{FieldValidation, WriteKind},
     resource::Resource,
 };
@@ -27,6 +29,9 @@ use storage::cache::ReadAt;
 
 use super::{Target, body, permission::Permitted, transform::View};
 use crate::{memory::Covered, request::Request, response::Response};
+
+/// Where upstream registers the kinds that a custom resource's Scale may have.
+const SCALE_SCHEME: &str = "k8s.io/client-go/scale/util.go:146";
 
 /// The kinds of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +114,15 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
             Err(malformed) => return Err(unless_missing(&target.registry, info, malformed).await),
         };
         let versions = target.registry.versions();
-        let change = Patch { document, row, versions, namespace: &info.namespace, name: &info.name };
+        let change = Patch {
+            document,
+            row,
+            versions,
+            namespace: &info.namespace,
+            name: &info.name,
+            subresource: &info.subresource,
+            notation: Mutex::default(),
+        };
         target.registry.update(&mut write, &info.name, &Covered::new(&change, &target.request)).await?
     };
     target.after_write_of(options.dry_run, &written).await;
@@ -258,6 +271,11 @@ impl Document {
         }
         let (group, version) = version.split_once('/').unwrap_or(("", version));
         let found = GvkRef::new(group, version, kind);
+        if !Scheme::of_group(wanted.group).knows(found) || kind != wanted.kind {
+            let (kind, version) = (quote(kind), quote(text("apiVersion")));
+            let why = format!("no kind {kind} is registered for version {version} in scheme {SCALE_SCHEME:?}");
+            return Err(self.invalid(patched, why));
+        }
         if found == wanted { Ok(()) } else { Err(self.other_kind(wanted, found, patched)) }
     }
 
@@ -285,6 +303,8 @@ struct Patch<'a> {
     versions: &'a [Resource],
     namespace: &'a str,
     name: &'a str,
+    subresource: &'a str,
+    notation: Mutex<Notation>,
 }
 
 impl Patch<'_> {
@@ -356,14 +376,25 @@ impl Change for Patch<'_> {
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         let Some(current) = current else { return Ok(None) };
         let row = self.row;
-        let patched = self.patched(current)?;
+        let mut patched = self.patched(current)?;
+        if let Ok(mut notation) = self.notation.lock() {
+            *notation = inspect_update(row, self.subresource, &mut patched);
+        }
         self.document.judge(&patched, self.unknown_elsewhere(&patched), warnings)?;
         let patched = self.of_its_kind(patched, warnings)?;
         let kind = row.gvk();
-        let object = self.document.decode(row, kind, patched, warnings)?;
+        let mut object = self.document.decode(row, kind, patched, warnings)?;
+        match self.document.kind {
+            PatchType::Strategic => raw::sort(&mut object),
+            _ => raw::compact(&mut object),
+        }
         check_namespace(&object, self.namespace, row.namespaced)?;
         check_name(&object, self.name)?;
         Ok(Some(object))
+    }
+
+    fn notation(&self) -> Notation {
+        self.notation.lock().map(|notation| notation.clone()).unwrap_or_default()
     }
 }
 

@@ -49,6 +49,10 @@ impl Change for Permitted<'_> {
         self.change.apply(current, warnings).await
     }
 
+    fn notation(&self) -> apimachinery::schema::Notation {
+        self.change.notation()
+    }
+
     fn tracks_fields(&self) -> bool {
         self.change.tracks_fields()
     }

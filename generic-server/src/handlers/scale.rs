@@ -39,6 +39,9 @@ use crate::response::Response;
 /// The replicas that a patch sees if a custom resource has none.
 const UNSET: i64 = i32::MIN as i64;
 
+const REFUSED_UPSTREAM: &str = "the Go kube-apiserver refuses this apply, because it cannot convert the Scale of a \
+                                custom resource; use a merge patch";
+
 /// The paths of a scale's fields in an object.
 struct Paths {
     replicas: Vec<Str>,
@@ -254,6 +257,10 @@ impl Change for SetReplicas<'_> {
             NewScale::Applied(config) => {
                 let merged = self.fields.apply(&before, config.object(warnings))?;
                 config.report_duplicates(self.fields.options.field_validation, warnings)?;
+                let is_of_crd = !self.row.built_in && self.row.strategy.strategic_schema(&self.row.version).is_none();
+                if is_of_crd && merged.get("spec") != before.get("spec") {
+                    warnings.push(REFUSED_UPSTREAM.to_owned());
+                }
                 self.decoded(merged, warnings)?
             }
             NewScale::Whole(scale) => self.tracked(&before, scale.clone()),

@@ -135,6 +135,10 @@ impl Change for Covered<'_> {
         Ok(object)
     }
 
+    fn notation(&self) -> apimachinery::schema::Notation {
+        self.change.notation()
+    }
+
     fn tracks_fields(&self) -> bool {
         self.change.tracks_fields()
     }

@@ -113,9 +113,7 @@ pub(crate) fn amount(entry: &Field<'_>, name: &str, amount: &Quantity, errors: &
     if amount.sign() < 0 {
         entry.invalid_as(amount.text(), "must be greater than or equal to 0", errors);
     }
-    // A huge amount is clamped, which says nothing about its fraction.
-    let is_fraction = |milli: i64| milli % 1000 != 0 && !matches!(milli, i64::MIN | i64::MAX);
-    if (OBJECTS.contains(&name) || is_extended_resource(name)) && is_fraction(amount.scaled(MILLI)) {
+    if (OBJECTS.contains(&name) || is_extended_resource(name)) && amount.wrapping_scaled(MILLI) % 1000 != 0 {
         entry.invalid_as(amount.text(), "must be an integer", errors);
     }
 }

@@ -7,6 +7,7 @@ mod decode;
 mod default;
 mod embedded;
 mod lazy;
+mod notation;
 pub mod openapi;
 pub mod pattern;
 mod prune;
@@ -30,6 +31,7 @@ pub use decode::{
 pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
 pub use embedded::{coerce_embedded, validate_embedded};
 pub use lazy::LazySchema;
+pub use notation::{Notation, NotationReader};
 pub use pattern::Pattern;
 pub use prune::{prune, prune_part};
 pub use quantities::align_quantities;

@@ -95,6 +95,47 @@ fn keep_at(value: &mut Value, path: &[&str], text: &[u8]) -> Option<()> {
     Some(())
 }
 
+/// Compacts the text of the mutable fields, as a pass through upstream's JSON encoder does.
+pub fn compact(object: &mut Value) {
+    rewrite(object, json::encode_text);
+}
+
+/// Like [`compact`], and sorts the keys, as upstream's strategic merge patches and applies do.
+pub fn sort(object: &mut Value) {
+    rewrite(object, |raw| json::encode_text(&Value::Object(raw.as_object().into_iter().flatten().cloned().collect())));
+}
+
+fn rewrite(object: &mut Value, text_of: fn(&Value) -> String) {
+    for field in fields_in(object).filter(|field| field.is_mutable) {
+        visit(object, field.path, &|raw| {
+            let text = text_of(raw);
+            if let Ok(Value::Object(members)) = json::decode(text.as_bytes()) {
+                *raw = verbatim::keep(members, text.as_bytes()).into();
+            }
+        });
+    }
+}
+
+/// Clears the mutable fields of a spec whose text an update changes. They are in atomic lists, which upstream's field
+/// management compares byte by byte.
+pub fn clear_rewritten(new: &mut Value, old: &Value) {
+    for field in fields_in(old).filter(|field| field.is_mutable && field.path[0] == "spec") {
+        let mut carried = new.clone();
+        carry_at(&mut carried, old, field.path, field);
+        if !is_same_at(&carried, old, field.path) {
+            visit(new, field.path, &|raw| *raw = Value::Null);
+        }
+    }
+}
+
+fn visit(value: &mut Value, path: &[&str], change: &dyn Fn(&mut Value)) {
+    match path.split_first() {
+        None => change(value),
+        Some((&EACH, below)) => value.as_array_mut().into_iter().flatten().for_each(|item| visit(item, below, change)),
+        Some((name, below)) => value.get_mut(name).into_iter().for_each(|member| visit(member, below, change)),
+    }
+}
+
 /// Returns whether two states of an object, which are equal in value, also have the same text in these fields.
 pub fn is_same_text(new: &Value, old: &Value) -> bool {
     fields_in(old).all(|field| is_same_at(new, old, field.path))

@@ -72,6 +72,7 @@ pub fn conform_from(
     schema::try_apply_defaults(shape, &mut value)?;
     if own {
         value = default_in_storage_version(row, value);
+        row.strategy.default_request(&mut value);
         if let Some(why) = (row.strategy.traits().refuse_document)(&value) {
             return Err(DecodeError(why));
         }

@@ -49,6 +49,14 @@ pub trait Strategy: Send + Sync {
     /// Applies defaults that depend on other fields; static ones are in the schema. Runs on every decoded object.
     fn default(&self, _object: &mut Value) {}
 
+    /// Completes a request's object, after its defaults, in ways that no stored object needs.
+    fn default_request(&self, _object: &mut Value) {}
+
+    /// Returns whether an empty list, map or byte string in place of an absent one advances the generation.
+    fn counts_empty_values(&self) -> bool {
+        false
+    }
+
     /// Completes a stored object, after its defaults, with what a write derives but old releases did not store. Request
     /// bodies do not get this.
     fn default_on_read(&self, _object: &mut Value) {}

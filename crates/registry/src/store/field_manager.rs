@@ -1,6 +1,6 @@
 //! Tracks field ownership in `managedFields`, connecting writes to the apply engine.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, sync::Mutex};
 
 use apimachinery::{
     Str, Value,
@@ -14,7 +14,7 @@ use apimachinery::{
         apply::{ApplyError, ConvertError, Versions},
     },
     schema,
-    schema::{Schema, builtin},
+    schema::{Notation, NotationReader, Schema, builtin},
     value::Size,
 };
 use async_trait::async_trait;
@@ -130,12 +130,23 @@ fn with_write<T>(
     })
 }
 
-/// Records in `new` the fields this write sets. Both objects are in the request version.
-pub(crate) async fn track(write: &Write<'_>, registry: &Registry, old: Option<&Value>, new: &mut Value) {
+/// Records in `new` the fields this write sets. An update has the old object, also in the request version, and the
+/// notation of the new one.
+pub(crate) async fn track(
+    write: &Write<'_>,
+    registry: &Registry,
+    update: Option<(&Value, &Notation)>,
+    new: &mut Value,
+) {
+    let old = update.map(|(old, _)| old);
     let (row, manager) = (write.row, &write.options.field_manager);
     let mut written = new.clone();
     if row.built_in {
         schema::omit_empty(&row.schema, &mut written);
+    }
+    if let Some((old, notation)) = update {
+        notation.restore(&mut written, NotationReader::FieldManager);
+        schema::raw::clear_rewritten(&mut written, old);
     }
     let tracked = with_answers(registry, |siblings| {
         let mut tracked = written.clone();
@@ -304,6 +315,7 @@ pub struct Apply<'a> {
     subresource: &'a str,
     options: &'a WriteOptions,
     config: Configuration,
+    notation: Mutex<Notation>,
 }
 
 impl<'a> Apply<'a> {
@@ -322,7 +334,7 @@ impl<'a> Apply<'a> {
             schema::try_apply_defaults(&row.schema, &mut config.object.clone())
                 .map_err(Status::request_entity_too_large)?;
         }
-        Ok(Apply { row, registry, namespace, name, subresource, options, config })
+        Ok(Apply { row, registry, namespace, name, subresource, options, config, notation: Mutex::default() })
     }
 
     async fn merged(&self, current: Option<&Value>, config: &Value) -> Result<Value, Status> {
@@ -378,8 +390,19 @@ impl Change for Apply<'_> {
             Status::unknown_error(format!("failed to convert to unversioned ({of}): {}", why.message))
         })?;
         let mut problems = Vec::new();
-        let object = decode::conform_applied(row, kind, object, &mut problems)
+        if row.built_in
+            && current.is_some()
+            && let Ok(mut notation) = self.notation.lock()
+        {
+            *notation = Notation::of(&row.schema, &object);
+        }
+        let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
+            && current.is_some_and(|current| !same_fields(current, &object));
+        let mut object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
+        if is_rewritten {
+            schema::raw::sort(&mut object);
+        }
         match self.options.field_validation {
             FieldValidation::Strict if !problems.is_empty() => {
                 return Err(Status::bad_request(format!("strict decoding error: {}", problems.join(", "))));
@@ -388,6 +411,10 @@ impl Change for Apply<'_> {
             _ => {}
         }
         Ok(Some(object))
+    }
+
+    fn notation(&self) -> Notation {
+        self.notation.lock().map(|notation| notation.clone()).unwrap_or_default()
     }
 
     fn tracks_fields(&self) -> bool {

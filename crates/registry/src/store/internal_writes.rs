@@ -109,7 +109,7 @@ impl Registry {
             if let Some(managers) = before.at(&["metadata", "managedFields"]) {
                 state.set(&["metadata", "managedFields"], managers.clone());
             }
-            field_manager::track(&write, self, Some(&before), &mut state).await;
+            field_manager::track(&write, self, Some((&before, &Default::default())), &mut state).await;
             encoded.push(self.form.encode_normalized(&mut state));
             before = state;
         }

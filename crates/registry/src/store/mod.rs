@@ -1,5 +1,6 @@
 //! The registry of one stored resource: reads from the watch cache, writes through the strategy into the store.
 
+mod as_sent;
 mod backend;
 mod backing;
 mod codec;

@@ -8,6 +8,7 @@ use apimachinery::{
     patch::apply::Compared,
     request::Verb,
     schema,
+    schema::{Notation, NotationReader},
     value::Path,
 };
 use async_trait::async_trait;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use traces::Span;
 
 use super::{
-    Previous, Registry, Write, Written,
+    Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
@@ -38,6 +39,11 @@ pub trait Change: Send + Sync {
     /// Returns whether the change tracks field managers itself, as server-side apply does.
     fn tracks_fields(&self) -> bool {
         false
+    }
+
+    /// Returns what decoding has dropped from the last result of [`Change::apply`].
+    fn notation(&self) -> Notation {
+        Notation::default()
     }
 
     /// Checks that a missing object may be created, once it is known to be valid.
@@ -151,15 +157,22 @@ impl Registry {
             return Err(Status::stale(&self.group_resource(), name));
         }
         self.place(write, &mut new);
+        let mut notation = change.notation();
         if !change.tracks_fields() {
-            field_manager::track(write, self, Some(&old_versioned), &mut new).await;
+            field_manager::track(write, self, Some((&old_versioned, &notation)), &mut new).await;
         }
+        let has_raw_text = schema::raw::is_in(new.str_at(&["apiVersion"]).unwrap_or_default(), &self.row.kind);
+        let sent = (has_raw_text || !notation.is_empty()).then(|| new.clone());
         let mutated = {
             let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
             let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
             attributes.note_requested_version(change.requested_version());
             self.admit(&attributes, &mut new, write.warnings).await?
         };
+        let is_mutated = sent.is_some_and(|sent| as_sent::is_replaced(&sent, &new));
+        if is_mutated {
+            notation = Notation::default();
+        }
         if update.forgets_managers {
             metadata::forget_managers(&mut new);
         }
@@ -172,18 +185,13 @@ impl Registry {
             true => (self.in_stored_version(write.row, new).await?, &current.value),
             false => (new, &old_versioned),
         };
-        // Upstream does not rewrite the object for an apply that changes nothing.
-        if let Some(field) = schema::raw::other_notation(&new, old, write.subresource, !change.replaces())
-            && !(change.tracks_fields() && field_manager::same_fields(&new, old))
-        {
-            write.warnings.push(format!(
-                "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the \
-                 spacing or the order of keys in an immutable field"
-            ));
+        if has_raw_text {
+            as_sent::settle_raw_text(write, change, (&mut new, old), is_mutated);
         }
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
-        let attempt = self.update_reserved(write, update, (new, old), mutated.as_ref(), current, &mut held).await;
+        let attempt =
+            self.update_reserved(write, update, (new, old), (mutated.as_ref(), &notation), current, &mut held).await;
         held.commit_or_roll_back(matches!(attempt, Ok(Attempt::Done(_)))).await;
         attempt
     }
@@ -194,19 +202,27 @@ impl Registry {
         write: &mut Write<'_>,
         update: &Update<'_>,
         (mut new, old): (Value, &Value),
-        mutated: Option<&Value>,
+        (mutated, notation): (Option<&Value>, &Notation),
         current: &Current,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
         let subject = Subject { key, name, verb: "update" };
         self.prepare(write, &mut new, old);
+        // Differs: upstream counts them in an apply too, so that the same manifest is a change each time.
+        if self.row.strategy.counts_empty_values()
+            && !change.tracks_fields()
+            && notation.restore(&mut new.clone(), NotationReader::DeepEqual)
+        {
+            metadata::metadata_mut(&mut new).insert("generation", metadata::generation(old).saturating_add(1));
+        }
         // Another notation of a quantity is stored, but is no change to the generation or to an immutable field.
         let aligned = if self.row.built_in { schema::align_quantities(&self.row.schema, old, &new) } else { None };
         let comparable = aligned.as_ref().unwrap_or(old);
         let mut to_store = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
-        self.validate(write, verb, (&new, comparable)).await?;
+        let written = (aligned.is_some() || !notation.is_empty()).then_some((notation, old));
+        self.validate(write, verb, (&new, comparable), written).await?;
         let mut whole = None;
         if let Some(step) = &self.complete {
             let previous = Previous { shown: old, stored: &current.value };
@@ -320,16 +336,29 @@ impl Registry {
         to_store
     }
 
-    async fn validate(&self, write: &mut Write<'_>, verb: Verb, (new, old): (&Value, &Value)) -> Result<(), Status> {
+    /// `written` has the notation of the new object and the old one as it is stored, if messages could show either.
+    async fn validate(
+        &self,
+        write: &mut Write<'_>,
+        verb: Verb,
+        (new, old): (&Value, &Value),
+        written: Option<(&Notation, &Value)>,
+    ) -> Result<(), Status> {
         let strategy = &self.row.strategy;
         let mut errors = validation::validate_common_update(Meta::of(new), Meta::of(old), self.row.namespaced);
         errors.extend(self.consult(write, verb, new, Some(old)).await);
         self.look_again(&write.context(&self.settings), new, old, &mut errors);
-        errors.extend(match write.subresource {
-            "" => strategy.validate_update(&write.context(&self.settings), new, old),
-            "status" => strategy.validate_status_update(&write.context(&self.settings), new, old),
-            _ => strategy.validate_subresource_update(&write.context(&self.settings), new, old),
-        });
+        let cx = write.context(&self.settings);
+        let rules = |new: &Value, old: &Value| match cx.subresource {
+            "" => strategy.validate_update(&cx, new, old),
+            "status" => strategy.validate_status_update(&cx, new, old),
+            _ => strategy.validate_subresource_update(&cx, new, old),
+        };
+        let mut found = rules(new, old);
+        if let Some((notation, stored)) = written.filter(|_| !found.is_empty()) {
+            as_sent::show_in_errors(&mut found, (new, notation), &|sent| rules(sent, stored));
+        }
+        errors.extend(found);
         let (tolerated, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|e| e.tolerated);
         write.warnings.extend(tolerated.iter().map(ToString::to_string));
         if !errors.is_empty() {

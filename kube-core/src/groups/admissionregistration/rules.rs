@@ -57,7 +57,7 @@ pub(super) const VALIDATING_BINDINGS: Rules = MUTATING_BINDINGS
     .validate_update(|cx, new, _, errors| policies::validating_binding(cx, new, errors));
 
 /// The rules for validating webhook configurations.
-pub(super) const VALIDATING_WEBHOOKS: Rules = Rules::PLAIN
+pub(super) const VALIDATING_WEBHOOKS: Rules = Rules { counts_empty_values: true, ..Rules::PLAIN }
     .counts(&["webhooks"])
     .conditional()
     .any_finalizers()

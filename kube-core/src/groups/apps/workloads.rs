@@ -23,7 +23,7 @@ use crate::{
 const WORKLOAD: Rules = Rules::WORKLOAD;
 
 /// The rules for deployments.
-pub(super) const DEPLOYMENTS: Rules = WORKLOAD
+pub(super) const DEPLOYMENTS: Rules = Rules { on_request: deployment_zeros, ..WORKLOAD }
     .counts(&["spec", "metadata.annotations"])
     .hidden_annotations(&[ROLLBACK_TO[2]])
     .defaults(deployment)
@@ -72,7 +72,7 @@ pub(super) const DAEMON_SETS: Rules = WORKLOAD
     });
 
 /// The rules for stateful sets.
-pub(super) const STATEFUL_SETS: Rules = WORKLOAD
+pub(super) const STATEFUL_SETS: Rules = Rules { on_request: stateful_set_zeros, ..WORKLOAD }
     .names(names::name_is_dns_label)
     .defaults(stateful_set)
     .features(&[image_volumes::OF_CONTROLLERS, MAX_UNAVAILABLE])
@@ -143,6 +143,22 @@ fn deployment(deployment: &mut Value) {
         pointer(spec, "revisionHistoryLimit", 10);
         pointer(spec, "progressDeadlineSeconds", 600);
     });
+}
+
+fn deployment_zeros(deployment: &mut Value) {
+    rolling_update_zero(deployment, "strategy", "maxUnavailable");
+    rolling_update_zero(deployment, "strategy", "maxSurge");
+}
+
+fn stateful_set_zeros(set: &mut Value) {
+    rolling_update_zero(set, "updateStrategy", "partition");
+}
+
+/// Completes a `rollingUpdate` that got no defaults, because the strategy has another type.
+fn rolling_update_zero(workload: &mut Value, strategy: &str, member: &str) {
+    if workload.at(&["spec", strategy, "rollingUpdate"]).is_some_and(|rolling| rolling.get(member).is_none()) {
+        workload.set(&["spec", strategy, "rollingUpdate", member], 0);
+    }
 }
 
 fn daemon_set(set: &mut Value) {

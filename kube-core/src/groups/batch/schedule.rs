@@ -58,7 +58,8 @@ impl CronSchedule {
         let Some(zoned) = schedule.strip_prefix("TZ=").or_else(|| schedule.strip_prefix("CRON_TZ=")) else {
             return Ok((parse_times(schedule)?, None));
         };
-        let (zone, times) = zoned.split_once(' ').unwrap_or((zoned, ""));
+        let no_times = "invalid schedule format: runtime error: slice bounds out of range [:-1]";
+        let (zone, times) = zoned.split_once(' ').ok_or(no_times)?;
         zone_is_known(zone).map_err(|why| format!("provided bad location {zone}: {why}"))?;
         Ok((parse_times(times.trim())?, Some(zone)))
     }

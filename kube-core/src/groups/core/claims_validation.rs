@@ -175,8 +175,8 @@ fn allocated(status: &Field<'_>, errors: &mut Errors) {
             return;
         }
         let quantity = amount.quantity();
-        if quantity.value() < 0 {
-            amount.invalid_as(quantity.value(), "must be a valid resource quantity", errors);
+        if quantity.wrapping_scaled(0) < 0 {
+            amount.invalid_as(quantity.wrapping_scaled(0), "must be a valid resource quantity", errors);
         } else {
             resource_amount(&amount, "storage", errors);
         }
@@ -185,8 +185,8 @@ fn allocated(status: &Field<'_>, errors: &mut Errors) {
 
 fn amounts(list: &Field<'_>, errors: &mut Errors) {
     list.each_key(|_, amount| {
-        if amount.quantity().value() < 0 {
-            amount.invalid_as(amount.quantity().value(), "must be a valid resource quantity", errors);
+        if amount.quantity().wrapping_scaled(0) < 0 {
+            amount.invalid_as(amount.quantity().wrapping_scaled(0), "must be a valid resource quantity", errors);
         }
     });
 }

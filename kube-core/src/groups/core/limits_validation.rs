@@ -133,11 +133,11 @@ fn limit_of_resource(limit: &Field<'_>, kind: &str, key: &str, errors: &mut Erro
         }
         if let (Some(min), Some(max)) = (min, max) {
             // Amounts are compared in whole units if one is too large to count in thousandths.
-            let is_small = [min, max, ratio].iter().all(|amount| amount.value() < i64::MAX / 1000);
+            let is_small = [min, max, ratio].iter().all(|amount| amount.wrapping_scaled(0) < i64::MAX / 1000);
             let (scale, unit) = if is_small { (MILLI, 1000.0) } else { (0, 1.0) };
-            let widest = max.scaled(scale) as f64 / min.scaled(scale) as f64;
-            if ratio.scaled(scale) as f64 / unit > widest {
-                let detail = format!("ratio {ratio} is greater than max/min = {widest:.6}");
+            let widest = max.wrapping_scaled(scale) as f64 / min.wrapping_scaled(scale) as f64;
+            if ratio.wrapping_scaled(scale) as f64 / unit > widest {
+                let detail = format!("ratio {ratio} is greater than max/min = {widest:.6}").replace("inf", "Inf");
                 report("maxLimitRequestRatio", ratio, detail);
             }
         }

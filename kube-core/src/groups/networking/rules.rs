@@ -43,7 +43,7 @@ pub(super) const INGRESS_CLASSES: Rules = Rules::COUNTED
     .validate_update(ingresses::class_update);
 
 /// Rules for network policies.
-pub(super) const NETWORK_POLICIES: Rules = Rules::COUNTED
+pub(super) const NETWORK_POLICIES: Rules = Rules { counts_empty_values: true, ..Rules::COUNTED }
     .defaults(network_policy)
     .validate(validation::policy)
     .validate_update(validation::policy_update)

@@ -44,9 +44,6 @@ pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Erro
     topologies(&class.at("allowedTopologies"), errors);
 }
 
-/// Maximum number of duplicate errors per term. Differs: upstream has no limit.
-const MAX_DUPLICATES: usize = 50;
-
 /// Validates allowed topologies. Each term must be non-empty and unique.
 fn topologies(topologies: &Field<'_>, errors: &mut Errors) {
     let mut terms = HashMap::new();
@@ -69,8 +66,12 @@ fn topologies(topologies: &Field<'_>, errors: &mut Errors) {
         // Upstream compares each term with all earlier ones, starting from as many empty terms as there are terms.
         let empty = if required.is_empty() { topologies.len() } else { 0 };
         let before = terms.entry(required).or_insert(empty);
-        for _ in 0..(*before).min(MAX_DUPLICATES) {
+        for _ in 0..*before {
+            let is_full = errors.is_full();
             errors.push(FieldError::duplicate(expressions, ""));
+            if is_full {
+                break;
+            }
         }
         *before += 1;
     });

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Map, Str, Value, json,
+    meta::{TimeForm, Timestamp},
     schema::TypeId,
     stacks::{self, Lent},
     value::Size,
@@ -43,14 +44,25 @@ pub fn decode_as(id: TypeId, bytes: &[u8]) -> Result<Value, ProtoError> {
 
 /// Decodes a bare message of the given type. Messages carry no apiVersion or kind.
 pub fn decode_raw(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
+    bare(Decoder::new(), id, raw)
+}
+
+/// Like [`decode_raw`], for a request's object. An optional time that is present but zero, and an empty list in a map,
+/// stay apart from absent ones, as they do in a JSON body.
+pub fn decode_sent(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
+    bare(Decoder { is_request: true, ..Decoder::new() }, id, raw)
+}
+
+fn bare(mut decoder: Decoder, id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
     let plan = plan_of(id)?;
     let rewritten = (plan.message == "Secret").then(|| secret::with_binary_data(raw)).flatten();
-    Ok(Decoder::new().message(plan, rewritten.as_deref().unwrap_or(raw), 0)?)
+    Ok(decoder.message(plan, rewritten.as_deref().unwrap_or(raw), 0)?)
 }
 
 pub(super) struct Decoder {
     parts: usize,
     max_depth: usize,
+    is_request: bool,
     /// The values and entries of all unfinished messages, lists and maps, innermost last.
     stacks: Lent,
     /// Map entries not contiguous with the map's first ones, with the map's index on the value stack.
@@ -83,7 +95,7 @@ impl Found {
 
 impl Decoder {
     fn new() -> Self {
-        Decoder { parts: 0, max_depth: max_depth(), stacks: stacks::borrow(), scattered: Vec::new() }
+        Decoder { parts: 0, max_depth: max_depth(), is_request: false, stacks: stacks::borrow(), scattered: Vec::new() }
     }
 
     pub(super) fn enveloped(&mut self, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
@@ -370,7 +382,7 @@ impl Decoder {
             }
             special => {
                 let value = self.special(special, Value::Null, reader.bytes()?, depth)?;
-                self.stacks.values.push(value);
+                self.stacks.values.push(if value.is_null() && self.is_request { sent_empty(member) } else { value });
             }
         }
         Ok(())
@@ -409,6 +421,15 @@ impl Decoder {
                 None => Value::object(),
             },
         })
+    }
+}
+
+/// Returns the value of a special message that a request has, but without content.
+fn sent_empty(member: &Member) -> Value {
+    match member.kind {
+        Kind::Time if member.pointer => Timestamp::ZERO.text(TimeForm::Seconds).into(),
+        Kind::Strings => Vec::<Value>::new().into(),
+        _ => Value::Null,
     }
 }
 

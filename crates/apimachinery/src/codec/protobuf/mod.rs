@@ -22,7 +22,7 @@ mod transcode;
 mod unknown;
 pub mod wire;
 
-pub use decode::{decode, decode_as, decode_raw};
+pub use decode::{decode, decode_as, decode_raw, decode_sent};
 pub use encode::{encode, encode_as, encode_raw, message_of};
 pub use envelope::{Envelope, MAGIC, envelope, wrap};
 pub use frame::{read_frame, watch_event, watch_frame};

@@ -108,6 +108,8 @@ enum Key {
     Float(u64),
     Bool(bool),
     Merge,
+    /// A key that JSON has no name for, as the error describes it.
+    Unsupported(Str),
     /// A rejected key; parsing continues only to find syntax errors.
     Refused,
 }
@@ -289,11 +291,8 @@ impl<'a> Decoder<'a> {
                 Scalar::Int(i) => Key::Int(*i),
                 Scalar::Float(f) => Key::Float(f.to_bits()),
                 Scalar::Bool(b) => Key::Bool(*b),
-                Scalar::Null | Scalar::Uint(_) => {
-                    let kind = if scalar == Scalar::Null { "%!s(<nil>), key: <nil>" } else { "uint64" };
-                    self.fail(|| format!("unsupported map key of type: {kind}"));
-                    Key::Refused
-                }
+                Scalar::Null => Key::Unsupported("%!s(<nil>), key: <nil>".into()),
+                Scalar::Uint(number) => Key::Unsupported(format!("uint64, key: {number:#x}").into()),
             };
             if matches!(key, Key::Int(_) | Key::Float(_) | Key::Bool(_)) && key.clone().name() != text {
                 self.warn(|| format!("the unquoted key {text:.32} is read as {}", quote(&key.clone().name())));
@@ -431,6 +430,11 @@ impl<'a> Decoder<'a> {
                 size.depth = size.depth.max(added.depth);
                 match key.take() {
                     Some(Key::Merge) => self.merge(value, line),
+                    Some(Key::Unsupported(key)) => {
+                        let value = if value.is_null() { "<nil>".to_owned() } else { go_syntax(&value) };
+                        let error = YamlError::new(format!("unsupported map key of type: {key}, value: {value}"));
+                        self.failure = Some(error.without_prefix().at(line));
+                    }
                     Some(key) => self.set_member(key, value, line),
                     None => {}
                 }
@@ -500,7 +504,7 @@ impl Key {
                 f if f.is_infinite() => Str::new_static(if f > 0.0 { ".inf" } else { "-.inf" }),
                 f => super::encode::general_float_32(f).into(),
             },
-            Key::Merge | Key::Refused => Str::default(),
+            Key::Merge | Key::Unsupported(_) | Key::Refused => Str::default(),
         }
     }
 

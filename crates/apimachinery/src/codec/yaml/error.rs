@@ -19,6 +19,11 @@ impl YamlError {
         YamlError { prefix: "yaml: ", text: text.into(), line: None }
     }
 
+    /// Marks an error of the conversion to JSON, which is not go-yaml's.
+    pub(super) fn without_prefix(self) -> Self {
+        YamlError { prefix: "", ..self }
+    }
+
     pub(super) fn at(self, line: usize) -> Self {
         YamlError { line: Some(line), ..self }
     }

@@ -5,6 +5,7 @@
 
 mod amount;
 mod parse;
+mod representation;
 
 use std::{cmp::Ordering, fmt};
 

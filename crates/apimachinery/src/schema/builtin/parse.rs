@@ -17,6 +17,7 @@ const TELL_EMPTY: &[(&str, &str, &str)] = &[
     ("autoscaling", "HPAScalingRules", "policies"),
     ("networking", "IngressSpec", "rules"),
     ("core", "PersistentVolumeSpec", "capacity"),
+    ("core", "PersistentVolumeStatus", "lastPhaseTransitionTime"),
     ("core", "PodSpec", "overhead"),
     ("core", "PodSecurityContext", "supplementalGroups"),
     ("core", "EphemeralContainer", "ports"),

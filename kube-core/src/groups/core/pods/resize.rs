@@ -215,10 +215,11 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns whether a container changes in more than its CPU and memory. As upstream, one with claims always does.
+/// Returns whether a container changes in more than its CPU and memory. As upstream, one that had claims always does,
+/// and new claims do not count.
 fn changes_more(new: &Value, old: &Value) -> bool {
     let mut rest = new.clone();
-    for path in [["resources", "requests"], ["resources", "limits"]] {
+    for path in [["resources", "requests"], ["resources", "limits"], ["resources", "claims"]] {
         restore(&mut rest, old, &path);
     }
     let [now, before] = [new, old].map(|container| container.get("resources").unwrap_or(&Value::Null));

@@ -285,10 +285,10 @@ fn claim_sizes(spec: &Field<'_>, notes: &mut Notes) {
 
 fn fraction(amounts: &Field<'_>, resource: &str, notes: &mut Notes) {
     let amount = amounts.key(resource);
-    // Only fractional quantities have one of these suffixes, or a negative exponent, in canonical form.
-    if (amount.text().ends_with(['m', 'u', 'n']) || amount.text().contains("e-"))
+    // Other quantities are whole, and too small for their thousandths to overflow.
+    if (amount.text().len() > 7 || amount.text().contains(['m', 'u', 'n', 'e', 'E', 'P', 'T', '.']))
         && let Ok(quantity) = Quantity::from_value(amount.value())
-        && quantity.milli_value() % 1000 != 0
+        && quantity.wrapping_scaled(apimachinery::meta::quantity::MILLI) % 1000 != 0
     {
         let shown = quote(&quantity.text());
         notes.add(&amount, format_args!("fractional byte value {shown} is invalid, must be an integer"));

@@ -118,8 +118,8 @@ fn steps(step: &Field<'_>, least: &Quantity, amounts: &[Option<Quantity>], most:
         step.invalid_as(size.text(), detail, errors);
     }
     for amount in amounts.iter().flatten() {
-        let distance = i128::from(amount.value()) - i128::from(least.value());
-        if distance % i128::from(size.value()) != 0 {
+        let distance = amount.wrapping_scaled(0).wrapping_sub(least.wrapping_scaled(0));
+        if distance.checked_rem(size.wrapping_scaled(0)).is_some_and(|rest| rest != 0) {
             let detail = format!("value is not a multiple of a given step ({}) from ({})", size.text(), least.text());
             step.invalid_as(amount.text(), detail, errors);
         }

@@ -1,0 +1,33 @@
+//! What depends on how Go holds a quantity, and not only on its value.
+
+use super::Quantity;
+
+const NANO: i32 = -9;
+
+impl Quantity {
+    /// Like [`Quantity::scaled`], but an amount beyond 64 bits gives what upstream's `ScaledValue` does: its low bits,
+    /// or zero. Only validation that must reach upstream's verdict should use this.
+    pub fn wrapping_scaled(&self, scale: i32) -> i64 {
+        let low_bits = |scale: i32| {
+            let rounded = self.amount.rounded_up(scale).0;
+            (rounded.mantissa as i64).wrapping_mul(10_i64.wrapping_pow(rounded.scale.abs_diff(scale)))
+        };
+        match self.scaled(scale) {
+            exact if exact != i64::MIN && exact != i64::MAX => exact,
+            // Go multiplies by these powers at once. For others it notices the overflow.
+            _ if self.fast && !matches!(self.amount.scale.saturating_sub(scale), 0..=3 | 6 | 9) => 0,
+            _ if self.fast || self.sign() > 0 => low_bits(scale),
+            // A big negative number is cut to 64 bits before it is divided.
+            _ => {
+                let (nanos, unit) = (low_bits(NANO), 10_i64.saturating_pow(scale.abs_diff(NANO)));
+                nanos / unit + i64::from(nanos % unit != 0)
+            }
+        }
+    }
+
+    /// Returns whether Go holds this quantity exactly as it holds the one that it reads back from storage.
+    pub(crate) fn is_as_stored(&self) -> bool {
+        let parts = |it: &Quantity| (it.format, it.fast.then_some(it.amount.scale), it.text.is_some());
+        self.text.is_some() || Quantity::parse(&self.text()).is_ok_and(|stored| parts(&stored) == parts(self))
+    }
+}

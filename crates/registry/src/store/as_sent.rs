@@ -1,0 +1,57 @@
+//! Where the outcome of an update depends on how the client wrote the object, as it does upstream.
+
+use apimachinery::{
+    Value,
+    meta::field_error::FieldError,
+    schema::{Notation, NotationReader, raw},
+};
+
+use super::{Change, Write, field_manager};
+
+/// Returns whether mutating admission has replaced the object. Upstream then has decoded it from its own encoding.
+pub(super) fn is_replaced(before: &Value, after: &Value) -> bool {
+    !before.as_object().zip(after.as_object()).is_some_and(|(before, after)| before.shares(after))
+}
+
+/// Gives raw extensions the text that they have upstream after admission, and warns if upstream refuses that text.
+pub(super) fn settle_raw_text(
+    write: &mut Write<'_>,
+    change: &dyn Change,
+    (new, old): (&mut Value, &Value),
+    is_mutated: bool,
+) {
+    // Upstream does not rewrite the object for an apply that changes nothing.
+    if change.tracks_fields() && !is_mutated && field_manager::same_fields(new, old) {
+        return;
+    }
+    if is_mutated {
+        raw::compact(new);
+    }
+    if let Some(field) = raw::other_notation(new, old, write.subresource, is_mutated || !change.replaces()) {
+        write.warnings.push(format!(
+            "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the \
+             spacing or the order of keys in an immutable field"
+        ));
+    }
+}
+
+/// Makes errors print the object as it was sent. `validate` finds them again; what else it finds is ignored, because
+/// rules expect the decoded form.
+pub(super) fn show_in_errors(
+    errors: &mut [FieldError],
+    (new, notation): (&Value, &Notation),
+    validate: &dyn Fn(&Value) -> Vec<FieldError>,
+) {
+    let mut sent = new.clone();
+    notation.restore(&mut sent, NotationReader::Message);
+    let mut again = validate(&sent).into_iter();
+    for error in errors {
+        let is_same = |it: &FieldError| {
+            (it.kind, &it.field, it.tolerated) == (error.kind, &error.field, error.tolerated)
+                && it.detail.lines().next() == error.detail.lines().next()
+        };
+        if let Some(shown) = again.find(is_same) {
+            *error = shown;
+        }
+    }
+}
