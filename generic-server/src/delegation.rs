@@ -11,7 +11,6 @@ use apimachinery::{
     request::{RequestInfo, Route, Verb},
 };
 use arc_swap::ArcSwap;
-use http::header::WARNING;
 use registry::resource::Resource;
 
 use crate::{
@@ -80,15 +79,8 @@ async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response,
     if !deprecation.removed_in.is_empty() {
         audit.annotate_at_end("k8s.io/removed-release", deprecation.removed_in);
     }
-    let mut response = answer.unwrap_or_else(|status| response::error(&status, wanted));
-    let later: Vec<_> = response.headers().get_all(WARNING).iter().cloned().collect();
-    response.headers_mut().remove(WARNING);
-    let mut response = response::add_warnings(response, &[deprecation.warning.to_string()]);
-    let headers = response.headers_mut();
-    later.into_iter().for_each(|warning| {
-        headers.append(WARNING, warning);
-    });
-    Ok(response)
+    let response = answer.unwrap_or_else(|status| response::error(&status, wanted));
+    Ok(response::prepend_warning(response, deprecation.warning.to_string()))
 }
 
 /// Returns whether a custom resource has the request's scope and subresource, and takes creates if this is one. Its CRD

@@ -109,6 +109,18 @@ pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
     response
 }
 
+/// Puts a warning before those that [`add_warnings`] has added, within the same limit on their total length.
+pub(crate) fn prepend_warning(mut response: Response, first: String) -> Response {
+    let text = |header: &HeaderValue| {
+        let quoted = str::from_utf8(header.as_bytes()).ok()?.strip_prefix("299 - \"")?.strip_suffix('"')?;
+        Some(quoted.replace("\\\"", "\"").replace("\\\\", "\\"))
+    };
+    let later = response.headers().get_all(header::WARNING).iter().filter_map(text);
+    let warnings: Vec<String> = std::iter::once(first).chain(later).collect();
+    response.headers_mut().remove(header::WARNING);
+    add_warnings(response, &warnings)
+}
+
 /// Returns the texts to send. If one exceeds the total, all are truncated, and those after it fill what room is left.
 fn fitting(warnings: &[String]) -> Vec<&str> {
     if warnings.is_empty() {

@@ -149,7 +149,7 @@ class Session:
         return exchange
 
     def _closest_refusal(self, exchange: Exchange) -> Answer:
-        """Returns the Go server's answer. Of a patch's faults it reports the first in a map's order, so it may be asked again."""
+        """Asks the Go server again while its error differs, since it reports the first fault in a map's order."""
         step, ours, server = exchange.step, exchange.ours, self._pair.servers[1]
         if step.method != "PATCH" or not {ours.status, exchange.go.status} <= {400, 500} or self.has_stalled:
             return exchange.go

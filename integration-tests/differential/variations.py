@@ -15,7 +15,7 @@ PRESENT = {"remove": 14, "likely": 20, "odd": 26, "empty": 8, "null": 5, "siblin
 ABSENT = {"likely": 65, "odd": 25, "empty": 7, "null": 2, "type": 1}
 # Most types have these, so they would take most of the variations.
 COMMON = ("apiVersion", "kind", "metadata")
-# The errors about these lists grow with the square of their length, and 256 items cost as much as 5,000 other requests.
+# The errors about these lists grow with the square of their length, and with 256 items they stall a run.
 # deviations.http has long ones.
 QUADRATIC = ("ownerReferences", "allowedTopologies")
 
@@ -114,7 +114,9 @@ class Variations:
             added = [rng.choice(items)]
         else:
             count = rng.choice([4, 8, 16, 32, 64, 128, 256])
-            added = [_numbered(items[0], number) for number in range(min(count, 32) if site.name in QUADRATIC else count)]
+            added = [
+                _numbered(items[0], number) for number in range(min(count, 32) if site.name in QUADRATIC else count)
+            ]
         return [*items[:index], *added, *items[index:]]
 
 

@@ -73,7 +73,8 @@ impl Target {
     /// groups.
     fn in_own_group(&self, mut status: Status) -> Status {
         let (own, known) = (&self.entry.row.group, &self.registry.row.group);
-        if own == known {
+        // For a conflict of generated names, upstream names the group of its internal type.
+        if own == known || status.message.ends_with("generate a unique name for the object") {
             return status;
         }
         let resource = |group: &Str| GroupResource::new(group.clone(), self.entry.row.plural.clone()).to_string();

@@ -27,12 +27,16 @@ pub(super) fn settle_raw_text(
     if is_mutated {
         raw::compact(new);
     }
-    if let Some(field) = raw::other_notation(new, old, write.subresource, is_mutated || !change.replaces()) {
-        write.warnings.push(format!(
-            "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the \
-             spacing or the order of keys in an immutable field"
-        ));
-    }
+    write.warnings.extend(raw_text_warning(new, old, write.subresource, is_mutated || !change.replaces()));
+}
+
+/// Returns the warning for an update that changes only the text of an immutable raw extension.
+pub(super) fn raw_text_warning(new: &Value, old: &Value, subresource: &str, is_patch: bool) -> Option<String> {
+    let field = raw::other_notation(new, old, subresource, is_patch)?;
+    Some(format!(
+        "{field}: the stored text is kept; the Go kube-apiserver refuses this update, because it changes the spacing \
+         or the order of keys in an immutable field"
+    ))
 }
 
 /// Makes errors print the object as it was sent. `validate` finds them again; what else it finds is ignored, because

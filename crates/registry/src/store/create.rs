@@ -5,7 +5,7 @@ use std::pin::pin;
 use apimachinery::{
     Value,
     codec::scan,
-    meta::{GroupResource, Meta, status::Status, validation},
+    meta::{Meta, status::Status, validation},
     request::{Verb, Verbs},
     schema,
 };
@@ -232,10 +232,6 @@ impl Registry {
     fn taken(&self, name: &str, new: &Value, by: Option<&CacheEntry>) -> Status {
         let mut status = match metadata::text(new, "generateName") {
             "" => Status::already_exists(&self.group_resource(), name),
-            // Upstream names the group of its internal type.
-            _ if self.row.built_in && self.row.kind == "Event" => {
-                Status::generate_name_conflict(&GroupResource::new("", "events"), name, 1)
-            }
             _ => Status::generate_name_conflict(&self.group_resource(), name, 1),
         };
         let by = by.and_then(CacheEntry::object);

@@ -400,8 +400,10 @@ impl Change for Apply<'_> {
             && current.is_some_and(|current| !same_fields(current, &object));
         let mut object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
-        if is_rewritten {
+        if let Some(current) = current.filter(|_| is_rewritten) {
             schema::raw::sort(&mut object);
+            // Decoding may have dropped the change, and then no later step sees one.
+            warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
         }
         match self.options.field_validation {
             FieldValidation::Strict if !problems.is_empty() => {
