@@ -14,7 +14,7 @@ use apimachinery::{
     },
     patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
     request::RequestInfo,
-    schema::{Notation, Origin, Schema, builtin::Scheme, raw},
+    schema::{Notation, Origin, Schema, builtin::Scheme},
     value::Size,
 };
 use async_trait::async_trait;
@@ -383,11 +383,7 @@ impl Change for Patch<'_> {
         self.document.judge(&patched, self.unknown_elsewhere(&patched), warnings)?;
         let patched = self.of_its_kind(patched, warnings)?;
         let kind = row.gvk();
-        let mut object = self.document.decode(row, kind, patched, warnings)?;
-        match self.document.kind {
-            PatchType::Strategic => raw::sort(&mut object),
-            _ => raw::compact(&mut object),
-        }
+        let object = self.document.decode(row, kind, patched, warnings)?;
         check_namespace(&object, self.namespace, row.namespaced)?;
         check_name(&object, self.name)?;
         Ok(Some(object))

@@ -180,10 +180,11 @@ class ProjectTables(unittest.TestCase):
 
     pair = Pair((), None, tables.Tables.load(), "go=1.34 emulated=1.34 profile=default")
 
-    def is_reported(self, kind, sent, ours, go):
+    def is_reported(self, kind, sent, ours, go, *, applies=False):
         session, created = Session(self.pair, "title", "purpose"), self.state(1)
         session.exchanges.append(Exchange(Step(1, "POST", f"/api/v1/{kind}"), created, created))
-        exchange = Exchange(Step(2, "PUT", f"/api/v1/{kind}/a", sent), ours, go)
+        headers = {"Content-Type": "application/apply-patch+yaml"} if applies else {}
+        exchange = Exchange(Step(2, "PATCH", f"/api/v1/{kind}/a", sent, headers), ours, go)
         session._judge(exchange)
         return bool(exchange.unexplained)
 
@@ -196,9 +197,11 @@ class ProjectTables(unittest.TestCase):
             ("validatingwebhookconfigurations", {"rules": []}, {"generation": 2}),
             ("persistentvolumeclaims", {}, {"resourceVersion": "$rv2"}),
         ]:
-            self.assertFalse(self.is_reported(kind, sent, self.state(1), self.state(1, **counted)), kind)
-            self.assertTrue(self.is_reported(kind, sent, self.state(2), self.state(2, **counted)), kind)
-            self.assertTrue(self.is_reported("deployments", sent, self.state(1), self.state(1, **counted)), kind)
+            self.assertFalse(self.is_reported(kind, sent, self.state(1), self.state(1, **counted), applies=True), kind)
+            self.assertTrue(self.is_reported(kind, sent, self.state(2), self.state(2, **counted), applies=True), kind)
+            self.assertTrue(
+                self.is_reported("deployments", sent, self.state(1), self.state(1, **counted), applies=True), kind
+            )
 
     def test_owners_may_not_vanish(self):
         def owned(*fields):

@@ -95,27 +95,6 @@ fn keep_at(value: &mut Value, path: &[&str], text: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Compacts the text of the mutable fields, as a pass through upstream's JSON encoder does.
-pub fn compact(object: &mut Value) {
-    rewrite(object, json::encode_text);
-}
-
-/// Like [`compact`], and sorts the keys, as upstream's strategic merge patches and applies do.
-pub fn sort(object: &mut Value) {
-    rewrite(object, |raw| json::encode_text(&Value::Object(raw.as_object().into_iter().flatten().cloned().collect())));
-}
-
-fn rewrite(object: &mut Value, text_of: fn(&Value) -> String) {
-    for field in fields_in(object).filter(|field| field.is_mutable) {
-        visit(object, field.path, &|raw| {
-            let text = text_of(raw);
-            if let Ok(Value::Object(members)) = json::decode(text.as_bytes()) {
-                *raw = verbatim::keep(members, text.as_bytes()).into();
-            }
-        });
-    }
-}
-
 /// Clears the mutable fields of a spec whose text an update changes. They are in atomic lists, which upstream's field
 /// management compares byte by byte.
 pub fn clear_rewritten(new: &mut Value, old: &Value) {

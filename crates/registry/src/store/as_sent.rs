@@ -13,19 +13,16 @@ pub(super) fn is_replaced(before: &Value, after: &Value) -> bool {
     !before.as_object().zip(after.as_object()).is_some_and(|(before, after)| before.shares(after))
 }
 
-/// Gives raw extensions the text that they have upstream after admission, and warns if upstream refuses that text.
-pub(super) fn settle_raw_text(
+/// Warns if upstream refuses the text that an immutable raw extension has there after admission.
+pub(super) fn check_raw_text(
     write: &mut Write<'_>,
     change: &dyn Change,
-    (new, old): (&mut Value, &Value),
+    (new, old): (&Value, &Value),
     is_mutated: bool,
 ) {
     // Upstream does not rewrite the object for an apply that changes nothing.
     if change.tracks_fields() && !is_mutated && field_manager::same_fields(new, old) {
         return;
-    }
-    if is_mutated {
-        raw::compact(new);
     }
     write.warnings.extend(raw_text_warning(new, old, write.subresource, is_mutated || !change.replaces()));
 }

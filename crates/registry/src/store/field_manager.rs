@@ -398,10 +398,9 @@ impl Change for Apply<'_> {
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
             && current.is_some_and(|current| !same_fields(current, &object));
-        let mut object = decode::conform_applied(row, kind, object, &mut problems)
+        let object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         if let Some(current) = current.filter(|_| is_rewritten) {
-            schema::raw::sort(&mut object);
             // Decoding may have dropped the change, and then no later step sees one.
             warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
         }

@@ -186,7 +186,7 @@ impl Registry {
             false => (new, &old_versioned),
         };
         if has_raw_text {
-            as_sent::settle_raw_text(write, change, (&mut new, old), is_mutated);
+            as_sent::check_raw_text(write, change, (&new, old), is_mutated);
         }
         metadata::carry_over(&mut new, old);
         let mut held = self.reserve(write, &mut new, Some(old)).await?;
