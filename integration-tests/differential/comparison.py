@@ -15,7 +15,9 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     if ours == go:
         return []
     our_causes, go_causes = causes(ours), causes(go)
-    if ours.status != go.status:
+    # An error that cannot be encoded keeps its status, but has the body of a 500.
+    is_unencodable = go.status != 500 and isinstance(go.body, dict) and go.body.get("code") == 500
+    if ours.status != go.status or is_unencodable:
         if (ours.ok and go_causes) or (go.ok and our_causes):
             return list(_unmatched("cause", our_causes, go_causes))
         return [Difference("status", outcome(ours), outcome(go))]
