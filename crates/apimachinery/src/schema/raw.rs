@@ -95,6 +95,26 @@ fn keep_at(value: &mut Value, path: &[&str], text: &[u8]) -> Option<()> {
     Some(())
 }
 
+/// Clears the mutable fields of a spec whose text an update changes. They are in atomic lists, which upstream's field
+/// management compares byte by byte.
+pub fn clear_rewritten(new: &mut Value, old: &Value) {
+    for field in fields_in(old).filter(|field| field.is_mutable && field.path[0] == "spec") {
+        let mut carried = new.clone();
+        carry_at(&mut carried, old, field.path, field);
+        if !is_same_at(&carried, old, field.path) {
+            visit(new, field.path, &|raw| *raw = Value::Null);
+        }
+    }
+}
+
+fn visit(value: &mut Value, path: &[&str], change: &dyn Fn(&mut Value)) {
+    match path.split_first() {
+        None => change(value),
+        Some((&EACH, below)) => value.as_array_mut().into_iter().flatten().for_each(|item| visit(item, below, change)),
+        Some((name, below)) => value.get_mut(name).into_iter().for_each(|member| visit(member, below, change)),
+    }
+}
+
 /// Returns whether two states of an object, which are equal in value, also have the same text in these fields.
 pub fn is_same_text(new: &Value, old: &Value) -> bool {
     fields_in(old).all(|field| is_same_at(new, old, field.path))

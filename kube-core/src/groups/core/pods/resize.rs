@@ -266,11 +266,15 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns whether a container changes in more than its CPU and memory. Before [`WITH_CLAIMS`], claims counted.
+/// Returns whether a container changes in more than its CPU and memory. Before [`WITH_CLAIMS`], one that had claims
+/// always does, and new claims do not count.
 fn changes_more(new: &Value, old: &Value, errors: &Errors) -> bool {
     let mut rest = new.clone();
     for path in [["resources", "requests"], ["resources", "limits"]] {
         restore(&mut rest, old, &path);
+    }
+    if !errors.has(WITH_CLAIMS) {
+        restore(&mut rest, old, &["resources", "claims"]);
     }
     let [now, before] = [new, old].map(|container| container.get("resources").unwrap_or(&Value::Null));
     (!is_empty(before.get("claims")) && !errors.has(WITH_CLAIMS))

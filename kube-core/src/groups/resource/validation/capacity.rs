@@ -117,7 +117,8 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
         && first_step(&step, &least, most, errors)
         && (in_thousandths || !errors.has(BOUNDED) || are_exact(&all, integer_error, errors))
     {
-        let unit = if in_thousandths { Quantity::milli_value } else { Quantity::value };
+        let unit: fn(&Quantity) -> i64 =
+            if in_thousandths { Quantity::milli_value } else { |amount| amount.wrapping_scaled(0) };
         steps(&step, &least, &[Some(default.clone()), max.is_set().then(|| max.quantity())], unit, errors);
     }
 }
@@ -181,8 +182,8 @@ fn steps(
 ) {
     let size = step.quantity();
     for amount in amounts.iter().flatten() {
-        let distance = i128::from(unit(amount)) - i128::from(unit(least));
-        if distance.checked_rem(i128::from(unit(&size))) != Some(0) {
+        let distance = unit(amount).wrapping_sub(unit(least));
+        if distance.checked_rem(unit(&size)).is_some_and(|rest| rest != 0) {
             let detail = format!("value is not a multiple of a given step ({}) from ({})", size.text(), least.text());
             step.invalid_as(amount.text(), detail, errors);
         }
