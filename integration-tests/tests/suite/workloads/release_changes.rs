@@ -30,6 +30,19 @@ fn stateful_set_replaces_unavailable_pods() {
 }
 
 #[test]
+fn stateful_set_recreates_all_pods() {
+    let cluster = Cluster::start_with(&["--emulated-version=1.37", "--feature-gates=StatefulSetRecreateStrategy=true"]);
+    let set = cluster.workload(STATEFUL_SETS, "a", json!({"replicas": 3, "updateStrategy": {"type": "Recreate"}}));
+    cluster.reports(&set, json!({"readyReplicas": 3}));
+    cluster.patch(&set, template("broken", false));
+    cluster.runs("a", json!(["broken"]));
+    cluster.reports(&set, json!({"conditions": [{"status": "True", "reason": "RecreateInProgress"}]}));
+    cluster.patch(&set, template("two", true));
+    cluster
+        .reports(&set, json!({"readyReplicas": 3, "conditions": [{"status": "False", "reason": "RecreateCompleted"}]}));
+}
+
+#[test]
 fn claims_tell_whether_they_are_used() {
     let cluster = Cluster::start_with(&["--emulated-version=1.37"]);
     let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
