@@ -120,12 +120,20 @@ pub(super) struct Map {
     free: Bits,
     /// Parses the first number from a stored range string.
     first: fn(&str) -> Option<u128>,
+    /// Without it, each of this server's writes would make all its other requests start over.
+    writer: tokio::sync::Mutex<()>,
 }
 
 impl Map {
     /// Creates a handle to the named bitmap. `free` defines its range.
     pub(super) fn new(backing: &Backing, name: &str, free: Bits, first: fn(&str) -> Option<u128>) -> Self {
-        Map { store: backing.store.clone(), key: format!("{}/ranges/{name}", backing.root), free, first }
+        Map {
+            store: backing.store.clone(),
+            key: format!("{}/ranges/{name}", backing.root),
+            free,
+            first,
+            writer: Default::default(),
+        }
     }
 
     /// Returns the empty bitmap for the range.
@@ -178,6 +186,7 @@ impl Map {
         repairs: bool,
         mut change: impl FnMut(&mut Bits, bool) -> Result<T, E>,
     ) -> Result<T, E> {
+        let _writer = self.writer.lock().await;
         for _ in 0..MAX_ATTEMPTS {
             let (before, revision, is_foreign) = self.stored().await?;
             let mut bits = before.clone();
