@@ -12,6 +12,7 @@ from testbed import TESTS
 from testbed.isolation import interrupt, on_interruption, run_isolated
 from testbed.seeds import seed_list
 
+from . import crd_server
 from .judgment import judge_again
 from .plan import FAMILIES
 from .reach import Reach
@@ -32,6 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("server", nargs="?", type=Path, help="this project's kube-apiserver")
     add("--go", type=Path, help="the Go server (default: that of tools/go-peers)")
+    add("--crd-server", metavar="RELEASE", help="the Go server serves only CRDs, and is of this release, such as 1.37")
     add("--emulated-version", help="the version that both serve (default: that of the Go server)")
     add("--go-against-go", action="store_true", help="use a second Go server as ours, to find this tool's own noise")
     add("--profile", choices=PROFILES, default="default", help="the APIs and feature gates to enable")
@@ -55,6 +57,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     arguments.requests = arguments.requests or (20_000 if arguments.seconds == 1e9 else 10**12)
+    arguments.groups = ["apiextensions"] if arguments.crd_server else arguments.groups
     arguments.families = arguments.families or FAMILIES[bool(arguments.groups or arguments.kinds) :]
     if unknown := set(arguments.families) - set(FAMILIES):
         parser.error(f"no such family: {', '.join(unknown)}")
@@ -65,7 +68,8 @@ def parse_arguments() -> argparse.Namespace:
 
 def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     """Starts the servers, and returns whether they agree."""
-    release = re.findall(r"v(\d+\.\d+)", subprocess.check_output([arguments.go, "--version"], text=True))[0]
+    if not (release := arguments.crd_server):
+        release = re.findall(r"v(\d+\.\d+)", subprocess.check_output([arguments.go, "--version"], text=True))[0]
     version = arguments.emulated_version or release
     flags = [*PROFILES[arguments.profile], *arguments.flag]
     go = [str(arguments.go.resolve()), *flags, *([f"--emulated-version={version}"] if version != release else [])]
@@ -73,8 +77,11 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     if ours and version != NEWEST:
         ours.append(f"--emulated-version={version}")
     servers = Servers(directory, ours, go)
+    if arguments.crd_server:
+        crd_server.prepare(servers, directory)
     servers.start()
-    run = Run(arguments, servers, Webhook(directory), f"go={release} emulated={version} profile={arguments.profile}")
+    setting = f"go={release} emulated={version} profile={arguments.profile}"
+    run = (crd_server.CrdRun if arguments.crd_server else Run)(arguments, servers, Webhook(directory), setting)
     try:
         return run.replay() if arguments.replay else run.generate()
     finally:

@@ -91,9 +91,10 @@ class Material:
                 for kind in kinds.split():
                     self._samples[f"{file.stem}/{kind}"] += samples
 
-    def discover(self, ours: Server, go: Server) -> list[Resource]:
-        """Returns the resources that both servers serve and that can be created."""
-        versions = ["v1"] + [it["groupVersion"] for group in go.get("/apis")["groups"] for it in group["versions"]]
+    def discover(self, ours: Server, go: Server, only: list[str] | None = None) -> list[Resource]:
+        """Returns the resources that both servers serve and that can be created, in all API versions or `only` these."""
+        groups = [] if only else go.get("/apis")["groups"]
+        versions = only or ["v1"] + [it["groupVersion"] for group in groups for it in group["versions"]]
         resources = {}
         for version in versions:
             served = {entry["name"] for entry in ours.get(root(version)).get("resources", [])}

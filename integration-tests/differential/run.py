@@ -79,9 +79,12 @@ class Run:
             cases = plan.seeded_cases(seed, arguments.families, resources)
             self._run_cases(cases, arguments.requests / share, arguments.seconds / share)
 
+    def _discover(self) -> list[Resource]:
+        return self._material.discover(self._servers.ours, self._servers.go)
+
     def _resources(self) -> list[Resource]:
         shapes.restrict(self._servers.go.get("/openapi/v2")["definitions"])
-        served = self._material.discover(self._servers.ours, self._servers.go)
+        served = self._discover()
         for resource in (it for parent in served for it in (parent, *parent.subresources)):
             for sample in resource.samples:
                 self._values.learn(sample, resource.shape)

@@ -54,6 +54,7 @@ class Server(Process):
         self.arguments = [*command, f"--secure-port={port}", *FLAGS]
         self.connections = [Connection(port) for _ in range(CONNECTIONS)]
         self.connection = self.connections[0]
+        self.ready_paths = ["/readyz", "/api/v1/namespaces/default/services/kubernetes"]
 
     def call(self, method: str, path: str, body: Any = None, media_type: str = JSON) -> Reply:
         """Sends a request that is not compared, and sends it again if it may have timed out."""
@@ -73,10 +74,9 @@ class Server(Process):
 
     def wait_until_ready(self) -> None:
         """Waits until the server has made its own objects."""
-        paths = ["/readyz", "/api/v1/namespaces/default/services/kubernetes"]
 
         def is_ready() -> bool:
-            return all(self.call("GET", path).status == 200 for path in paths)
+            return all(self.call("GET", path).status == 200 for path in self.ready_paths)
 
         if not any(self.wait_until(is_ready, 0.5) for _ in range(ATTEMPTS)):
             raise SystemExit(f"{self.name} did not start:\n{self.log()}")
