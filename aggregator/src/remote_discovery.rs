@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::meta::GroupVersion;
+use apimachinery::{compatibility::has_change, meta::GroupVersion};
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version},
     offload,
@@ -34,6 +34,9 @@ const GET_ALL: Get = Get {
     ),
     ..GET
 };
+/// The same without the beta format.
+const GET_ALL_STABLE: Get =
+    Get { accept: Some("application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"), ..GET };
 
 /// The state of one server's discovery between refreshes.
 #[derive(Default)]
@@ -61,7 +64,8 @@ impl Refresher {
     /// Fetches the resources of all groups at once, falling back to the single group version. Returns `None` if they
     /// have not changed.
     async fn fetch(&mut self, backend: &Backend) -> Result<Option<Resources>, String> {
-        match GET_ALL.download(backend, "/apis", self.etag.as_ref()).await? {
+        let get_all = if has_change("BackendDiscoveryV2Only") { GET_ALL_STABLE } else { GET_ALL };
+        match get_all.download(backend, "/apis", self.etag.as_ref()).await? {
             Download::Unchanged => return Ok(None),
             Download::Refused(status @ StatusCode::SERVICE_UNAVAILABLE) => return Err(format!("/apis: {status}")),
             Download::Refused(_) => {}

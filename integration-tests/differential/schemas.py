@@ -80,8 +80,6 @@ SCALARS: dict[str, list[Any]] = {
 }
 MARKS = {
     "defaults an object": r'"default": \{"',
-    "compares unknown fields": r'preserve-unknown-fields": true, [^{}]*\[\{"rule": "self == oldSelf"',
-    "has a set": r'"x-kubernetes-list-type": "set"',
     "has a set of objects": r'"x-kubernetes-map-type": "atomic"\}, [^{}]*"x-kubernetes-list-type": "set"',
     "has a map list": r'"x-kubernetes-list-type": "map"',
 }
@@ -185,8 +183,7 @@ def marks(stored: list[Any]) -> str:
     text = json.dumps(definitions[-1].get("spec")) if definitions else ""
     found = [mark for mark, pattern in MARKS.items() if re.search(pattern, text)]
     if len(definitions) > 1:
-        objects = json.dumps([it for it in stored if isinstance(it, dict) and it.get("kind") == "Thing"])
-        found += ["has changed"] + ["repeats an item"] * bool(re.search(r"\[([^][{},]+), \1\]", objects))
+        found.append("has changed")
     return "".join(f" ({mark})" for mark in found)
 
 

@@ -1,11 +1,13 @@
 //! CustomResourceDefinition objects: their row, strategy, validation and accessors.
 
 mod conditions;
+mod printer;
 mod row;
 mod strategy;
 mod upgrade;
 mod validate;
 mod view;
+mod warnings;
 
 pub(crate) use conditions::{
     API_APPROVED, Condition, ESTABLISHED, NAMES_ACCEPTED, NON_STRUCTURAL, TERMINATING, condition, is_true,

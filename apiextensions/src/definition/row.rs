@@ -1,19 +1,16 @@
 //! The CustomResourceDefinition row.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use apimachinery::{
-    Str, Value,
+    Str,
     meta::{GroupVersion, GroupVersionKind, GvkRef},
     request::Verbs,
     schema::{Schema, Shape, builtin},
 };
-use registry::{
-    printer,
-    resource::{Availability, Column, Printer, Resource, Subresource, SubresourceKind, UnknownField},
-};
+use registry::resource::{Availability, Resource, Subresource, SubresourceKind, UnknownField};
 
-use super::strategy::DefinitionStrategy;
+use super::{printer, strategy::DefinitionStrategy};
 
 const GROUP: &str = "apiextensions.k8s.io";
 const KIND: &str = "CustomResourceDefinition";
@@ -45,7 +42,7 @@ pub fn row() -> Resource {
         storage_version: GroupVersion::new(group.clone(), version.clone()),
         conversion: None,
         strategy: Arc::new(DefinitionStrategy),
-        printer: Arc::new(Plain),
+        printer: printer::definitions(),
         selectable_fields: Vec::new(),
         unknown_field: UnknownField::default(),
         deprecation: None,
@@ -53,28 +50,5 @@ pub fn row() -> Resource {
         group,
         version,
         kind,
-    }
-}
-
-/// Prints the CRD's name and creation time.
-struct Plain;
-
-static COLUMNS: LazyLock<[Column; 2]> = LazyLock::new(|| {
-    let date = |name| Column { name: Str::new_static(name), kind: Str::new_static("date"), ..printer::AGE.column() };
-    [printer::NAME.column(), date("Created At")]
-});
-
-impl Printer for Plain {
-    fn columns(&self) -> &[Column] {
-        &*COLUMNS
-    }
-
-    fn cells(&self, object: &Value, _now: i64) -> Vec<Value> {
-        let text = |path: &[&str]| Value::from(object.str_at(path).unwrap_or_default());
-        vec![text(&["metadata", "name"]), text(&["metadata", "creationTimestamp"])]
-    }
-
-    fn has_no_rows(&self) -> bool {
-        true
     }
 }

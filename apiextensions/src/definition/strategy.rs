@@ -1,15 +1,6 @@
 //! The CustomResourceDefinition strategy.
 
-use std::collections::HashSet;
-
-use apimachinery::{
-    Str, Value, go_text,
-    meta::field_error::FieldError,
-    object,
-    patch::apply::ResetFields,
-    schema,
-    value::{Content, Seen},
-};
+use apimachinery::{Str, Value, go_text, meta::field_error::FieldError, object, patch::apply::ResetFields, schema};
 use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
 use super::{
@@ -17,6 +8,7 @@ use super::{
     conditions::{Condition, TERMINATING, set_condition},
     upgrade, validate,
     view::Definition,
+    warnings,
 };
 
 /// The strategy for CRDs.
@@ -121,9 +113,7 @@ impl Strategy for DefinitionStrategy {
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        let known: HashSet<Str> = old.into_iter().flat_map(unknown_formats).collect();
-        let new = unknown_formats(new).into_iter().filter(|f| !known.contains(f));
-        new.map(|f| format!("unrecognized format {}", go_text::quote(&f))).collect()
+        warnings::added(new, old)
     }
 
     fn reset_fields(&self, _version: &str, subresource: &str) -> ResetFields {
@@ -190,36 +180,4 @@ fn note_storage_version(definition: &mut Value) {
         let all: Vec<Str> = stored.into_iter().chain([name]).collect();
         definition.set(&["status", "storedVersions"], all);
     }
-}
-
-/// Returns the unrecognized formats in the schemas, in traversal order. A schema shared by several versions is reported
-/// once.
-fn unknown_formats(definition: &Value) -> Vec<Str> {
-    let mut found = Vec::new();
-    let mut seen = Seen::default();
-    for version in Definition(definition).versions() {
-        let Some(schema) = version.schema() else { continue };
-        if seen.insert(Content(schema)) {
-            formats(schema, &mut found);
-        }
-    }
-    found
-}
-
-fn formats(props: &Value, found: &mut Vec<Str>) {
-    let format = props.get("format").and_then(Value::as_shared_str);
-    let suits = |format: &str| schema::is_format_of(format, props.str_at(&["type"]).unwrap_or(""));
-    if let Some(format) = format.filter(|f| !f.is_empty() && !suits(f)) {
-        found.push(format.clone());
-    }
-    let one = |key: &str| props.get(key).filter(|v| v.as_object().is_some());
-    let list = |key: &str| props.get(key).and_then(Value::as_array).unwrap_or_default();
-    for key in ["items", "additionalProperties", "not"] {
-        one(key).into_iter().for_each(|schema| formats(schema, found));
-    }
-    for key in ["allOf", "anyOf", "oneOf"] {
-        list(key).iter().for_each(|schema| formats(schema, found));
-    }
-    let properties = props.get("properties").and_then(Value::as_object);
-    properties.into_iter().flatten().for_each(|(_, schema)| formats(schema, found));
 }

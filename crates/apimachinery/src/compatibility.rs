@@ -47,6 +47,8 @@ pub struct Addition(u32);
 pub const NAME_FORMATS: Addition = Addition(34);
 /// cel-go's extension for lists, with `sort`, `distinct` and others.
 pub const CEL_LISTS: Addition = Addition(34);
+/// CEL's `includes`, outside device selectors.
+pub const CEL_INCLUDES: Addition = Addition(37);
 
 impl Addition {
     /// Returns whether every release that the server is compatible with has it.

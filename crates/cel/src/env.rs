@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::Str;
+use apimachinery::{Str, compatibility::has_change};
 
 use crate::{
     library::{
@@ -134,6 +134,10 @@ impl Env {
         if self.dialect.lacks_lists && library::lists::EXTENSION.contains(&name) {
             return None;
         }
-        library::function(name).or_else(|| self.functions.iter().find(|(n, _)| *n == name).map(|(_, f)| *f))
+        let own = || self.functions.iter().find(|(n, _)| *n == name).map(|(_, f)| *f);
+        if name == "includes" && has_change("CELIncludes") {
+            return (!self.dialect.lacks_includes || own().is_some()).then(library::includes::general);
+        }
+        library::function(name).or_else(own)
     }
 }

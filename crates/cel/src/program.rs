@@ -1,5 +1,7 @@
 //! Compiled expressions.
 
+use apimachinery::compatibility::{CEL_INCLUDES, CEL_LISTS};
+
 use crate::{
     check::{self, Reference},
     cost::{self, Cost},
@@ -13,9 +15,10 @@ use crate::{
 impl Env {
     /// Compiles an expression.
     pub fn compile(&self, text: &str) -> Result<Program, Issues> {
-        if self.stored.as_ref().is_some_and(|stored| !stored.allows_lists(text)) {
+        if self.stored.as_ref().is_some_and(|stored| !stored.allows_all(text)) {
             let mut older = self.clone().limiting_new(None);
-            older.dialect.lacks_lists = true;
+            older.dialect.lacks_lists = !CEL_LISTS.is_available();
+            older.dialect.lacks_includes = !CEL_INCLUDES.is_available();
             return older.compile(text);
         }
         let parsed = syntax::parse_with(text, self.dialect)?;

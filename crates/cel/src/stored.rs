@@ -3,7 +3,10 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use apimachinery::{Str, Value, compatibility::CEL_LISTS};
+use apimachinery::{
+    Str, Value,
+    compatibility::{CEL_INCLUDES, CEL_LISTS, has_change},
+};
 
 /// The members of API objects that hold expressions.
 const MEMBERS: [&str; 4] = ["expression", "messageExpression", "rule", "valueExpression"];
@@ -15,7 +18,7 @@ pub struct StoredExpressions(Arc<HashSet<Str>>);
 impl StoredExpressions {
     /// Collects those of a policy, a webhook configuration or a CRD.
     pub fn of(object: &Value) -> Self {
-        if CEL_LISTS.is_available() {
+        if !is_any_held_back() {
             return Self::default(); // new expressions lack nothing
         }
         let (mut found, mut pending) = (HashSet::new(), vec![object]);
@@ -31,8 +34,12 @@ impl StoredExpressions {
         StoredExpressions(Arc::new(found))
     }
 
-    /// Returns whether an expression may use the extension for lists.
-    pub(crate) fn allows_lists(&self, text: &str) -> bool {
-        CEL_LISTS.is_available() || self.0.contains(text.trim())
+    /// Returns whether an expression may use all that the server has.
+    pub(crate) fn allows_all(&self, text: &str) -> bool {
+        !is_any_held_back() || self.0.contains(text.trim())
     }
+}
+
+fn is_any_held_back() -> bool {
+    !CEL_LISTS.is_available() || (!CEL_INCLUDES.is_available() && has_change("CELIncludes"))
 }

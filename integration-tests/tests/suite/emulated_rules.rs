@@ -1,6 +1,6 @@
 //! CEL functions, schema formats and gated fields under an emulated version.
 
-use integration_tests::Server;
+use integration_tests::{Server, scenario};
 use serde_json::{Value, json};
 
 const SORTS: &str = "[2, 1].sort() == [2, 1]";
@@ -87,4 +87,29 @@ fn device_rules_follow_gates_and_versions() {
     let claim = json!({"metadata": {"name": "a"}, "spec": {"devices": {"requests": [{"name": "r", "count": 2}]}}});
     let reply = server.request("POST", "/apis/resource.k8s.io/v1beta1/namespaces/default/resourceclaims", Some(&claim));
     assert!(reply.text().contains("exactly.allocationMode"), "no class, so no default: {}", reply.text());
+}
+
+#[test]
+fn custom_resources_follow_1_37() {
+    let mut server = Server::prepare();
+    server.set_arguments(&["--emulated-version=1.37", "--min-compatibility-version=1.37"]);
+    server.run();
+    for one in scenario::parse(include_str!("../custom-resources-1.37.http")).unwrap() {
+        assert_eq!(one.play(&crate::scenarios::target(server.port()), &one.line.to_string()), Ok(()));
+    }
+
+    // By default 1.37 stays compatible with 1.36, so only stored expressions may use `includes`.
+    let stored = "[1].includes(2)";
+    for (path, object) in objects(&[stored]) {
+        server.made(path, object);
+    }
+    server.terminate();
+    server.set_arguments(&["--emulated-version=1.37"]);
+    server.run();
+    for (expressions, status) in [([stored, SORTS], 200), (["[1].includes(1)", SORTS], 422)] {
+        for (path, object) in objects(&expressions) {
+            let reply = server.request("PATCH", &format!("{path}/things.a.test"), Some(&object));
+            assert_eq!(reply.status, status, "{}", reply.text());
+        }
+    }
 }

@@ -63,13 +63,7 @@ pub(super) fn own_parts(
     if let Some(fields) = own("selectableFields") {
         let schema = own("schema").and(version.schema());
         let missing = "may only be set when `version.schema.openAPIV3Schema` is not included";
-        errors.extend(field_errors(
-            fields,
-            schema,
-            missing,
-            rules.keeps_fields(version),
-            &at.field("selectableFields"),
-        ));
+        errors.extend(field_errors(fields, schema, missing, rules.keeps_fields(version), at));
     }
     errors
 }
@@ -94,7 +88,7 @@ pub(super) fn common_parts(definition: &Value, parts: &Parts<'_>, rules: &Rules<
         let missing = "may only be set when validations.schema is included";
         let schema = parts.schema.map(|schema| schema.get("openAPIV3Schema").unwrap_or(&Value::Null));
         let kept = Definition(definition).versions().all(|version| rules.keeps_fields(version));
-        errors.extend(field_errors(fields, schema, missing, kept, &at.field("selectableFields")));
+        errors.extend(field_errors(fields, schema, missing, kept, at));
     }
     errors
 }
@@ -139,9 +133,24 @@ pub(super) fn semantics_of(definition: &Value) -> Semantics {
 }
 
 /// Validates selectableFields against the schema they refer to. If they are `kept`, there may be any number.
-fn field_errors(fields: &Value, props: Option<&Value>, missing: &str, kept: bool, at: &Path<'_>) -> Vec<FieldError> {
+fn field_errors(
+    fields: &Value,
+    props: Option<&Value>,
+    missing: &str,
+    kept: bool,
+    parent: &Path<'_>,
+) -> Vec<FieldError> {
+    let at = &parent.field("selectableFields");
     let Some(props) = props else { return vec![FieldError::invalid(at, "", missing)] };
     let mut errors = columns::selectable_fields(fields, props, at);
     errors.retain(|error| !(kept && error.kind == FieldErrorKind::TooMany));
+    if let Err(member) = structural::violations(props, parent) {
+        let why = match member {
+            "items" => "OpenAPIV3Schema 'items' must be a schema, but is an array".to_owned(),
+            "x-kubernetes-preserve-unknown-fields" => format!("internal error: '{member}' must be true or undefined"),
+            _ => format!("OpenAPIV3Schema '{member}' is not supported"),
+        };
+        errors.insert(0, FieldError::invalid(parent.field("schema.openAPIV3Schema"), "", why));
+    }
     errors
 }

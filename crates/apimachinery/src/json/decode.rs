@@ -35,7 +35,7 @@ pub fn decode_shallow_as(bytes: &[u8], of: Option<&dyn Typed>) -> Result<(Value,
     let mut repeated = Vec::new();
     if parser.has_duplicates {
         repeated = duplicates(bytes)?;
-        let mut merging = Parser { merges: true, ..Parser::new(bytes, Some(Strict::new(of))) };
+        let mut merging = Parser { merges: true, ..Parser::new(bytes, Some(Strict::for_types(of))) };
         value = merging.document().map_err(|fault| *fault)?;
     }
     Ok((value, repeated, parser.too_deep.is_some()))

@@ -39,6 +39,8 @@ pub(super) struct Strict<'s> {
     open: Vec<(Expect<'s>, HashSet<Str>)>,
     noted: HashSet<Finding>,
     looks: usize,
+    /// Whether types with their own decoders are followed too.
+    follows_all: bool,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -46,6 +48,11 @@ pub(super) struct Strict<'s> {
 pub trait Typed {
     /// Returns the container shape of this type.
     fn container(&self) -> Container<'_>;
+
+    /// Like [`Typed::container`], but also for a type whose own decoder reports nothing.
+    fn decoded_container(&self) -> Container<'_> {
+        self.container()
+    }
 }
 
 /// The fields of an object's type.
@@ -77,12 +84,19 @@ impl<'s> Strict<'s> {
     /// Creates the state. Without a type, all duplicates are reported and no member is unknown.
     pub(super) fn new(of: Option<&'s dyn Typed>) -> Self {
         let root = of.map_or(Expect::Anything, |of| Expect::Known(of.container()));
-        Strict { root, open: Vec::new(), noted: HashSet::new(), looks: 0, findings: Vec::new() }
+        Strict { root, open: Vec::new(), noted: HashSet::new(), looks: 0, follows_all: false, findings: Vec::new() }
+    }
+
+    /// Creates the state of a pass that needs only the type of each container.
+    pub(super) fn for_types(of: Option<&'s dyn Typed>) -> Self {
+        Strict { follows_all: true, ..Strict::new(of) }
     }
 
     /// Enters a container; `name` is its name in the parent object.
     pub(super) fn enter(&mut self, name: Option<&Str>) {
-        let of = |typed: &'s dyn Typed| Expect::Known(typed.container());
+        let of = |typed: &'s dyn Typed| {
+            Expect::Known(if self.follows_all { typed.decoded_container() } else { typed.container() })
+        };
         let expect = match self.open.last() {
             None => self.root,
             Some((Expect::Known(Container::Each(items)), _)) => of(*items),

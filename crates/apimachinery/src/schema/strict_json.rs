@@ -12,6 +12,13 @@ impl Typed for Schema {
             _ => Container::Other,
         }
     }
+
+    fn decoded_container(&self) -> Container<'_> {
+        match self.resolve().shape {
+            Shape::SchemaOr(_) => super::decode::json_schema().container(),
+            _ => self.container(),
+        }
+    }
 }
 
 impl Fields for Object {

@@ -44,6 +44,10 @@ impl Estimator<'_> {
         let target = call.target.as_ref().map(|t| self.size_or_unknown(t));
         let addresses = Cost { min: 4, max: 16 };
         Some(match (call.function.as_str(), target, &sizes[..]) {
+            ("includes", Some(size), _) if id == includes::GENERAL => {
+                let list = call.target.as_ref().filter(|target| matches!(self.checked.type_of(target), Type::List(_)));
+                (list.map_or(size, |list| self.traversal(list, size)), None)
+            }
             ("includes", ..) => (Cost { min: 0, max: includes::MAX_VALUES }, None),
             ("check", ..) => (Cost::fixed(CHECK), None),
             ("isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf", Some(size), _) => {

@@ -6,7 +6,7 @@
 
 use crate::{
     cost::{CHARACTER, CHECK, LIST, PATTERN_CHARACTER, compares_sizes, selector},
-    library::formats,
+    library::{formats, includes},
     syntax::ast::operator,
     value::Value,
 };
@@ -19,6 +19,8 @@ pub(super) const FREE_WORK: u64 = 1000;
 pub(super) const COPY: u64 = 3;
 /// The bytes that are compared in one unit of work.
 const BYTES: u64 = 16;
+/// Stands for the overloads of `startsWith` and `endsWith`, where their cost is that of the argument.
+pub(super) const AFFIX: &str = "string_affix";
 
 fn size(value: &Value) -> u64 {
     match value {
@@ -73,6 +75,8 @@ fn of_overload(id: &str, args: &[Value]) -> u64 {
             | "strings_quote",
             [of, ..],
         ) => scaled(size(of), CHARACTER),
+        (AFFIX, [_, affix]) => scaled(size(affix), CHARACTER),
+        (includes::GENERAL, [of, _]) => traversal(of),
         ("in_list", [_, list]) => size(list),
         ("matches_string", [text, pattern]) => matching(text, size(pattern)),
         ("contains_string", [text, part]) => {
@@ -130,7 +134,9 @@ pub(super) fn work(function: &str, args: &[Value], most: u64) -> u64 {
             (times as u64).saturating_mul(new.len() as u64)
         }
         ("format", [_, list]) => list.weight(1, most),
-        ("isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf" | "join", [list, ..]) => weight(list),
+        ("isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf" | "includes" | "join", [list, ..]) => {
+            weight(list)
+        }
         ("flatten" | "optional.unwrap" | "unwrapOpt", [list, ..]) => COPY * list.weight(u64::MAX, most),
         ("sort" | "@sortByAssociatedKeys", [.., keys]) => weight(keys) * u64::from(size(keys).max(1).ilog2()),
         ("distinct", [list]) => nested(list).saturating_mul(size(list)),

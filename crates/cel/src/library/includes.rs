@@ -1,8 +1,8 @@
-//! `includes`: whether a device attribute, be it a list or a single value, has a value.
+//! `includes`: whether a list has a value, or anything else equals it.
 
 use std::sync::LazyLock;
 
-use super::{Function, Overload, args, lists::items};
+use super::{Call, Function, Overload, args};
 use crate::{
     types::Type,
     value::{Error, Result, Value},
@@ -11,26 +11,39 @@ use crate::{
 /// The maximum number of values per device, which bounds the cost of a call.
 pub(crate) const MAX_VALUES: u64 = 48;
 
-/// Returns the function, which is available only to device selectors.
+/// The ID of the overload for lists of any length.
+pub(crate) const GENERAL: &str = "list_includes_dyn_dyn";
+
+/// Returns the function in its first form, which only device selectors have.
 pub(crate) fn function() -> &'static Function {
-    static INCLUDES: LazyLock<Function> = LazyLock::new(|| Function {
-        overloads: vec![Overload {
-            id: "dra_includes_dyn_dyn",
-            member: true,
-            args: vec![Type::Dyn, Type::Dyn],
-            result: Type::Bool,
-            call: |a| args!(a, attribute, wanted => includes(attribute, wanted)),
-        }],
-    });
+    static INCLUDES: LazyLock<Function> = LazyLock::new(|| declared("dra_includes_dyn_dyn", attribute_includes));
     &INCLUDES
 }
 
-fn includes(attribute: &Value, wanted: &Value) -> Result {
-    let Ok(values) = items(attribute) else { return Ok(Value::Bool(attribute.equals(wanted))) };
-    if values.len() as u64 > MAX_VALUES {
+/// Returns the function for lists of any length.
+pub(crate) fn general() -> &'static Function {
+    static INCLUDES: LazyLock<Function> = LazyLock::new(|| declared(GENERAL, includes));
+    &INCLUDES
+}
+
+fn declared(id: &'static str, call: Call) -> Function {
+    Function {
+        overloads: vec![Overload { id, member: true, args: vec![Type::Dyn, Type::Dyn], result: Type::Bool, call }],
+    }
+}
+
+fn attribute_includes(args: &[Value]) -> Result {
+    if args.first().is_some_and(|of| of.items().is_some() && of.size() > Some(MAX_VALUES)) {
         return Err(Error::Failed(format!(
             "'includes' function cannot be applied to lists longer than {MAX_VALUES} values"
         )));
     }
-    Ok(Value::Bool(values.iter().any(|value| value.equals(wanted))))
+    includes(args)
+}
+
+fn includes(args: &[Value]) -> Result {
+    args!(args, of, wanted => Ok(Value::Bool(match of.items() {
+        Some(items) => items.flatten().any(|item| item.equals(wanted)),
+        None => of.equals(wanted),
+    })))
 }

@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use apimachinery::compatibility::has_change;
+
 use super::{A, Library, args, standard::leaked};
 use crate::{
     types::Type,
@@ -84,12 +86,23 @@ fn general(library: &mut Library) {
         Type::optional(T),
         |a| args!(a, list => end(list, |length| length.saturating_sub(1))),
     );
-    library.global("lists.range", "lists_range", &[Type::Int], Type::list(Type::Int), |a| {
-        args!(a, Value::Int(n) => match n {
-            ..=MAX_RANGE => Ok(Value::list((0..*n).map(Value::Int).collect())),
-            _ => Err(Error::Failed(format!("lists.range: {n} exceeds the limit of {MAX_RANGE}"))),
-        })
-    });
+    library.global(
+        "lists.range",
+        "lists_range",
+        &[Type::Int],
+        Type::list(Type::Int),
+        |a| args!(a, Value::Int(n) => range(*n)),
+    );
+}
+
+fn range(n: i64) -> Result {
+    let why = match n {
+        ..0 if has_change("CELCheckedArguments") => format!("size must be non-negative, got {n}"),
+        ..=MAX_RANGE => return Ok(Value::list((0..n).map(Value::Int).collect())),
+        _ if has_change("CELCheckedArguments") => format!("size {n} exceeds maximum allowed ({MAX_RANGE})"),
+        _ => format!("{n} exceeds the limit of {MAX_RANGE}"),
+    };
+    Err(Error::Failed(format!("lists.range: {why}")))
 }
 
 /// Returns the items of a list.

@@ -1,5 +1,7 @@
 //! Extended string functions (cel-go's strings library, version 2). Indexes count code points.
 
+use apimachinery::compatibility::has_change;
+
 use super::{Library, args, format_string::format};
 use crate::{
     types::Type,
@@ -93,13 +95,22 @@ fn index_of(args: &[Value]) -> Result {
         _ => return Err(Error::no_overload()),
     };
     if part.is_empty() {
-        return Ok(Value::Int(from));
+        return index_of_empty(s, from);
     }
     if from < 0 {
         return Err(out_of_range(from));
     }
     let Some(start) = byte_at(s, from) else { return Ok(Value::Int(-1)) };
     Ok(Value::Int(s[start..].find(part.as_str()).map_or(-1, |at| code_points(&s[..start + at]))))
+}
+
+/// Returns where a search from an offset finds the empty string.
+fn index_of_empty(s: &str, offset: i64) -> Result {
+    match offset {
+        _ if !has_change("CELCheckedArguments") => Ok(Value::Int(offset)),
+        ..0 => Err(out_of_range(offset)),
+        _ => Ok(Value::Int(offset.min(code_points(s)))),
+    }
 }
 
 fn last_index_of(args: &[Value]) -> Result {
@@ -109,7 +120,7 @@ fn last_index_of(args: &[Value]) -> Result {
         _ => return Err(Error::no_overload()),
     };
     if part.is_empty() {
-        return Ok(Value::Int(last.unwrap_or_else(|| code_points(s))));
+        return index_of_empty(s, last.unwrap_or_else(|| code_points(s)));
     }
     let length = code_points(s);
     if last.is_some_and(|l| l < 0) || (last.is_some_and(|l| l >= length) && length > 0) {

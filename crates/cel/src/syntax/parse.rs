@@ -41,6 +41,8 @@ pub(crate) struct Dialect {
     pub(crate) bindings: bool,
     /// Whether the extension for lists is left out.
     pub(crate) lacks_lists: bool,
+    /// Whether `includes` is left out, unless the environment adds it.
+    pub(crate) lacks_includes: bool,
 }
 
 /// Parses an expression with a dialect's macros.

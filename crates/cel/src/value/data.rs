@@ -149,12 +149,12 @@ impl Data {
     /// Returns whether an object has the same members as another of its size. Those that expressions cannot select,
     /// such as preserved unknown fields, are compared as JSON. Returns `None` unless both are declared objects.
     pub(crate) fn same_members(&self, other: &Data) -> Option<Result<bool>> {
-        if other.decl.is_faulty && matches!(self.decl.kind, DeclKind::Object(_)) {
+        if other.decl.is_faulty && matches!((&self.decl.kind, &other.decl.kind), (DeclKind::Object(_), DeclKind::Dyn)) {
             return self.same_as_untyped(other);
         }
         let (DeclKind::Object(_), DeclKind::Object(_)) = (&self.decl.kind, &other.decl.kind) else { return None };
         Some(all(self.json.as_object()?.iter().map(|(key, mine)| {
-            let Some(theirs) = other.json.get(key) else { return Ok(false) };
+            let Some(theirs) = other.json.get(key) else { return Ok(self.decl.overlooks(key, mine)) };
             match self.decl.field_of(key) {
                 Some(field) if !mine.is_null() && !theirs.is_null() => {
                     other.entry(&field.name).map_or(Ok(false), |theirs| same_part(from_json(mine, &field.decl), theirs))
@@ -213,7 +213,7 @@ impl Data {
         if self.decl.list_type == ListType::Atomic {
             return None;
         }
-        if self.decl.is_faulty {
+        if self.decl.has_raw_items() {
             return self.same_raw_items(other);
         }
         let mine = self.json.as_array()?;
@@ -228,8 +228,7 @@ impl Data {
             }
             matched.extend(place);
         }
-        // Differs: v1.36 accepts a list that repeats one item in place of another.
-        Some(Ok(matched.len() == places.len()))
+        Some(Ok(self.decl.is_faulty || matched.len() == places.len()))
     }
 
     /// Returns the union of a set or map list with another list, whose items replace map list items with the same key.
@@ -238,7 +237,7 @@ impl Data {
         if self.decl.list_type == ListType::Atomic {
             return None;
         }
-        if self.decl.is_faulty {
+        if self.decl.has_raw_items() {
             return self.raw_union(other);
         }
         let mut merged = self.json.as_array()?.to_vec();

@@ -1,11 +1,12 @@
-//! Two faults of upstream's validation rules, which a declaration can ask for.
+//! Faults of upstream's validation rules, which a declaration can ask for.
 //!
 //! A set looks converted values up among its raw JSON items, so `1.0` does not find `1`, and objects cannot be looked up
 //! at all. An optional `oldSelf` loses its schema, so an object with undeclared members cannot be compared with it.
+//! Comparisons look only one way: a repeated item can stand for a missing one, and an unknown or null member for any other.
 
 use std::{collections::HashSet, sync::Arc};
 
-use apimachinery::{Value as Json, meta::go_text::go_type, schema::ListType};
+use apimachinery::{Str, Value as Json, compatibility::has_change, meta::go_text::go_type, schema::ListType};
 
 use super::{
     Error, Result, Value,
@@ -22,15 +23,19 @@ impl Decl {
         decl
     }
 
-    /// Returns a copy whose sets of numbers, objects and lists behave as upstream's, or `None` if it has no such set.
+    /// Returns a copy whose sets, map lists and objects behave as upstream's, or `None` if that changes nothing.
     pub fn with_upstream_sets(&self) -> Option<Decl> {
-        use DeclKind::{Double, List, Map, Object};
+        use DeclKind::{List, Map, Object};
         let (kind, is_faulty) = match &self.kind {
-            List(items) if self.list_type == ListType::Set => {
-                matches!(items.kind, Double | List(_) | Map(_) | Object(_)).then(|| (self.kind.clone(), true))?
+            List(items) => {
+                let is_faulty = match self.list_type {
+                    ListType::Atomic => false,
+                    ListType::Set if items.is_container() => true,
+                    _ => !has_change("CELSetsByValue"),
+                };
+                (items.with_upstream_sets().map(Arc::new).map(List), is_faulty)
             }
-            List(items) => (List(Arc::new(items.with_upstream_sets()?)), false),
-            Map(values) => (Map(Arc::new(values.with_upstream_sets()?)), false),
+            Map(values) => (values.with_upstream_sets().map(Arc::new).map(Map), false),
             Object(fields) => {
                 let mut changed = None;
                 for (i, field) in fields.iter().enumerate() {
@@ -38,13 +43,32 @@ impl Decl {
                         changed.get_or_insert_with(|| fields.clone())[i].decl = Arc::new(decl);
                     }
                 }
-                (Object(changed?), false)
+                (changed.map(Object), self.is_open || fields.iter().any(|field| field.decl.nullable))
             }
             _ => return None,
         };
+        let kind = kind.or_else(|| is_faulty.then(|| self.kind.clone()))?;
         let mut decl = self.clone();
         (decl.kind, decl.is_faulty) = (kind, is_faulty);
         Some(decl)
+    }
+
+    fn is_container(&self) -> bool {
+        matches!(self.kind, DeclKind::List(_) | DeclKind::Map(_) | DeclKind::Object(_))
+    }
+
+    /// Returns whether this is a set that fails to find its own items.
+    pub(super) fn has_raw_items(&self) -> bool {
+        let DeclKind::List(items) = &self.kind else { return false };
+        self.is_faulty
+            && self.list_type == ListType::Set
+            && (items.is_container() || matches!(items.kind, DeclKind::Double))
+    }
+
+    /// Returns whether an object can equal another that lacks this member.
+    pub(super) fn overlooks(&self, key: &Str, member: &Json) -> bool {
+        self.is_faulty
+            && (member.is_null() || (self.field_of(key).is_none() && self.hidden.binary_search(key).is_err()))
     }
 }
 
@@ -61,6 +85,9 @@ impl RawKey {
         match item {
             Json::Int(i) => Ok(RawKey::Int(*i)),
             Json::Float(f) => Ok(RawKey::Float(f.to_bits())),
+            Json::Array(_) | Json::Object(_) if has_change("CELSetsByValue") => {
+                Err(Error::new("listSet operations are only supported on lists of scalar values"))
+            }
             Json::Array(_) | Json::Object(_) => {
                 Err(Error::Failed(format!("internal error: runtime error: hash of unhashable type {}", go_type(item))))
             }
@@ -87,7 +114,7 @@ impl Data {
     /// Compares a set with a list of its size.
     pub(super) fn same_raw_items(&self, other: &Value) -> Option<Result<bool>> {
         let (mine, theirs) = (self.json.as_array()?, raw_items(other)?);
-        Some(raw_keys(mine).and_then(|mine| Ok(mine == raw_keys(&theirs)?)))
+        Some(raw_keys(mine).and_then(|mine| Ok(mine.is_superset(&raw_keys(&theirs)?))))
     }
 
     /// Appends a list's items to a set, unless it finds them there.

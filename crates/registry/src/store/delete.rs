@@ -198,11 +198,17 @@ impl Registry {
     /// Rejects with 409 unless the object meets the options' preconditions.
     pub fn check_preconditions(&self, name: &str, object: &Value, options: &DeleteOptions) -> Result<(), Status> {
         let kind = apimachinery::meta::gvk::GroupResource::new(self.row.group.clone(), self.row.kind.clone());
+        let failed = || match self.row.kind.as_str() {
+            "CustomResourceDefinition" if apimachinery::compatibility::has_change("CRDPreconditionInLowerCase") => {
+                "precondition failed"
+            }
+            _ => "Precondition failed",
+        };
         if let Some(uid) = &options.uid {
             let found = metadata::text(object, "uid");
             if uid != found {
                 if self.row.strategy.traits().marks_deletion {
-                    let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {found}");
+                    let why = format!("{}: UID in precondition: {uid}, UID in object meta: {found}", failed());
                     return Err(Status::conflict(&self.group_resource(), name, why));
                 }
                 let why = format!(
@@ -217,8 +223,8 @@ impl Registry {
             if version != found {
                 if self.row.strategy.traits().marks_deletion {
                     let why = format!(
-                        "Precondition failed: ResourceVersion in precondition: {version}, ResourceVersion in object meta: \
-                         {found}"
+                        "{}: ResourceVersion in precondition: {version}, ResourceVersion in object meta: {found}",
+                        failed()
                     );
                     return Err(Status::conflict(&self.group_resource(), name, why));
                 }

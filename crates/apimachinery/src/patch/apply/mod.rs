@@ -361,6 +361,12 @@ fn track(
             new.set(&["metadata", "managedFields"], live.clone());
         }
     };
+    // A new custom resource cannot be converted to a foreign manager's version, and so starts without any managers.
+    let is_foreign =
+        |entry: &Entry| entry.version != updater.version && write.versions.schema(&entry.version).is_none();
+    if old.is_none() && is_custom(schema) && managers.0.iter().any(is_foreign) {
+        return keep(new);
+    }
     // A write of the scale can leave two entries for one manager, which any later write reduces to one.
     let has_repeats = live.and_then(Value::as_array).is_some_and(|entries| entries.len() != managers.0.len());
     let is_same = as_stored && old.is_some() && !has_repeats && updater.is_same(&bare, new);

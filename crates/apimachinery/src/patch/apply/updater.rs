@@ -355,6 +355,9 @@ impl<'a> Updater<'a> {
         let value = remove(&merged.value, &last_set, ty);
         let pruned = Versioned { value, version: merged.version.clone() };
         let owned = self.add_back_owned(&merged, pruned, managers)?;
+        if crate::compatibility::has_change("ApplyLeavesNull") {
+            return self.in_request_version(&self.add_back_dangling(&merged, owned, &last_set, ty)?);
+        }
         let nulls = super::strip_set(&null_fields(config, self.ty()));
         // A list that is now null would otherwise go, with its parents and the items that nobody owns.
         let dropped = last_set.difference(&with_named_members(&nulls, self.ty()));
@@ -364,7 +367,9 @@ impl<'a> Updater<'a> {
         }
         let removed = self.compare(&here.value, &pruned)?.removed;
         let owned = field_set(&self.in_request_version(&owned)?, self.ty());
-        Ok(Clearing { nulls: &nulls.0, removed: &removed.0, owned: Some(&owned.0) }.clear(&pruned, self.ty()))
+        let keeps_defaults = super::is_custom(self.schema);
+        let clearing = Clearing { nulls: &nulls.0, removed: &removed.0, owned: Some(&owned.0), keeps_defaults };
+        Ok(clearing.clear(&pruned, self.ty()))
     }
 
     fn in_request_version(&self, object: &Versioned) -> Result<Value, String> {

@@ -330,7 +330,7 @@ impl<'t> Decoder<'t> {
     /// Decodes a short form leniently, silently dropping unknown members of its schemas.
     fn schema_or(&mut self, form: ShortForm, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
         let props = json_schema();
-        let noted = self.unknown.len();
+        let (noted, earlier) = (self.unknown.len(), self.wrong.take());
         let value = match (form, value) {
             (_, value @ Value::Object(_)) => self.value(props, value, place),
             (ShortForm::List, Value::Array(array)) if !array.is_empty() => self.list(props, array, place),
@@ -342,12 +342,14 @@ impl<'t> Decoder<'t> {
             _ => Ok(Value::Null),
         };
         self.unknown.truncate(noted);
-        value
+        // Any error of a type's own decoder ends the decoding, and takes the place of earlier ones.
+        let wrong = std::mem::replace(&mut self.wrong, earlier);
+        value.and_then(|value| wrong.map_or(Ok(value), Err))
     }
 }
 
 /// Returns the type of the schemas in CRDs.
-fn json_schema() -> &'static Schema {
+pub(super) fn json_schema() -> &'static Schema {
     builtin::by_name("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
         .map(builtin::schema)
         .expect("the table has JSONSchemaProps")

@@ -67,7 +67,12 @@ impl<'t> Checker<'t> {
         match (&schema.resolve().shape, self.rest.trim_ascii_start().first()?) {
             _ if depth > MAX_DEPTH => None,
             (Shape::Any, _) | (_, b'n') => self.take().map(drop),
-            (Shape::SchemaOr(_), b'{') => self.value(json_schema(), place, depth),
+            (Shape::SchemaOr(_), b'{') => {
+                let earlier = self.decoder.wrong.take();
+                self.value(json_schema(), place, depth)?;
+                self.failure = std::mem::replace(&mut self.decoder.wrong, earlier);
+                self.failure.is_none().then_some(())
+            }
             (Shape::Object(object), b'{') => self.each(|checker| match object.field(checker.key()?.as_str()?) {
                 Some(field) => checker.value(&field.schema, &place.child(Step::Field(&field.name, object)), depth + 1),
                 None => checker.take().map(drop),

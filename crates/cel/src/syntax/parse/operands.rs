@@ -1,6 +1,6 @@
 //! Parses operands: literals, names, calls, fields, indexes, lists, maps and structs.
 
-use apimachinery::Str;
+use apimachinery::{Str, compatibility::has_change};
 
 use super::{OPERAND, Parser, Result, Stop};
 use crate::syntax::{
@@ -50,14 +50,14 @@ impl Parser {
 
     fn after_dot(&mut self, at: Offset, operand: Expr) -> Result<Expr> {
         let optional = self.take("?").is_some();
-        let token = self.advance();
+        let is_quoted = self.token().kind == TokenKind::Quoted;
+        let token = self.field_name()?;
         match token.kind {
-            TokenKind::Quoted => self.stop(token.at, "unsupported syntax: '`'"),
             TokenKind::Ident if optional => {
                 let field = self.literal(token.at, Literal::String(token.text));
                 Ok(self.call(at, operator::OPT_SELECT, vec![operand, field]))
             }
-            TokenKind::Ident if self.is("(") => {
+            TokenKind::Ident if self.is("(") && !is_quoted => {
                 let open = self.advance().at;
                 let args = self.args()?;
                 Ok(self.expand_method(open, token.text, operand, args))
@@ -289,10 +289,7 @@ impl Parser {
         }
         while self.take("}").is_none() {
             let optional = self.take("?").is_some();
-            let token = self.advance();
-            if token.kind == TokenKind::Quoted {
-                return self.stop(token.at, "unsupported syntax: '`'");
-            }
+            let token = self.field_name()?;
             if token.kind != TokenKind::Ident {
                 let is_first = fields.is_empty() && !optional;
                 let expected = if is_first { FIELD_OR_END } else { "{IDENTIFIER, ESC_IDENTIFIER}" };
@@ -318,5 +315,17 @@ impl Parser {
             self.open.pop();
         }
         Ok(self.node(at, ExprKind::Struct(Box::new(Struct { name, fields }))))
+    }
+
+    /// Takes the token where a field's name belongs. A quoted name becomes an identifier.
+    fn field_name(&mut self) -> Result<Token> {
+        let token = self.advance();
+        match token.kind {
+            TokenKind::Quoted if has_change("CELQuotedFields") => {
+                Ok(Token { kind: TokenKind::Ident, text: token.text.trim_matches('`').into(), ..token })
+            }
+            TokenKind::Quoted => self.stop(token.at, "unsupported syntax: '`'"),
+            _ => Ok(token),
+        }
     }
 }
