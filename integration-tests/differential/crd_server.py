@@ -34,6 +34,7 @@ def prepare(servers: Servers, directory: Path) -> None:
     link = directory / "kube-apiserver"
     link.symlink_to(servers.go.arguments[0])
     servers.go.arguments[0] = str(link)
+    servers.go.arguments.append("--etcd-prefix=/registry")
     servers.go.ready_paths = ["/readyz"]
     servers.ours.arguments.append("--disable-admission-plugins=NamespaceLifecycle")
     for sort, rules in RULES.items():

@@ -92,7 +92,7 @@ class Material:
                     self._samples[f"{file.stem}/{kind}"] += samples
 
     def discover(self, ours: Server, go: Server, only: list[str] | None = None) -> list[Resource]:
-        """Returns the resources that both servers serve and that can be created, in all API versions or `only` these."""
+        """Returns the resources that both servers serve and that can be created, in all versions or `only` these."""
         groups = [] if only else go.get("/apis")["groups"]
         versions = only or ["v1"] + [it["groupVersion"] for group in groups for it in group["versions"]]
         resources = {}
