@@ -26,7 +26,7 @@ fn converted(rows: &[Resource]) -> impl Iterator<Item = (&Resource, &dyn Convers
         let Some(Converter::Rule(conversion)) = &row.conversion else { return None };
         let kind = apimachinery::meta::kind_of(&conversion.to_storage(Value::object()));
         // A storage-only version has the same members as the served one.
-        let stored = builtin::schema_of(GvkRef::new(&kind.group, &kind.version, &row.kind));
+        let stored = builtin::current_schema(GvkRef::new(&kind.group, &kind.version, &row.kind));
         Some((row, &**conversion, stored.unwrap_or_else(|| served_schema(row))))
     })
 }
