@@ -16,6 +16,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("CELQuotedFields", 37), // a.`b-c`
     ("CELSetsByValue", 37), // and a repeated item stands for no other
     ("CELStringCosts", 37), // of startsWith, endsWith and the global matches
+    ("CELTypedOptionals", 37), // an optional oldSelf keeps its schema
     ("CRDColumns", 37), // scope, versions and more
     ("CRDPreconditionInLowerCase", 37), // in the conflict of a delete
     ("CRDSetWarnings", 37), // about sets of objects or lists
