@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 
 pub(crate) use access::AccessMetrics;
 use apimachinery::{Str, meta::status::Status, request::Verb};
-use async_trait::async_trait;
+use boxed::async_trait;
 pub use filter::MetricsFilter;
 use histograms::{HistogramVec, LATENCY_BUCKETS, owned::Removable, register};
 use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};

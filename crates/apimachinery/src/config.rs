@@ -138,9 +138,13 @@ impl ConfigKind {
 
 /// Builds the schema of a configuration struct from its fields and its Go name (`v1.Issuer`), which appears in errors.
 pub fn object(go_type: impl Into<Str>, fields: impl IntoIterator<Item = Field>) -> Schema {
-    let mut fields: Vec<Field> = fields.into_iter().collect();
+    sorted_object(go_type.into(), fields.into_iter().collect())
+}
+
+/// Has no type parameters, so that the sort is compiled once instead of for each caller.
+fn sorted_object(go_type: Str, mut fields: Vec<Field>) -> Schema {
     fields.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
-    Schema::of(Shape::Object(Arc::new(Object { fields, go_type: Some(go_type.into()), ..Object::default() })))
+    Schema::of(Shape::Object(Arc::new(Object { fields, go_type: Some(go_type), ..Object::default() })))
 }
 
 /// Builds the schema of a file's top-level struct, adding `apiVersion` and `kind`.

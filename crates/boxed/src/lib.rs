@@ -1,17 +1,17 @@
-//! Compiles an `async fn` once, in the crate that defines it.
-//!
-//! The body of an `async fn` is otherwise compiled in each crate that polls it, at that crate's optimization level, with
-//! all that it awaits. Each proof that a caller's future is `Send` also visits all of that again. A boxed future ends
-//! both, for one allocation in each call.
+//! Macros that box futures, so that the compiler does its work on each of them once.
+
+mod function;
+mod methods;
 
 use proc_macro::TokenStream;
-use quote::{ToTokens as _, format_ident, quote};
-use syn::{
-    FnArg, ItemFn, Lifetime, Pat, Receiver, ReturnType, Signature, TypeReference, parse_macro_input, parse_quote,
-    visit_mut::{self, VisitMut},
-};
+use quote::quote;
+use syn::parse_macro_input;
 
 /// Runs the body of an `async fn` behind a `Box<dyn Future + Send>`. Its signature stays as it is.
+///
+/// The body is otherwise compiled in each crate that polls it, at that crate's optimization level, with all that it
+/// awaits. Each proof that a caller's future is `Send` also visits all of that again. A boxed future ends both, for one
+/// allocation in each call.
 ///
 /// The function has no type parameters, and is no part of a trait's implementation.
 ///
@@ -33,73 +33,49 @@ use syn::{
 /// ```
 #[proc_macro_attribute]
 pub fn future(_: TokenStream, item: TokenStream) -> TokenStream {
-    let is_associated =
-        item.to_string().split(|c: char| !c.is_alphanumeric()).any(|word| matches!(word, "self" | "Self"));
-    let ItemFn { attrs, vis, sig, block } = parse_macro_input!(item);
-    let (body_name, boxed_name) = (format_ident!("{}_body", sig.ident), format_ident!("{}_boxed", sig.ident));
-    let body = Signature { ident: body_name.clone(), ..sig.clone() };
-
-    let mut outer = sig;
-    let arguments: Vec<_> = outer.inputs.iter_mut().enumerate().map(name_argument).collect();
-
-    let mut boxed = Signature { ident: boxed_name.clone(), asyncness: None, ..outer.clone() };
-    boxed.output = match &outer.output {
-        ReturnType::Default => boxed_output(&quote!(())),
-        ReturnType::Type(_, output) => boxed_output(output),
-    };
-    NameLifetimes.visit_signature_mut(&mut boxed);
-    boxed.generics.lifetimes_mut().for_each(|named| named.bounds.push(parse_quote!('call)));
-    boxed.generics.params.insert(0, parse_quote!('call));
-
-    let path = is_associated.then(|| quote!(Self::));
-    let parts = quote! {
-        #body #block
-        #[inline(never)]
-        #boxed { Box::pin(#path #body_name(#(#arguments),*)) }
-    };
-    let (beside, inside) = if is_associated { (Some(parts), None) } else { (None, Some(parts)) };
-    quote!(#(#attrs)* #vis #outer { #inside #path #boxed_name(#(#arguments),*).await } #beside).into()
+    function::expand(item)
 }
 
-fn boxed_output(output: &impl quote::ToTokens) -> ReturnType {
-    parse_quote!(-> ::std::pin::Pin<Box<dyn Future<Output = #output> + Send + 'call>>)
+/// `async_trait::async_trait`, with implementations that compile faster. The crate must depend on async-trait too.
+///
+/// To prove that a future is `Send`, the compiler visits every type that it can reach. It shares the results only among
+/// functions with the same bounds, and each method of an `async_trait` has bounds of its own. So this moves the body to
+/// an inherent method that has none. An implementation for a type of another crate cannot have one, and uses the original.
+///
+/// ```
+/// #[boxed::async_trait]
+/// trait Append {
+///     async fn append(&self, list: &mut Vec<&str>, pair: (&'static str, u8)) -> usize;
+/// }
+///
+/// struct Twice<T>(T);
+///
+/// #[boxed::async_trait]
+/// impl<T: Sync> Append for Twice<T> {
+///     async fn append(&self, list: &mut Vec<&str>, (first, _): (&'static str, u8)) -> usize {
+///         list.extend([first, first]);
+///         list.len()
+///     }
+/// }
+///
+/// use std::task::{Context, Poll, Waker};
+/// let mut list = vec!["a"];
+/// let polled = Twice(0).append(&mut list, ("b", 0)).as_mut().poll(&mut Context::from_waker(Waker::noop()));
+/// assert_eq!((polled, list), (Poll::Ready(3), vec!["a", "b", "b"]));
+/// ```
+#[proc_macro_attribute]
+pub fn async_trait(_: TokenStream, item: TokenStream) -> TokenStream {
+    let mut expanded = TokenStream::from(quote!(#[::async_trait::async_trait] #[::boxed::move_bodies]));
+    expanded.extend(item);
+    expanded
 }
 
-/// Reduces a parameter's pattern to a name, and returns that.
-fn name_argument((index, parameter): (usize, &mut FnArg)) -> impl quote::ToTokens + use<> {
-    match parameter {
-        FnArg::Receiver(receiver) => {
-            receiver.mutability = receiver.reference.as_ref().and(receiver.mutability);
-            receiver.self_token.to_token_stream()
-        }
-        FnArg::Typed(typed) => {
-            let name =
-                if let Pat::Ident(it) = &*typed.pat { it.ident.clone() } else { format_ident!("argument{index}") };
-            *typed.pat = parse_quote!(#name);
-            name.to_token_stream()
-        }
-    }
-}
-
-/// Replaces elided lifetimes with `'call`.
-struct NameLifetimes;
-
-impl VisitMut for NameLifetimes {
-    fn visit_receiver_mut(&mut self, receiver: &mut Receiver) {
-        if let Some((_, lifetime)) = &mut receiver.reference {
-            lifetime.get_or_insert_with(|| parse_quote!('call));
-        }
-        visit_mut::visit_receiver_mut(self, receiver);
-    }
-
-    // What is behind a reference outlives it anyway, and may be invariant.
-    fn visit_type_reference_mut(&mut self, reference: &mut TypeReference) {
-        reference.lifetime.get_or_insert_with(|| parse_quote!('call));
-    }
-
-    fn visit_lifetime_mut(&mut self, lifetime: &mut Lifetime) {
-        if lifetime.ident == "_" {
-            *lifetime = parse_quote!('call);
-        }
+/// The step of [`macro@async_trait`] that follows the original macro.
+#[doc(hidden)]
+#[proc_macro_attribute]
+pub fn move_bodies(_: TokenStream, item: TokenStream) -> TokenStream {
+    match parse_macro_input!(item) {
+        syn::Item::Impl(implementation) => methods::move_bodies(implementation),
+        other => quote!(#other).into(),
     }
 }

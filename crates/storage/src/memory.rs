@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
+use boxed::async_trait;
 use bytes::Bytes;
 
 use crate::{

@@ -17,7 +17,7 @@ use apimachinery::{
     schema::{Schema, Shape, builtin},
     value::Path,
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use registry::{
     Change, Write,
     decode::{check_name, check_namespace},

@@ -1,6 +1,7 @@
 //! Protocol upgrades for client and backend connections.
 
 use apimachinery::meta::status::Status;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
@@ -70,6 +71,12 @@ where
     W: FnOnce(Switched) -> F + Send + 'static,
     F: Future<Output = ()> + Send,
 {
+    switch_boxed(request, headers, Box::new(|client| Box::pin(async { work(client).await })))
+}
+
+type Work = Box<dyn FnOnce(Switched) -> BoxFuture<'static, ()> + Send>;
+
+fn switch_boxed(request: &mut Request, headers: HeaderMap, work: Work) -> Result<Response, Status> {
     let client = request.extensions.remove::<OnUpgrade>();
     let client = client.ok_or_else(|| Status::bad_request("Upgrade request required"))?;
     let tunnel = Tunnel::default();

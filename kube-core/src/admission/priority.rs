@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use apimachinery::{Value, meta::status::Status, object};
-use async_trait::async_trait;
+use boxed::async_trait;
 use generic_server::tasks::Task;
 use registry::{
     Derived, Lister, Registry,

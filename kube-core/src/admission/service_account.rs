@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{Meta, go_text::quote, names, status::Status},
     object,
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

@@ -8,8 +8,8 @@ mod related;
 mod volumes;
 
 use apimachinery::{Str, go_text::quote, request::RequestInfo};
-use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
+use boxed::async_trait;
 use registry::{Listers, features::Features};
 pub(crate) use related::references_of;
 use related::{Freshness, Kind, Sources};

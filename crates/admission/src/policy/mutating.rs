@@ -6,7 +6,7 @@ use apimachinery::{
     Str, Value,
     meta::status::{Cause, Status},
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use crate::{

@@ -10,7 +10,7 @@ use apimachinery::{
     codec::json,
     meta::status::{Cause, Status},
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use cel::Value as CelValue;
 use generic_server::audit;
 use registry::admission::{Admission, Attributes, Steps};

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch, schema::Origin};
-use async_trait::async_trait;
+use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use crate::{

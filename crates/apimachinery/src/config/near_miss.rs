@@ -9,6 +9,10 @@ const MAX_LENGTH: usize = 100;
 /// punctuation or by a few letters, or one begins with the other. Failing that, it is a hyphenated name that has most
 /// of the words of `given`.
 pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    nearest_among(given, &mut known.into_iter())
+}
+
+fn nearest_among<'a>(given: &str, known: &mut dyn Iterator<Item = &'a str>) -> Option<&'a str> {
     if given.len() > MAX_LENGTH {
         return None;
     }
@@ -25,7 +29,7 @@ pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
         let missing = words.iter().filter(|word| !name.split('-').any(|own| own.eq_ignore_ascii_case(word))).count();
         (2 * missing < words.len()).then_some((1 + missing, edits, name))
     };
-    known.into_iter().filter_map(rank).min().map(|(.., name)| name)
+    known.filter_map(rank).min().map(|(.., name)| name)
 }
 
 /// Returns `; did you mean "NAME"?` for the [`nearest`] name, or nothing.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use boxed::async_trait;
 use bytes::Bytes;
 use tokio::sync::{Semaphore, oneshot, watch};
 

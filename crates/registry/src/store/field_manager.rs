@@ -18,7 +18,7 @@ use apimachinery::{
     schema::{Notation, NotationReader, Schema, builtin},
     value::Size,
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use bytes::Bytes;
 
 use crate::{

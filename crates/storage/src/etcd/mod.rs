@@ -34,7 +34,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
+use boxed::async_trait;
 use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

@@ -18,7 +18,7 @@ use apimachinery::{
     codec::{json, scan},
     meta::{GroupKind, Meta, field_error, field_error::FieldError, status::Status},
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use checks::{Pod, findings, reasons, told};
 use generic_server::audit;
 pub use policy::PodSecuritySettings;

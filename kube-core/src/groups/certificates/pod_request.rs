@@ -10,8 +10,8 @@ use apimachinery::{
         names,
     },
 };
-use async_trait::async_trait;
 use auth::Authorizer;
+use boxed::async_trait;
 use registry::{
     Consult, ValidationRequest,
     printer::{Doc, NAME, Table, items, labels, name, text, text_at},

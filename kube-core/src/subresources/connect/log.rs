@@ -6,7 +6,7 @@ use apimachinery::{
     meta::{FieldError, GroupKind, GroupResource, TimeForm, Timestamp, status::Status},
     request::Query,
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use generic_server::{
     Body, endpoint::Endpoint, handlers::transform, negotiate::Offer, request::Request, response, response::Response,
 };

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use apimachinery::{Value, go_text::quote, meta::status::Status};
-use async_trait::async_trait;
+use boxed::async_trait;
 use generic_server::{
     endpoint::Endpoint,
     proxy::{ForwardError, forward_at, headers_of, target_of, wants_upgrade},

@@ -15,7 +15,7 @@ use apimachinery::{
     object,
     value::Path,
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, features::Features, resource::Resource};
 

@@ -11,7 +11,7 @@ use apimachinery::{
     },
     object,
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
 

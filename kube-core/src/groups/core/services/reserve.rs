@@ -14,7 +14,7 @@ use apimachinery::{
         names,
     },
 };
-use async_trait::async_trait;
+use boxed::async_trait;
 use registry::{Reservation, Reserve, options::DeleteOptions};
 
 use super::{dependent_fields, ip_families};
