@@ -7,8 +7,8 @@ use apimachinery::{
     Str, Value,
     meta::{Meta, TimeForm, Timestamp},
 };
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 
 use crate::{TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of};
 
