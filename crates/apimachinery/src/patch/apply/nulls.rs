@@ -5,7 +5,7 @@
 
 use super::{
     element::field_key,
-    field_set::{FieldSet, has_children, is_member, node},
+    field_set::{FieldSet, is_member, node},
     items::item_key,
     types::{Atom, Type},
 };
@@ -46,29 +46,22 @@ fn is_granular(atom: Atom<'_>) -> bool {
     }
 }
 
-/// The nodes of three field sets at one path.
+/// The nodes of two field sets at one path.
 #[derive(Clone, Copy)]
 pub(super) struct Clearing<'a> {
     /// The result of [`null_fields`].
     pub(super) nulls: &'a Map,
     /// The fields that pruning has removed.
     pub(super) removed: &'a Map,
-    /// The fields that some manager owns.
-    pub(super) owned: Option<&'a Map>,
-    /// Whether an object stays for the sake of members that nobody owns.
-    pub(super) keeps_defaults: bool,
 }
 
 impl Clearing<'_> {
     /// Returns a pruned value with the nulls in place.
     pub(super) fn clear(self, value: &Value, ty: Type<'_>) -> Value {
         let is_null = is_member(self.nulls);
-        let is_unwanted = is_null && !self.keeps_defaults && !self.owned.is_some_and(has_children);
         match (ty.atom(Some(value)), value) {
             (Atom::Map(_), Value::Object(members)) if is_null && members.is_empty() => Value::Null,
             (Atom::List(_), Value::Array(items)) if is_null && items.is_empty() => Value::Null,
-            // Defaults go with their struct, as if it were omitted. Keys and items that admission added stay.
-            (Atom::Map(map), _) if is_unwanted && map.is_struct() => Value::Null,
             (Atom::Map(map), Value::Object(members)) => {
                 let cleared = |(name, member): &(Str, Value)| match self.child(&field_key(name)).zip(map.member(name)) {
                     Some((child, (ty, _))) => (name.clone(), child.clear(member, ty)),
@@ -89,11 +82,6 @@ impl Clearing<'_> {
 
     /// Descends to a path element, if it leads to a null and pruning has removed something below it.
     fn child(self, key: &str) -> Option<Self> {
-        Some(Clearing {
-            nulls: self.nulls.get(key)?.as_object()?,
-            removed: self.removed.get(key)?.as_object()?,
-            owned: self.owned.and_then(|owned| owned.get(key)?.as_object()),
-            ..self
-        })
+        Some(Clearing { nulls: self.nulls.get(key)?.as_object()?, removed: self.removed.get(key)?.as_object()? })
     }
 }

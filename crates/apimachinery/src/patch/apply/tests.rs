@@ -360,7 +360,7 @@ fn null_spares_what_others_own() {
 }
 
 #[test]
-fn null_takes_only_defaults_along() {
+fn null_spares_what_nobody_owns() {
     let mut story = Story::of("apps", "v1", "Deployment");
     story.apply(
         "anna",
@@ -379,7 +379,7 @@ fn null_takes_only_defaults_along() {
                 r#"{"metadata":{"name":"d","labels":null,"finalizers":null},
                     "spec":{"strategy":{"rollingUpdate":null},"template":{"spec":{"securityContext":null}}}}"#,
             )
-            .holds(&["spec", "strategy", "rollingUpdate"], "null")
+            .holds(&["spec", "strategy", "rollingUpdate"], r#"{"maxUnavailable":"25%"}"#)
             .holds(&["spec", "template", "spec", "securityContext"], r#"{"runAsUser":1}"#)
             .holds(&["metadata", "labels"], r#"{"added":"1"}"#)
             .holds(&["metadata", "finalizers"], r#"["added"]"#);

@@ -368,15 +368,12 @@ impl<'a> Updater<'a> {
         let nulls = super::strip_set(&null_fields(config, self.ty()));
         // A list that is now null would otherwise go, with its parents and the items that nobody owns.
         let dropped = last_set.difference(&with_named_members(&nulls, self.ty()));
-        let pruned = self.in_request_version(&self.add_back_dangling(&merged, owned.clone(), &dropped, ty)?)?;
+        let pruned = self.in_request_version(&self.add_back_dangling(&merged, owned, &dropped, ty)?)?;
         if nulls.is_empty() {
             return Ok(pruned);
         }
         let removed = self.compare(&here.value, &pruned)?.removed;
-        let owned = field_set(&self.in_request_version(&owned)?, self.ty());
-        let keeps_defaults = super::is_custom(self.schema);
-        let clearing = Clearing { nulls: &nulls.0, removed: &removed.0, owned: Some(&owned.0), keeps_defaults };
-        Ok(clearing.clear(&pruned, self.ty()))
+        Ok(Clearing { nulls: &nulls.0, removed: &removed.0 }.clear(&pruned, self.ty()))
     }
 
     fn in_request_version(&self, object: &Versioned) -> Result<Value, String> {
