@@ -106,6 +106,8 @@ pub fn decode_inspected(
     let mut value = checked.and(conformed).map_err(|e| refusal(e, |e| expected.unhandled(e)))?;
     if let Some(text) = text {
         schema::raw::keep_text(&mut value, text);
+    } else if let Some(numbers) = unsigned.filter(|numbers| !numbers.is_empty()) {
+        schema::raw::keep_digits(&mut value, &numbers);
     }
     if cut && json::depth(&value) >= json::max_depth() {
         let too_deep = json::decode(bytes).err().map_or_else(String::new, |e| e.to_string());
@@ -399,6 +401,22 @@ pub fn package_of(group: &str) -> &str {
 fn in_order_of_text(bytes: &[u8], row: &Resource, kind: GvkRef<'_>) -> Vec<String> {
     let findings = go_type(row, kind).and_then(|shape| json::strict_findings(bytes, shape).ok());
     findings.unwrap_or_default().iter().map(ToString::to_string).collect()
+}
+
+/// Parses the text of a patch's result that repeats keys. Returns the document, and the strict decoding errors: all of
+/// them for a built-in type, or else the duplicates.
+///
+/// # Errors
+/// A value does not fit the type, even if a later one replaces it.
+pub fn parse_repeating(text: &[u8], row: &Resource, kind: GvkRef<'_>) -> Result<(Value, Vec<String>), DecodeError> {
+    let malformed = |error: json::JsonError| DecodeError(error.to_string());
+    let Some(shape) = go_type(row, kind).filter(|_| row.built_in || kind.kind != row.kind) else {
+        return json::decode_strict(text).map_err(malformed);
+    };
+    schema::check_text(shape, text)?;
+    let (mut document, ..) = json::decode_shallow_as(text, Some(shape)).map_err(malformed)?;
+    schema::raw::keep_text(&mut document, text);
+    Ok((document, in_order_of_text(text, row, kind)))
 }
 
 /// Returns the type of a built-in kind's document: the row's own, or that of a subresource.

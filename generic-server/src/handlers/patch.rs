@@ -13,9 +13,9 @@ use apimachinery::{
         gvk::{GroupKind, GroupResource, GroupVersion},
         status::{Details, Status},
     },
-    patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
+    patch::{self, PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
     request::RequestInfo,
-    schema::{Notation, Origin, Schema, builtin::Scheme},
+    schema::{Notation, Origin, Schema, builtin::Scheme, raw},
     value::Size,
 };
 use boxed::async_trait;
@@ -149,6 +149,7 @@ pub(super) struct Document {
     text: Bytes,
     /// Strict decoding errors in the patch itself: duplicate members, and unknown ones in operations.
     oddities: Vec<String>,
+    repeats_key: bool,
     validation: FieldValidation,
     /// The warning about characters that decoding replaced.
     replaced: Option<String>,
@@ -165,10 +166,11 @@ impl Document {
                 false => Status::bad_request(format!("{prefix}{e}")),
             })?;
         Size::of(&patch).map_err(Status::request_entity_too_large)?; // applying it copies it
+        let repeats_key = !oddities.is_empty();
         match kind {
             PatchType::Json if validation != FieldValidation::Ignore => {
                 let unknown = json_patch::strict_errors(&patch).map_err(|e| refuse(&e))?;
-                if !unknown.is_empty() || !oddities.is_empty() {
+                if !unknown.is_empty() || repeats_key {
                     oddities = json_patch_findings(bytes);
                 }
             }
@@ -179,7 +181,7 @@ impl Document {
             PatchType::Merge | PatchType::Strategic | PatchType::Apply(_) => {}
         }
         let replaced = text::replaced_in_json(bytes).map(|warning| warning.to_string());
-        Ok(Document { kind, patch, text: bytes.clone(), oddities, validation, replaced })
+        Ok(Document { kind, patch, text: bytes.clone(), oddities, repeats_key, validation, replaced })
     }
 
     /// Applies the patch to an object of this type. The result is not yet decoded.
@@ -196,12 +198,40 @@ impl Document {
         }
     }
 
-    /// Decodes the patched object as `kind` (group, version, kind).
+    /// Gives a result what upstream's has because it is patched as text: the notation of raw extensions, and the keys
+    /// that an operation's value repeats. Returns the strict decoding errors, if there are such keys.
+    pub(super) fn respell(
+        &self,
+        row: &Resource,
+        kind: GvkRef<'_>,
+        current: &Value,
+        patched: &mut Value,
+    ) -> Result<Vec<String>, Status> {
+        let text = || match self.kind {
+            PatchType::Json => patch::text::of_json_patch(current, &self.text),
+            PatchType::Merge => patch::text::of_merge_patch(current, &self.text),
+            PatchType::Strategic | PatchType::Apply(_) => None,
+        };
+        if self.repeats_key
+            && self.kind == PatchType::Json
+            && let Some(text) = text()
+        {
+            let parsed = registry::decode::parse_repeating(text.as_bytes(), row, kind);
+            let (document, findings) = parsed.map_err(|why| self.invalid(patched, why.to_string()))?;
+            *patched = document;
+            return Ok(findings);
+        }
+        raw::keep_patched_text(patched, text);
+        Ok(Vec::new())
+    }
+
+    /// Decodes the patched object as `kind` (group, version, kind). `findings` are those of [`Document::respell`].
     pub(super) fn decode(
         &self,
         row: &Resource,
         kind: GvkRef<'_>,
         patched: Value,
+        findings: Vec<String>,
         warnings: &mut Vec<String>,
     ) -> Result<Value, Status> {
         warnings.extend(self.replaced.clone());
@@ -217,6 +247,11 @@ impl Document {
             .map_err(|why| refusal(why, |why| self.invalid(&patched, why.to_string())))?;
         if self.kind == PatchType::Strategic {
             problems[self.oddities.len()..].sort(); // upstream's order, which decides what is truncated
+        }
+        if !findings.is_empty() {
+            let mut unknown = problems.split_off(self.oddities.len());
+            unknown.retain(|problem| !findings.contains(problem));
+            problems.extend(findings.into_iter().chain(unknown));
         }
         self.judge(&patched, problems, warnings)?;
         Ok(object)
@@ -386,13 +421,14 @@ impl Change for Patch<'_> {
         let Some(current) = current else { return Ok(None) };
         let row = self.row;
         let mut patched = self.patched(current)?;
+        let findings = self.document.respell(row, row.gvk(), current, &mut patched)?;
         if let Ok(mut notation) = self.notation.lock() {
             *notation = inspect_update(row, self.subresource, &mut patched);
         }
         self.document.judge(&patched, self.unknown_elsewhere(&patched), warnings)?;
         let patched = self.of_its_kind(patched, warnings)?;
         let kind = row.gvk();
-        let object = self.document.decode(row, kind, patched, warnings)?;
+        let object = self.document.decode(row, kind, patched, findings, warnings)?;
         check_namespace(&object, self.namespace, row.namespaced)?;
         check_name(&object, self.name)?;
         Ok(Some(object))

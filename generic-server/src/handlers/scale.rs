@@ -335,12 +335,13 @@ impl SetReplicas<'_> {
 
     fn patched(&self, scale: &Value, patch: &Document, warnings: &mut Vec<String>) -> Result<Value, Status> {
         let schema = builtin::schema_of(SCALE).expect("the table has Scale");
-        let patched = patch.applied_to(scale, schema)?;
+        let mut patched = patch.applied_to(scale, schema)?;
+        let findings = patch.respell(self.row, SCALE, scale, &mut patched)?;
         match self.row.built_in {
             true => patch.check_built_in(SCALE, self.name, &patched, warnings)?,
             false => patch.check_kind(SCALE, &patched)?,
         }
-        let scale = patch.decode(self.row, SCALE, patched, warnings)?;
+        let scale = patch.decode(self.row, SCALE, patched, findings, warnings)?;
         Ok(without_zero(scale))
     }
 

@@ -2,7 +2,14 @@
 
 use std::{sync::Arc, time::Instant};
 
-use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch, schema::Origin};
+use apimachinery::{
+    Value,
+    codec::json,
+    go_text::quote,
+    meta::status::Status,
+    patch::{json_patch, text},
+    schema::{Origin, raw},
+};
 use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
@@ -124,7 +131,8 @@ fn changed(
     if answer.patch_type != "JSONPatch" {
         return Err(Failure::Call(format!("unsupported patch type {}", quote(&answer.patch_type)), 400));
     }
-    let patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
+    let mut patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
+    raw::keep_patched_text(&mut patched, || text::of_json_patch(object, &answer.patch));
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
     // Unknown fields are dropped, as they are from client input.
     let patched =

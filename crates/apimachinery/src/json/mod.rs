@@ -10,6 +10,7 @@ mod order;
 pub mod scan;
 mod serde_impl;
 pub(crate) mod simd;
+pub(crate) mod spelling;
 mod strict;
 pub(crate) mod verbatim;
 

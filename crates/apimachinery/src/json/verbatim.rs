@@ -104,7 +104,7 @@ fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
 }
 
 /// Compacts JSON as Go's encoder does. Also returns the trailer, which is empty if nothing has changed.
-fn compact(sent: &str) -> (String, String) {
+pub(crate) fn compact(sent: &str) -> (String, String) {
     let (mut text, mut trailer, mut last) = (String::with_capacity(sent.len()), String::new(), 0);
     for (c, is_quoted) in characters(sent) {
         let edit = match c {

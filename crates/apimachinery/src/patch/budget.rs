@@ -5,7 +5,7 @@ use super::PatchError;
 use crate::{Value, json::max_depth};
 
 /// The total size, as JSON, of all values that `copy` operations of one patch may duplicate. Upstream's limit.
-const MAX_COPIED_BYTES: usize = 3 * 1024 * 1024;
+pub(super) const MAX_COPIED_BYTES: usize = 3 * 1024 * 1024;
 
 /// The maximum number of list items and object members that one patch may visit or shift. Enough for 10,000 operations
 /// on lists of 10,000 items; about half a second of work.

@@ -14,6 +14,7 @@ pub mod apply;
 pub mod json_patch;
 pub mod merge;
 pub mod strategic;
+pub mod text;
 
 pub use gofmt::go_format;
 pub use operations::json_patch_findings;

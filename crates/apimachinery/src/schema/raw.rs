@@ -6,7 +6,7 @@ use crate::{
     json::{
         self, JsonError,
         scan::{self, Step},
-        verbatim,
+        spelling, verbatim,
     },
 };
 
@@ -75,9 +75,35 @@ pub fn keep_text(object: &mut Value, text: &[u8]) {
     }
 }
 
+/// Like [`keep_text`], for the fields that a patch has set or changed. Calls `text` only if there are any.
+pub fn keep_patched_text(object: &mut Value, text: impl FnOnce() -> Option<String>) {
+    if fields_in(object).any(|field| lacks_text(object, field.path))
+        && let Some(text) = text()
+    {
+        keep_text(object, text.as_bytes());
+    }
+}
+
+/// Gives the rounded numbers in these fields their digits from `numbers`, which has commas between them.
+pub fn keep_digits(object: &mut Value, numbers: &[u8]) {
+    let whole = object.clone();
+    keep_patched_text(object, || {
+        String::from_utf8(spelling::encode_with(&whole, &spelling::float_notations(numbers))?).ok()
+    });
+}
+
+fn lacks_text(value: &Value, path: &[&str]) -> bool {
+    match path.split_first() {
+        None => value.as_object().is_some_and(|members| members.sent_text().is_none()),
+        Some((&EACH, below)) => value.as_array().unwrap_or_default().iter().any(|item| lacks_text(item, below)),
+        Some((name, below)) => value.get(name).is_some_and(|member| lacks_text(member, below)),
+    }
+}
+
 /// `text` starts with the value, and goes on to the end of the document.
 fn keep_at(value: &mut Value, path: &[&str], text: &[u8]) -> Option<()> {
     match path.split_first() {
+        None if !lacks_text(value, path) => {}
         None => *value = verbatim::keep_from(value.as_object()?, text, scan::skip_value(text, 0)?)?.into(),
         Some((&EACH, below)) => {
             let mut rest = text;

@@ -1,5 +1,7 @@
 //! Writes scalars and indents, and folds lines after column 80, as libyaml's emitter does.
 
+use std::collections::HashMap;
+
 use super::style::{Style, is_break, is_printable, style_of};
 
 /// The column after which lines are folded at the next space.
@@ -19,6 +21,8 @@ pub(super) struct Emitter {
     pub(super) indention: bool,
     /// The column from which values are written in flow style, if any.
     pub(super) flow_from: Option<usize>,
+    /// The unsigned integers of the raw extension being written, by the bits of the floats that they are held as.
+    pub(super) unsigned: HashMap<u64, u64>,
 }
 
 impl Emitter {

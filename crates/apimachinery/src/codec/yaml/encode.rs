@@ -1,7 +1,7 @@
 //! Encodes a [`Value`] as YAML in the layout of sigs.k8s.io/yaml: sorted keys, unindented lists, two spaces per level.
 
 use super::{emit::Emitter, flow, order};
-use crate::{Map, Str, Value, value::write_float};
+use crate::{Map, Str, Value, json::spelling::float_notations, value::write_float};
 
 /// Encodes a document with a trailing newline.
 pub fn encode(value: &Value) -> Vec<u8> {
@@ -32,11 +32,20 @@ fn write(emitter: &mut Emitter, value: &Value, place: Place) {
         Value::Null => emitter.plain("null", place.scalar_indent, false),
         Value::Bool(b) => emitter.plain(if *b { "true" } else { "false" }, place.scalar_indent, false),
         Value::Int(i) => emitter.plain(itoa::Buffer::new().format(*i), place.scalar_indent, false),
+        Value::Float(f) if let Some(&exact) = emitter.unsigned.get(&f.to_bits()) => {
+            emitter.plain(itoa::Buffer::new().format(exact), place.scalar_indent, false);
+        }
         Value::Float(f) => emitter.plain(&float(*f), place.scalar_indent, false),
         Value::String(s) => emitter.string(s, place.scalar_indent, false),
         Value::Array(items) if items.is_empty() => emitter.indicator("[]", true, false),
         Value::Object(members) if members.is_empty() => emitter.indicator("{}", true, false),
         Value::Array(items) => write_list(emitter, items, place),
+        Value::Object(members) if let Some(text) = members.sent_text() => {
+            let unsigned = |(bits, digits)| Some((bits, str::from_utf8(digits).ok()?.parse::<u64>().ok()?));
+            emitter.unsigned = float_notations(text.as_bytes()).into_iter().filter_map(unsigned).collect();
+            write_mapping(emitter, members, place.indent);
+            emitter.unsigned.clear();
+        }
         Value::Object(members) => write_mapping(emitter, members, place.indent),
     }
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Map, Str, Value,
-    json::scan,
+    json::{scan, spelling},
     meta::{Quantity, TimeForm, Timestamp},
     value::{Size, TooLarge},
 };
@@ -141,7 +141,7 @@ impl<'t> Decoder<'t> {
         let written = match self.origin {
             Origin::Text(text) => scan::at(text, &place.steps())?,
             Origin::Patch(text) => {
-                *self.notations.get_or_init(|| source::float_notations(text)).get(&number.to_bits())?
+                *self.notations.get_or_init(|| spelling::float_notations(text)).get(&number.to_bits())?
             }
             Origin::Unknown | Origin::StrategicPatch => self.literal?,
         };

@@ -1,8 +1,6 @@
 //! What only a document's text can tell: the notation of its numbers, the order of its errors, and the values that a
 //! repeated key has replaced.
 
-use std::collections::HashMap;
-
 use super::{
     DecodeError, Decoder, MAX_DEPTH, json_schema,
     place::{Place, Step},
@@ -36,22 +34,6 @@ pub fn check_text(schema: &Schema, text: &[u8]) -> Result<(), DecodeError> {
     let mut checker = Checker { decoder: Decoder::new(Origin::Unknown), rest: text, failure: None };
     checker.value(schema, &Place::ROOT, 0);
     checker.failure.or(checker.decoder.wrong).map_or(Ok(()), Err)
-}
-
-/// Returns the notation of each number in a JSON text that is no 64-bit integer, by the bits of its value.
-pub(super) fn float_notations(mut text: &[u8]) -> HashMap<u64, &[u8]> {
-    let mut notations = HashMap::new();
-    while let Some(start) = text.iter().position(|byte| matches!(byte, b'"' | b'-' | b'0'..=b'9'))
-        && let Some(end) = scan::skip_value(text, start)
-    {
-        if text[start] != b'"'
-            && let Ok(Value::Float(number)) = json::decode(&text[start..end])
-        {
-            notations.insert(number.to_bits(), &text[start..end]);
-        }
-        text = &text[end..];
-    }
-    notations
 }
 
 /// One pass over a text. Its methods return `None` to end the pass.
