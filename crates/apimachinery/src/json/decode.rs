@@ -318,7 +318,8 @@ fn merged(mut members: Vec<(Str, Value)>, container: Option<Container<'_>>) -> M
     let mut rest = members.into_iter().peekable();
     while let Some((name, first)) = rest.next() {
         let later = std::iter::from_fn(|| rest.next_if(|(n, _)| *n == name)).map(|(_, value)| value);
-        let values = std::iter::once(first).chain(later).collect();
+        let counts = |value: &Value| !value.is_null() || !fields.is_some_and(|fields| fields.ignores_null(&name));
+        let values = std::iter::once(first).chain(later.filter(counts)).collect();
         let inner = fields.map(|fields| fields.field(&name).map_or(Container::Other, Typed::container));
         entries.push((name, overlaid(values, inner)));
     }

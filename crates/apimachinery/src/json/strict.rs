@@ -59,6 +59,11 @@ pub trait Typed {
 pub trait Fields {
     /// Returns a field's type; `None` if there is no such field.
     fn field(&self, name: &str) -> Option<&dyn Typed>;
+
+    /// Returns whether decoding `null` into a field leaves its value as it is.
+    fn ignores_null(&self, _name: &str) -> bool {
+        false
+    }
 }
 
 /// The container structure that a type expects.

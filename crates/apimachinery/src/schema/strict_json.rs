@@ -1,6 +1,6 @@
 //! Adapts schemas to the strict JSON decoder.
 
-use super::{Object, Schema, Shape};
+use super::{Object, Schema, Shape, StringFormat};
 use crate::json::{Container, Fields, Typed};
 
 impl Typed for Schema {
@@ -24,6 +24,20 @@ impl Typed for Schema {
 impl Fields for Object {
     fn field(&self, name: &str) -> Option<&dyn Typed> {
         Object::field(self, name).map(|field| &field.schema as &dyn Typed)
+    }
+
+    fn ignores_null(&self, name: &str) -> bool {
+        Object::field(self, name).filter(|field| !field.pointer).is_some_and(|field| {
+            matches!(
+                field.schema.resolve().shape,
+                Shape::Object(_)
+                    | Shape::Any
+                    | Shape::String(StringFormat::Plain)
+                    | Shape::Integer(_)
+                    | Shape::Number
+                    | Shape::Boolean
+            )
+        })
     }
 }
 

@@ -77,7 +77,7 @@ fn config_map(_cx: &WriteContext<'_>, map: &Field<'_>, errors: &mut Errors) {
     let mut size = 0;
     data.each_key(|key, value| {
         data_key(&data, key, errors);
-        if binary.key(key).is_set() {
+        if binary.value().get(key).is_some() {
             data.key(key).invalid_as(key, "duplicate of key present in binaryData", errors);
         }
         size += apimachinery::go_text::counted_len(value.text());
@@ -152,13 +152,13 @@ fn secret_is_valid(_cx: &WriteContext<'_>, secret: &Field<'_>, errors: &mut Erro
         names_its_account(secret, errors);
     }
     for (_, all, any) in REQUIRED_KEYS.iter().filter(|(of, ..)| *of == kind.text()) {
-        if !any.is_empty() && any.iter().all(|key| !data.key(key).is_set()) {
+        if !any.is_empty() && any.iter().all(|key| data.value().get(key).is_none()) {
             any.iter().for_each(|key| data.key(key).required("", errors));
         }
         for key in *all {
             let value = data.key(key);
             // An empty private key counts as missing. Other keys only need to be present.
-            let present = if *key == "ssh-privatekey" { !value.is_empty() } else { value.is_set() };
+            let present = if *key == "ssh-privatekey" { !value.is_empty() } else { data.value().get(key).is_some() };
             if !present {
                 value.required("", errors);
             } else if JSON_TYPES.contains(&kind.text()) {

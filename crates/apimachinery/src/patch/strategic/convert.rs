@@ -87,6 +87,7 @@ fn to_struct(members: &mut Map, before: Option<&Value>, object: &Object) -> Resu
 /// Returns the value that null becomes in a map, whose values cannot be absent.
 fn zero(schema: &Schema) -> Value {
     match schema.resolve().shape {
+        Shape::String(StringFormat::Byte) => Value::Null,
         Shape::String(_) => Value::from(""),
         Shape::Integer(_) | Shape::Number | Shape::IntOrString => Value::Int(0),
         Shape::Boolean => Value::Bool(false),

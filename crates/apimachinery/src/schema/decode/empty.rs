@@ -1,4 +1,4 @@
-//! Normalizes empty lists, empty maps and zero times as storage would, which does not tell them from absent ones.
+//! Normalizes empty lists and maps, nil bytes and zero times as storage would, which does not tell them from absent ones.
 
 use crate::{
     Value,
@@ -16,19 +16,37 @@ pub fn omit_empty(schema: &Schema, value: &mut Value) {
     OMIT.walk(schema, value);
 }
 
+/// Like [`normalize_empty`], for an object that another writer has stored. What Go always writes may stay empty.
+pub fn normalize_read(schema: &Schema, value: &mut Value) {
+    READ.walk(schema, value);
+}
+
 /// Returns whether a decoded time is Go's zero time, which Go writes as `null`.
 pub fn is_zero_time(value: &Value) -> bool {
     matches!(value.as_str(), Some("0001-01-01T00:00:00Z" | "0001-01-01T00:00:00.000000Z"))
 }
 
-const NORMALIZE: EmptyMembers = EmptyMembers { written: true };
-const OMIT: EmptyMembers = EmptyMembers { written: false };
+/// Returns whether a field is a pointer to a time. Go writes that even if the time is zero.
+pub(super) fn is_time_pointer(field: &Field) -> bool {
+    field.pointer && matches!(field.schema.resolve().shape, Shape::String(StringFormat::Time | StringFormat::MicroTime))
+}
+
+/// Returns whether a map's value is a null byte string, which Go holds until it is stored as an empty one.
+pub(super) fn is_nil_bytes(schema: &Schema, value: &Value) -> bool {
+    value.is_null() && matches!(schema.shape, Shape::String(StringFormat::Byte))
+}
+
+const NORMALIZE: EmptyMembers = EmptyMembers { written: true, stored: true };
+const READ: EmptyMembers = EmptyMembers { written: false, stored: true };
+const OMIT: EmptyMembers = EmptyMembers { written: false, stored: false };
 
 /// How empty members are normalized.
 #[derive(Clone, Copy)]
 struct EmptyMembers {
     /// Whether empty members that are always serialized become `null`.
     written: bool,
+    /// Whether nil bytes become empty, and pointers to the zero time absent.
+    stored: bool,
 }
 
 fn is_empty(schema: &Schema, value: &Value) -> bool {
@@ -60,6 +78,10 @@ impl EmptyMembers {
         (self.written || !field.keep || is_zero_time(value)) && is_empty(&field.schema, value)
     }
 
+    fn stays_as_null(self, field: &Field) -> bool {
+        field.keep || !self.stored && is_time_pointer(field)
+    }
+
     fn has_empty(self, schema: &Schema, value: &Value) -> bool {
         match (&schema.resolve().shape, value) {
             _ if is_normalized(schema.resolve(), value) => false,
@@ -67,6 +89,9 @@ impl EmptyMembers {
                 members.iter().filter(|(_, v)| may_change(v)).any(|(name, v)| {
                     object.field(name).is_some_and(|f| self.changes(f, v) || self.has_empty(&f.schema, v))
                 })
+            }
+            (Shape::Map(values), Value::Object(members)) if is_nil_bytes(values, &Value::Null) => {
+                self.stored && members.values().any(Value::is_null)
             }
             (Shape::Map(values), Value::Object(members)) => {
                 holds_more(values) && members.values().any(|v| self.has_empty(values, v))
@@ -83,7 +108,9 @@ impl EmptyMembers {
     fn make_absent(self, schema: &Schema, value: &mut Value) {
         match (&schema.resolve().shape, value) {
             (Shape::Object(object), Value::Object(members)) => {
-                members.retain(|name, v| !object.field(name).is_some_and(|f| !f.keep && self.changes(f, v)));
+                members.retain(|name, v| {
+                    !object.field(name).is_some_and(|f| !self.stays_as_null(f) && self.changes(f, v))
+                });
                 for (name, v) in members.iter_mut().filter(|(_, v)| may_change(v)) {
                     let Some(field) = object.field(name) else { continue };
                     match self.changes(field, v) {
@@ -93,7 +120,9 @@ impl EmptyMembers {
                 }
             }
             (Shape::Map(values), Value::Object(members)) => {
-                members.iter_mut().for_each(|(_, v)| self.walk(values, v));
+                for (_, v) in members.iter_mut() {
+                    if is_nil_bytes(values, v) { *v = "".into() } else { self.walk(values, v) }
+                }
             }
             (Shape::List(items), value @ Value::Array(_)) => {
                 value.as_array_mut().into_iter().flatten().for_each(|v| self.walk(items, v));

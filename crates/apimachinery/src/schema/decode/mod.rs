@@ -11,7 +11,7 @@ use std::{cell::OnceCell, collections::HashMap, sync::Arc};
 pub(crate) use self::place::go_type;
 use self::place::{Place, Step};
 pub use self::{
-    empty::{is_zero_time, normalize_empty, omit_empty},
+    empty::{is_zero_time, normalize_empty, normalize_read, omit_empty},
     source::{Origin, check_text},
 };
 use super::{
@@ -52,7 +52,7 @@ impl From<TooLarge> for DecodeError {
 /// Decodes a document against a schema. Also returns the paths of unknown fields (`spec.containers[0].port`) in tree
 /// order, at most 100 like upstream.
 ///
-/// Keeps empty lists, empty maps and zero times where Go serializes them, or tells them from absent ones;
+/// Keeps empty lists and maps, nil bytes and zero times where Go serializes them, or tells them from absent ones;
 /// [`normalize_empty`] gives their stored form.
 pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
     decode_text(schema, value, None)
@@ -266,7 +266,7 @@ impl<'t> Decoder<'t> {
             return Ok(Value::Object(members)); // labels, annotations, data: most maps need no second pass
         }
         let mut entries = members.into_entries();
-        for (key, value) in &mut entries {
+        for (key, value) in entries.iter_mut().filter(|(_, value)| !empty::is_nil_bytes(values, value)) {
             *value = self.value(values, value.take(), &place.child(Step::Key(key)))?;
         }
         Ok(Value::Object(Map::from_sorted(entries)))

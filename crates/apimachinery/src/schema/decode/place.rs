@@ -64,7 +64,7 @@ impl<'a> Place<'a> {
     pub(super) fn tells_empty(&self) -> bool {
         let Step::Field(name, object) = self.step else { return false };
         let Some(Place { step: Step::Field("metadata", holder), parent: Some(above) }) = self.parent else {
-            return object.field(name).is_some_and(|field| field.tells_empty);
+            return object.field(name).is_some_and(|field| field.tells_empty || super::empty::is_time_pointer(field));
         };
         match holder.definition.map(builtin::type_name) {
             Some("PersistentVolumeClaimTemplate" | "ResourceClaimTemplateSpec") => {

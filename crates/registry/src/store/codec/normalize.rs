@@ -179,7 +179,7 @@ impl Normalizer {
 fn conform(version: &Version, object: Value) -> Option<Value> {
     let shape = foreign::widened(&version.schema);
     let (mut object, _) = schema::decode(shape, object).ok()?;
-    schema::omit_empty(shape, &mut object);
+    schema::normalize_read(shape, &mut object);
     Some(object)
 }
 

@@ -219,9 +219,6 @@ fn write(kind: &str, value: &Value, layout: &mut impl Layout, out: &mut String) 
 /// Writes the metadata fields that are set, which upstream embeds in the object. Returns whether there were any.
 fn write_metadata(object: &Value, layout: &mut impl Layout, out: &mut String) -> bool {
     let mut metadata = object.get("metadata").cloned().unwrap_or_default();
-    if metadata.get("deletionTimestamp").is_some_and(apimachinery::schema::is_zero_time) {
-        metadata.set(&["deletionTimestamp"], Value::Null);
-    }
     apimachinery::schema::omit_empty(apimachinery::schema::builtin::object_meta(), &mut metadata);
     write_present("ObjectMeta", &metadata, layout, out)
 }
