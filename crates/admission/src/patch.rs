@@ -11,10 +11,10 @@ use apimachinery::{
         status::Status,
     },
     patch::{PatchError, apply::apply_plain, json_patch},
-    schema::{Origin, Schema, Shape, builtin},
+    schema::{Notation, Origin, Schema, Shape, builtin},
 };
 use cel::{NotJson, Value as CelValue, json_of};
-use registry::{decode, resource::Resource};
+use registry::{admission::Reinvocation, decode, resource::Resource};
 
 use crate::{
     attributes::is_own_document,
@@ -39,6 +39,7 @@ pub(crate) fn patched(
     object: &Value,
     value: &CelValue,
     wanted: ExpectedType,
+    rounds: &Reinvocation,
 ) -> Result<Value, Failure> {
     let patched = match wanted {
         ExpectedType::JsonPatch => json_patched(object, value)?,
@@ -47,7 +48,7 @@ pub(crate) fn patched(
     let Some(patched) = patched else { return Ok(object.clone()) };
     let mut problems = Vec::new();
     let internal = |status: Status| Failure::Status(Box::new(status));
-    let conformed = conformed(row, kind, patched, Origin::Unknown, &mut problems).map_err(internal)?;
+    let conformed = conformed(row, kind, patched, Origin::Unknown, rounds, &mut problems).map_err(internal)?;
     // Built-in types are decoded strictly; unknown fields of custom resources are pruned.
     if (row.built_in || kind.kind != row.kind) && !problems.is_empty() {
         return Err(internal(Status::internal_error(format!("strict decoding error: {}", problems.join(", ")))));
@@ -61,6 +62,7 @@ pub(crate) fn conformed(
     kind: &GroupVersionKind,
     mut patched: Value,
     origin: Origin<'_>,
+    rounds: &Reinvocation,
     problems: &mut Vec<String>,
 ) -> Result<Value, Status> {
     if let Some(options) = connect_options::conform(kind, &patched, problems) {
@@ -73,6 +75,9 @@ pub(crate) fn conformed(
     // In client input an empty list is a request to the field manager, which has already run.
     if patched.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         patched.remove_at(&["metadata", "managedFields"]);
+    }
+    if row.built_in && kind.kind == row.kind {
+        rounds.note_patched(Notation::of(&row.schema, &patched));
     }
     decode::check_convertible(row, kind.as_ref(), &patched)?;
     decode::conform_from(row, kind.as_ref(), patched, origin, problems).map_err(Status::internal_error)

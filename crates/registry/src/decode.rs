@@ -65,6 +65,15 @@ pub fn inspect_update(row: &Resource, subresource: &str, document: &mut Value) -
     Notation::default()
 }
 
+/// Parses a body again, and returns what decoding has dropped from it.
+pub fn notation_of(bytes: &[u8], media: Media, row: &Resource) -> Notation {
+    if !row.built_in || !matches!(media, Media::Json | Media::Yaml) {
+        return Notation::default();
+    }
+    let parsed = Expected { gvk: row.gvk(), row }.parse(bytes, media, FieldValidation::Ignore, &mut Vec::new());
+    parsed.map(|(document, ..)| Notation::of(&row.schema, &document)).unwrap_or_default()
+}
+
 /// Like [`decode_with_warnings`], and first shows a JSON or YAML document to `inspect`.
 pub fn decode_inspected(
     bytes: &Bytes,

@@ -192,10 +192,10 @@ pub async fn read_object(
     validation: FieldValidation,
     warnings: &mut Vec<String>,
 ) -> Result<Value, Status> {
-    read_inspected(request, row, kind, validation, warnings, &mut |_| {}).await
+    read_inspected(request, row, kind, validation, warnings, &mut |_| {}).await.map(|(object, ..)| object)
 }
 
-/// Like [`read_object`], and first shows a JSON or YAML document to `inspect`.
+/// Like [`read_object`], and first shows a JSON or YAML document to `inspect`. Also returns the body.
 pub(super) async fn read_inspected(
     request: &mut Request,
     row: &Resource,
@@ -203,7 +203,7 @@ pub(super) async fn read_inspected(
     validation: FieldValidation,
     warnings: &mut Vec<String>,
     inspect: &mut (dyn FnMut(&mut Value) + Send),
-) -> Result<Value, Status> {
+) -> Result<(Value, Bytes, Media), Status> {
     let media = media_of(request)?;
     let bytes = read_body(request).await?;
     // The custom resource server does not know the Scale type, so it has only this one error message for it.
@@ -216,7 +216,7 @@ pub(super) async fn read_inspected(
         request.extensions.insert(Arc::new(lease));
     }
     request.audit.object(&value);
-    Ok(value)
+    Ok((value, bytes, media))
 }
 
 #[cfg(test)]

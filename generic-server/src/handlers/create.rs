@@ -1,7 +1,11 @@
 //! POST to a collection.
 
 use apimachinery::meta::status::Status;
-use registry::{Write, decode::check_namespace, options::WriteKind};
+use registry::{
+    Write,
+    decode::{check_namespace, notation_of},
+    options::WriteKind,
+};
 
 use super::{Target, body, transform::View};
 use crate::response::Response;
@@ -12,7 +16,8 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let view = View::of_request(&target.request, &target.entry)?;
     let options = target.request.write_options(WriteKind::Create)?;
     let kind = row.gvk();
-    let object = body::read_object(&mut target.request, row, kind, options.field_validation, warnings).await?;
+    let (object, bytes, media) =
+        body::read_inspected(&mut target.request, row, kind, options.field_validation, warnings, &mut |_| {}).await?;
     let info = &target.request.info;
     check_namespace(&object, &info.namespace, row.namespaced)?;
     let mut write = Write {
@@ -25,7 +30,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         warnings,
     };
     traces::event("About to store object in database", |_| {});
-    let written = target.registry.create(&mut write, object).await?;
+    let written = target.registry.create_as_sent(&mut write, object, &|| notation_of(&bytes, media, row)).await?;
     traces::event("Write to database call succeeded", |_| {});
     target.after_write_of(options.dry_run, &written).await;
     view.written(&target.registry, &written).await

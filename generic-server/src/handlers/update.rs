@@ -19,7 +19,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let kind = row.gvk();
     let (subresource, mut notation) = (target.request.info.subresource.clone(), Notation::default());
     let mut inspect = |document: &mut Value| notation = inspect_update(row, &subresource, document);
-    let object =
+    let (object, ..) =
         body::read_inspected(&mut target.request, row, kind, options.field_validation, warnings, &mut inspect).await?;
     let info = &target.request.info;
     check_namespace(&object, &info.namespace, row.namespaced)?;

@@ -68,7 +68,7 @@ impl Mutation {
         let result = activation.evaluate(&self.expression, &mut BUDGET.clone());
         let value = result.map_err(|spent| Failure::Refused(spent.to_string()))?.map_err(Failure::Refused)?;
         let row = matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
-        patch::patched(row, &matched.kind, &seen.documents.object, &value, self.wanted)
+        patch::patched(row, &matched.kind, &seen.documents.object, &value, self.wanted, &found.subject.a.rounds)
     }
 }
 

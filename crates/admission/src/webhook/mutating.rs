@@ -135,8 +135,15 @@ fn changed(
     raw::keep_patched_text(&mut patched, || text::of_json_patch(object, &answer.patch));
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
     // Unknown fields are dropped, as they are from client input.
-    let patched =
-        conformed(row, &target.matched.kind, patched, Origin::Patch(&answer.patch), &mut Vec::new()).map_err(broken)?;
+    let patched = conformed(
+        row,
+        &target.matched.kind,
+        patched,
+        Origin::Patch(&answer.patch),
+        &found.subject.a.rounds,
+        &mut Vec::new(),
+    )
+    .map_err(broken)?;
     annotations::patched(place, found.subject.a, target.hook, &patch);
     Ok(Some(patched))
 }

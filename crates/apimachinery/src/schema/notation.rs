@@ -127,7 +127,11 @@ fn of_member(field: &Field, value: &Value, scope: Scope) -> Option<Note> {
         (Shape::String(StringFormat::Byte), Value::String(text)) => text.is_empty(),
         _ => false,
     };
-    if is_empty { Some(Note::Empty(value.clone(), scope)) } else { of_value(&field.schema, value, scope) }
+    if !is_empty {
+        return of_value(&field.schema, value, scope);
+    }
+    // Errors print a template's labels by themselves.
+    Some(Note::Empty(value.clone(), Scope { in_meta_type: scope.in_meta_type && field.name != "labels", ..scope }))
 }
 
 fn of_value(schema: &Schema, value: &Value, mut scope: Scope) -> Option<Note> {

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use apimachinery::{Str, Value};
+use apimachinery::{Str, Value, schema::Notation};
 
 use super::WholeObjects;
 
@@ -22,6 +22,7 @@ struct Rounds {
     plugins: HashMap<&'static str, Memory>,
     whole: Option<Arc<WholeObjects>>,
     requested_version: Option<Str>,
+    notation: Option<Notation>,
     held: Vec<Box<dyn std::any::Any + Send>>,
 }
 
@@ -116,6 +117,17 @@ impl Reinvocation {
     /// Records a call to a callee that requests reinvocation if the object changes.
     pub fn called(&self, plugin: &'static str, key: String) {
         self.rounds().plugins.entry(plugin).or_default().called.insert(key);
+    }
+
+    /// Records what decoding has dropped from the result of a callee's patch, which replaces the client's document.
+    #[doc(hidden)]
+    pub fn note_patched(&self, notation: Notation) {
+        self.rounds().notation = Some(notation);
+    }
+
+    /// Takes the notation of the last patch, if there was one.
+    pub(crate) fn take_notation(&self) -> Option<Notation> {
+        self.rounds().notation.take()
     }
 
     /// Records that the write is a PUT or an apply that found no object.

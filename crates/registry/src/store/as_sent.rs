@@ -1,4 +1,4 @@
-//! Where the outcome of an update depends on how the client wrote the object, as it does upstream.
+//! Where the outcome of a write depends on how the client wrote the object, as it does upstream.
 
 use apimachinery::{
     Value,
@@ -7,11 +7,6 @@ use apimachinery::{
 };
 
 use super::{Change, Write, field_manager};
-
-/// Returns whether mutating admission has replaced the object. Upstream then has decoded it from its own encoding.
-pub(super) fn is_replaced(before: &Value, after: &Value) -> bool {
-    !before.as_object().zip(after.as_object()).is_some_and(|(before, after)| before.shares(after))
-}
 
 /// Warns if upstream refuses the text that an immutable raw extension has there after admission.
 pub(super) fn check_raw_text(
@@ -36,16 +31,16 @@ pub(super) fn raw_text_warning(new: &Value, old: &Value, subresource: &str, is_p
     ))
 }
 
-/// Makes errors print the object as it was sent. `validate` finds them again; what else it finds is ignored, because
-/// rules expect the decoded form.
+/// Makes errors print the object as it was sent. `validate` prepares it and finds them again; what else it finds is
+/// ignored, because rules expect the decoded form.
 pub(super) fn show_in_errors(
     errors: &mut [FieldError],
     (new, notation): (&Value, &Notation),
-    validate: &dyn Fn(&Value) -> Vec<FieldError>,
+    validate: &dyn Fn(Value) -> Vec<FieldError>,
 ) {
     let mut sent = new.clone();
     notation.restore(&mut sent, NotationReader::Message);
-    let mut again = validate(&sent).into_iter();
+    let mut again = validate(sent).into_iter();
     for error in errors {
         let is_same = |it: &FieldError| {
             (it.kind, &it.field, it.tolerated) == (error.kind, &error.field, error.tolerated)

@@ -5,9 +5,10 @@ use std::pin::pin;
 use apimachinery::{
     Value,
     codec::scan,
-    meta::{Meta, status::Status, validation},
+    meta::{FieldError, Meta, status::Status, validation},
     request::{Verb, Verbs},
     schema,
+    schema::Notation,
 };
 use audit::Layer;
 use storage::{
@@ -17,7 +18,7 @@ use storage::{
 use traces::Span;
 
 use super::{
-    Change, Registry, Write, Written,
+    Change, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     guaranteed_update::Attempt,
     is_too_large, metadata,
@@ -42,13 +43,26 @@ struct Creation<'a> {
     change: Option<&'a dyn Change>,
     /// The whole object, if admission has mutated it in another version.
     mutated: Option<&'a Value>,
+    /// Finds what decoding has dropped from the document.
+    notation: &'a (dyn Fn() -> Notation + Sync),
 }
 
 impl Registry {
     /// Creates an object. `object` is decoded and defaulted, in the version of `write.row`.
     #[boxed::future]
     pub async fn create(&self, write: &mut Write<'_>, object: Value) -> Result<Written, Status> {
-        match self.create_with(write, object, None).await? {
+        self.create_as_sent(write, object, &Notation::default).await
+    }
+
+    /// Like [`Registry::create`]. If the object is invalid, `notation` lets the errors show it as it was sent.
+    #[boxed::future]
+    pub async fn create_as_sent(
+        &self,
+        write: &mut Write<'_>,
+        object: Value,
+        notation: &(dyn Fn() -> Notation + Sync),
+    ) -> Result<Written, Status> {
+        match self.create_with(write, object, None, notation).await? {
             Attempt::Done(written) => Ok(written),
             Attempt::Conflict(_) => unreachable!("only an update is told of a conflict"),
         }
@@ -61,6 +75,7 @@ impl Registry {
         write: &mut Write<'_>,
         mut object: Value,
         change: Option<&dyn Change>,
+        notation: &(dyn Fn() -> Notation + Sync),
     ) -> Result<Attempt<Written>, Status> {
         if let Some(why) = self.row.strategy.refuse_create() {
             let name = metadata::text(&object, "name");
@@ -93,7 +108,10 @@ impl Registry {
         self.keep_in_place(write, &mut object)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
-        self.create_admitted(write, object, Creation { asked_name: &name, change, mutated: mutated.as_ref() }).await
+        let patched = attributes.rounds.take_notation();
+        let notation = &|| patched.clone().unwrap_or_else(notation);
+        let creation = Creation { asked_name: &name, change, mutated: mutated.as_ref(), notation };
+        self.create_admitted(write, object, creation).await
     }
 
     /// Creates an object, trying again if a generated name is taken or if it fits only without managedFields.
@@ -152,7 +170,7 @@ impl Registry {
         &self,
         write: &mut Write<'_>,
         mut object: Value,
-        Creation { asked_name, change, mutated }: Creation<'_>,
+        Creation { asked_name, change, mutated, notation }: Creation<'_>,
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
@@ -163,7 +181,7 @@ impl Registry {
             metadata::metadata_mut(&mut object).insert("generation", 1);
         }
         let mut errors = self.consult(write, Verb::Create, &object, None).await;
-        errors.extend(validate::findings_of_new(&self.row, &write.context(&self.settings), &object));
+        errors.extend(self.findings_as_sent(write, &object, notation));
         if errors.is_empty() {
             // The name rules common to all kinds are checked last.
             errors = validation::validate_path_names(Meta::of(&object));
@@ -221,6 +239,18 @@ impl Registry {
             span.event("Txn call succeeded", |_| {});
             self.written(&key, &stored, committed, true)
         })
+    }
+
+    fn findings_as_sent(&self, write: &Write<'_>, object: &Value, notation: &dyn Fn() -> Notation) -> Vec<FieldError> {
+        let cx = write.context(&self.settings);
+        let mut found = validate::findings_of_new(&self.row, &cx, object);
+        if let Some(notation) = (!found.is_empty()).then(notation).filter(|notation| !notation.is_empty()) {
+            as_sent::show_in_errors(&mut found, (object, &notation), &|mut sent| {
+                self.row.strategy.prepare_create(&cx, &mut sent);
+                validate::findings_of_new(&self.row, &cx, &sent)
+            });
+        }
+        found
     }
 
     /// Returns the error for a name already in use.

@@ -333,7 +333,8 @@ pub struct Apply<'a> {
     subresource: &'a str,
     options: &'a WriteOptions,
     config: Configuration,
-    notation: Mutex<Notation>,
+    /// That of the last result, unless it was a new object.
+    notation: Mutex<Option<Notation>>,
 }
 
 impl<'a> Apply<'a> {
@@ -409,10 +410,9 @@ impl Change for Apply<'_> {
         })?;
         let mut problems = Vec::new();
         if row.built_in
-            && current.is_some()
             && let Ok(mut notation) = self.notation.lock()
         {
-            *notation = Notation::of(&row.schema, &object);
+            *notation = current.map(|_| Notation::of(&row.schema, &object));
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
             && current.is_some_and(|current| !same_fields(current, &object));
@@ -433,7 +433,10 @@ impl Change for Apply<'_> {
     }
 
     fn notation(&self) -> Notation {
-        self.notation.lock().map(|notation| notation.clone()).unwrap_or_default()
+        let of_update = self.notation.lock().ok().and_then(|notation| notation.clone());
+        of_update
+            .or_else(|| self.row.built_in.then(|| Notation::of(&self.row.schema, &self.config.object)))
+            .unwrap_or_default()
     }
 
     fn tracks_fields(&self) -> bool {

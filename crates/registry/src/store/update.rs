@@ -131,7 +131,7 @@ impl Registry {
         if !change.tracks_fields() {
             self.check_uid(write, name, &object, "")?;
         }
-        self.create_with(write, object, Some(change)).await
+        self.create_with(write, object, Some(change), &|| change.notation()).await
     }
 
     /// Makes one attempt to update an existing object.
@@ -157,22 +157,19 @@ impl Registry {
             return Err(Status::stale(&self.group_resource(), name));
         }
         self.place(write, &mut new);
-        let mut notation = change.notation();
+        let notation = change.notation();
         if !change.tracks_fields() {
             field_manager::track(write, self, Some((&old_versioned, &notation)), &mut new).await;
         }
         let has_raw_text = schema::raw::is_in(new.str_at(&["apiVersion"]).unwrap_or_default(), &self.row.kind);
-        let sent = (has_raw_text || !notation.is_empty()).then(|| new.clone());
-        let mutated = {
+        let (mutated, patched) = {
             let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
             let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
             attributes.note_requested_version(change.requested_version());
-            self.admit(&attributes, &mut new, write.warnings).await?
+            (self.admit(&attributes, &mut new, write.warnings).await?, attributes.rounds.take_notation())
         };
-        let is_mutated = sent.is_some_and(|sent| as_sent::is_replaced(&sent, &new));
-        if is_mutated {
-            notation = Notation::default();
-        }
+        let is_mutated = patched.is_some();
+        let notation = patched.unwrap_or(notation);
         if update.forgets_managers {
             metadata::forget_managers(&mut new);
         }
@@ -356,7 +353,10 @@ impl Registry {
         };
         let mut found = rules(new, old);
         if let Some((notation, stored)) = written.filter(|_| !found.is_empty()) {
-            as_sent::show_in_errors(&mut found, (new, notation), &|sent| rules(sent, stored));
+            as_sent::show_in_errors(&mut found, (new, notation), &|mut sent| {
+                self.prepare(write, &mut sent, stored);
+                rules(&sent, stored)
+            });
         }
         errors.extend(found);
         let (tolerated, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|e| e.tolerated);

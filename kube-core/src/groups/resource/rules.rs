@@ -44,8 +44,6 @@ pub(super) const TEMPLATES: Rules = Rules::PLAIN
 pub(super) const SLICES: Rules = Rules { counts_dropped_fields: true, ..Rules::COUNTED }
     .returns_deleted()
     .defaults(slice)
-    .create(drop_empty_gated)
-    .update(|cx, slice, _| drop_empty_gated(cx, slice))
     .validate(validation::slice)
     .validate_update(validation::slice_update)
     .warn(|_, slice, _| validation::slice_warnings(slice));
@@ -101,32 +99,6 @@ fn toleration(toleration: &mut Value) {
 fn slice(slice: &mut Value) {
     within(slice, "spec", |spec| {
         each(spec, "devices", device);
-    });
-}
-
-/// Drops the empty lists of disabled features. They do not count as a use, but validation would refuse them.
-fn drop_empty_gated(cx: &WriteContext<'_>, slice: &mut Value) {
-    let is_empty_list = |value: &Value| value.as_array().is_some_and(<[Value]>::is_empty);
-    let counters = ["spec", "sharedCounters"];
-    if slice.at(&counters).is_some_and(is_empty_list) && !cx.features.is_on("DRAPartitionableDevices") {
-        slice.remove_at(&counters);
-    }
-    let has_empty = |device: &Value| {
-        let mut attributes = device.get("attributes").and_then(Value::as_object).into_iter().flatten();
-        attributes.any(|(_, attribute)| attribute.as_object().is_some_and(|forms| forms.values().any(is_empty_list)))
-    };
-    let devices = slice.at(&["spec", "devices"]).and_then(Value::as_array).unwrap_or_default();
-    if cx.features.is_on("DRAListTypeAttributes") || !devices.iter().any(has_empty) {
-        return;
-    }
-    within(slice, "spec", |spec| {
-        each(spec, "devices", |device| {
-            if let Some(attributes) = device.get_mut("attributes").and_then(Value::as_object_mut) {
-                for (_, attribute) in attributes.iter_mut() {
-                    attribute.make_object().retain(|_, form| !is_empty_list(form));
-                }
-            }
-        });
     });
 }
 

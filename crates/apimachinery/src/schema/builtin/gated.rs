@@ -106,17 +106,7 @@ impl Place {
     fn is_in(&self, holder: &Value) -> bool {
         holder
             .get(self.member)
-            .is_some_and(|value| is_something(value) && (self.except.is_none() || value.as_str() != self.except))
-    }
-}
-
-/// Returns whether a value is neither null nor an empty list. An empty string counts as set, since it appears only in
-/// pointer fields.
-fn is_something(value: &Value) -> bool {
-    match value {
-        Value::Null => false,
-        Value::Array(items) => !items.is_empty(),
-        _ => true,
+            .is_some_and(|value| !value.is_null() && (self.except.is_none() || value.as_str() != self.except))
     }
 }
 

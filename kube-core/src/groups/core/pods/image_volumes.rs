@@ -14,6 +14,7 @@ use crate::{
 };
 
 const GATE: &str = "ImageVolume";
+const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
 
 /// The image volume rules for pods.
 pub(crate) const OF_PODS: FeatureRules = FeatureRules {
@@ -59,6 +60,14 @@ fn is_image(volume: &Value) -> bool {
     volume.get("image").is_some_and(|source| !source.is_null())
 }
 
+/// Returns whether a spec has an empty list of volumes or mounts, which upstream drops along with image volumes.
+fn has_empty_list(spec: &Value) -> bool {
+    let is_empty_at =
+        |holder: &Value, name| holder.get(name).and_then(Value::as_array).is_some_and(<[Value]>::is_empty);
+    let mut containers = CONTAINERS.iter().flat_map(|name| list(spec, name));
+    is_empty_at(spec, "volumes") || containers.any(|container| is_empty_at(container, "volumeMounts"))
+}
+
 /// Drops image volumes and their mounts from the pod spec at a path, unless the old object has any.
 fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
     let volumes = |object: &Value| -> HashSet<Str> {
@@ -66,12 +75,13 @@ fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
         of_images.filter(|volume| is_image(volume)).map(|volume| name(volume).into()).collect()
     };
     let taken = volumes(new);
-    if taken.is_empty() || old.is_some_and(|old| !volumes(old).is_empty()) {
+    if taken.is_empty() && !new.at(path).is_some_and(has_empty_list) || old.is_some_and(|old| !volumes(old).is_empty())
+    {
         return;
     }
     let spec = new.at_mut(path);
     retain(spec, "volumes", |volume| !is_image(volume));
-    for containers in ["containers", "initContainers", "ephemeralContainers"] {
+    for containers in CONTAINERS {
         each(spec, containers, |container| retain(container, "volumeMounts", |mount| !taken.contains(name(mount))));
     }
 }
