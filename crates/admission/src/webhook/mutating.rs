@@ -11,7 +11,10 @@ use apimachinery::{
     schema::{Origin, raw},
 };
 use boxed::async_trait;
-use registry::admission::{Admission, Attributes, Steps};
+use registry::{
+    admission::{Admission, Attributes, Steps},
+    resource::Converter,
+};
 
 use crate::{
     engine::MatchedWrite,
@@ -78,7 +81,7 @@ impl Mutating {
         warnings.extend(told);
         let a = found.subject.a;
         let place = (usize::from(rounds.is_second()), index);
-        let changed = answer.and_then(|answer| changed(&target, found, &answer, place));
+        let changed = answer.and_then(|answer| changed(&target, found, &answer, place, warnings));
         let ignored = self.0.observe(&target, found, &changed, begun);
         // Another notation of a quantity is kept, but is no reason to call other webhooks again.
         let row = target.matched.entry.as_ref().map_or(a.row, |entry| &entry.row);
@@ -112,6 +115,7 @@ fn changed(
     found: &MatchedWrite<'_>,
     answer: &Answer,
     place: (usize, usize),
+    warnings: &mut Vec<String>,
 ) -> Result<Option<Value>, Failure> {
     if answer.patch.is_empty() {
         return Ok(None);
@@ -134,6 +138,10 @@ fn changed(
     let mut patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
     raw::keep_patched_text(&mut patched, || text::of_json_patch(object, &answer.patch));
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
+    let warning = match (&row.conversion, found.subject.a.subresource) {
+        (Some(Converter::Rule(conversion)), "") => conversion.mutation_warning(object, &patched),
+        _ => None,
+    };
     // Unknown fields are dropped, as they are from client input.
     let patched = conformed(
         row,
@@ -144,6 +152,7 @@ fn changed(
         &mut Vec::new(),
     )
     .map_err(broken)?;
+    warnings.extend(warning.map(str::to_owned));
     annotations::patched(place, found.subject.a, target.hook, &patch);
     Ok(Some(patched))
 }

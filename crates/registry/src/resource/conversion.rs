@@ -24,6 +24,12 @@ pub trait Conversion: Send + Sync {
         self.from_storage(stored)
     }
 
+    /// Returns a warning if upstream refuses a webhook's patch of the served version by mistake.
+    #[doc(hidden)]
+    fn mutation_warning(&self, _before: &Value, _patched: &Value) -> Option<&'static str> {
+        None
+    }
+
     /// Returns whether the two versions differ only in name.
     fn renames(&self) -> bool {
         false

@@ -234,9 +234,7 @@ fn parse_applied(
     };
     let decoded = yaml::decode_fully(bytes).map_err(bad)?;
     warnings.extend(decoded.warnings.iter().map(ToString::to_string));
-    if bytes.starts_with(b"{") && has_character_beyond_yaml(bytes) {
-        warnings.push(BEYOND_YAML.to_owned());
-    }
+    warnings.extend(super::beyond_yaml::warning(bytes).map(str::to_owned));
     let (config, repeated) = (decoded.value, decoded.duplicates.filter(|_| strict));
     let config = match config {
         Value::Object(_) => config,
@@ -259,26 +257,6 @@ fn parse_applied(
         return Err(refuse_repeated(repeated));
     }
     Ok((config, repeated))
-}
-
-const BEYOND_YAML: &str = "the Go kube-apiserver refuses this apply, because it reads JSON as YAML 1.1; escape the \
-                           characters from U+007F to U+009F, and do not escape those beyond U+FFFF";
-
-/// Returns whether JSON has a control character or an escaped surrogate, neither of which upstream's YAML parser takes.
-fn has_character_beyond_yaml(mut json: &[u8]) -> bool {
-    // Without a branch, many bytes are tested at once.
-    if !json.iter().fold(false, |any, &byte| any | (byte >= 0x7f) | (byte == b'\\')) {
-        return false;
-    }
-    while let Some(at) = json.iter().position(|byte| matches!(byte, 0x7f | 0xc2 | b'\\')) {
-        json = match &json[at..] {
-            [0x7f, ..] | [0xc2, 0x80..=0x84 | 0x86..=0x9f, ..] | [b'\\', b'u', b'd' | b'D', b'8'..=b'f', ..] => {
-                return true;
-            }
-            other => other.get(2..).unwrap_or_default(),
-        };
-    }
-    false
 }
 
 fn refuse_repeated(report: &str) -> Status {

@@ -3,6 +3,7 @@
 mod as_sent;
 mod backend;
 mod backing;
+mod beyond_yaml;
 mod codec;
 mod complete;
 mod consult;

@@ -31,6 +31,19 @@ impl Conversion for V1 {
         drop_annotations(&mut object);
         object
     }
+
+    /// Differs: without a CPU percentage, upstream keeps the earlier metrics. If there is an annotation too, it keeps the
+    /// first, and an empty one for each of the others.
+    fn mutation_warning(&self, before: &Value, patched: &Value) -> Option<&'static str> {
+        let percent = |object: &Value| object.at(&["spec", "targetCPUUtilizationPercentage"]).and_then(Value::as_i64);
+        let others = |object| annotations::parse(object, METRICS).map(|list| list.as_array().map_or(0, <[Value]>::len));
+        let earlier = others(before).unwrap_or(0) + usize::from(percent(before).is_some());
+        let is_invalid = earlier > 1 && others(patched).is_some() || percent(before).is_some_and(|percent| percent < 1);
+        (is_invalid && percent(patched).is_none()).then_some(
+            "the Go kube-apiserver refuses this update, because it mixes the metrics from before and after a webhook's \
+             patch of autoscaling/v1; let the webhook match autoscaling/v2",
+        )
+    }
 }
 
 /// Removes the annotations that carry fields missing from one version. They are never stored.
