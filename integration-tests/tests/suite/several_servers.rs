@@ -61,6 +61,34 @@ fn keep_making(port: u16, name: &str, made: &AtomicUsize, stop: &AtomicBool) {
     }
 }
 
+#[test]
+fn concurrent_node_ports_cost_linear_writes() {
+    const COUNT: u64 = 60;
+    let etcd = Etcd::start();
+    let server = server_on(&etcd, "10.1.0.1");
+    // Unlike the revision, the log's index also counts the transactions that lose a race.
+    let proposals = || {
+        let status = etcd.call("/v3/maintenance/status", &json!({})).expect("a status");
+        status["raftIndex"].as_str().and_then(|index| index.parse::<u64>().ok()).expect("an index")
+    };
+    let (port, before, start) = (server.port(), proposals(), std::sync::Barrier::new(COUNT as usize));
+    let create = |i| {
+        let service =
+            json!({"metadata": {"name": format!("s{i}")}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}});
+        start.wait();
+        let reply = send(port, "POST", SERVICES, "application/json", service.to_string().as_bytes()).expect("a reply");
+        assert_eq!(reply.status, 201, "{}", reply.text());
+    };
+    std::thread::scope(|scope| {
+        for i in 0..COUNT {
+            scope.spawn(move || create(i));
+        }
+    });
+    // Each needs an address, a port and its own key. The rest is for addresses drawn twice, and the server's own writes.
+    let writes = proposals() - before;
+    assert!((3 * COUNT..=5 * COUNT).contains(&writes), "{writes} writes for {COUNT} services");
+}
+
 /// Checks that no IP or node port belongs to two services, and that each IP is recorded for its service.
 fn check_pools(server: &Server) -> usize {
     let services = items(server, "/api/v1/services");
