@@ -207,6 +207,9 @@ impl Document {
         current: &Value,
         patched: &mut Value,
     ) -> Result<Vec<String>, Status> {
+        if self.kind == PatchType::Strategic {
+            raw::forget_immutable_text(patched);
+        }
         let text = || match self.kind {
             PatchType::Json => patch::text::of_json_patch(current, &self.text),
             PatchType::Merge => patch::text::of_merge_patch(current, &self.text),

@@ -65,7 +65,7 @@ fn keep_making(port: u16, name: &str, made: &AtomicUsize, stop: &AtomicBool) {
 fn concurrent_node_ports_cost_linear_writes() {
     const COUNT: u64 = 60;
     let etcd = Etcd::start();
-    let server = server_on(&etcd, "10.1.0.1");
+    let server = server_on(&etcd, "192.0.2.1");
     // Unlike the revision, the log's index also counts the transactions that lose a race.
     let proposals = || {
         let status = etcd.call("/v3/maintenance/status", &json!({})).expect("a status");

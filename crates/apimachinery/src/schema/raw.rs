@@ -133,6 +133,17 @@ pub fn clear_rewritten(new: &mut Value, old: &Value) {
     }
 }
 
+/// Drops the text of the immutable fields, as upstream's strategic merge patches and applies do. [`carry_over`] restores it.
+pub fn forget_immutable_text(object: &mut Value) {
+    for field in fields_in(object).filter(|field| !field.is_mutable) {
+        visit(object, field.path, &|raw| {
+            if let Value::Object(members) = raw {
+                *members = Map::from_sorted(members.iter().cloned().collect());
+            }
+        });
+    }
+}
+
 fn visit(value: &mut Value, path: &[&str], change: &dyn Fn(&mut Value)) {
     match path.split_first() {
         None => change(value),

@@ -144,6 +144,12 @@ pub(crate) async fn track(
     let mut written = new.clone();
     if row.built_in {
         schema::omit_empty(&row.schema, &mut written);
+        // An entry's zero time counts: it sorts first, and is no request for a reset.
+        if !written.is_identical(new)
+            && let Some(managers) = new.at(&["metadata", "managedFields"])
+        {
+            written.set(&["metadata", "managedFields"], managers.clone());
+        }
     }
     if let Some((old, notation)) = update {
         notation.restore(&mut written, NotationReader::FieldManager);
@@ -170,6 +176,7 @@ pub(crate) async fn track(
 pub fn track_virtual(row: &Resource, options: &WriteOptions, new: &mut Value) {
     let alone = Siblings { rows: &[], answers: &[], asked: RefCell::default() };
     with_write(row, &alone, &options.field_manager, "", |w| apply::track_update(None, new, &row.schema, w));
+    omit_zero_times(new);
 }
 
 /// Records the managed fields of an object that is posted to a subresource and differs in kind from the resource.
@@ -186,6 +193,14 @@ pub fn track_posted(kind: GvkRef<'_>, subresource: &str, options: &WriteOptions,
         versions: &apply::OneVersion,
     };
     apply::track_update(None, document, schema, &write);
+    omit_zero_times(document);
+}
+
+/// Makes null of the zero times in the metadata of an object that is returned without being stored.
+fn omit_zero_times(object: &mut Value) {
+    if let Some(metadata) = object.get_mut("metadata") {
+        schema::omit_empty(builtin::object_meta(), metadata);
+    }
 }
 
 /// Parses an apply configuration. Returns the object (empty for a null body) and a report of any duplicate keys.
@@ -394,9 +409,10 @@ impl Change for Apply<'_> {
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
             && current.is_some_and(|current| !same_fields(current, &object));
-        let object = decode::conform_applied(row, kind, object, &mut problems)
+        let mut object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         if let Some(current) = current.filter(|_| is_rewritten) {
+            schema::raw::forget_immutable_text(&mut object);
             // Decoding may have dropped the change, and then no later step sees one.
             warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
         }

@@ -4,7 +4,6 @@ use apimachinery::{
     Value,
     meta::{TimeForm, Timestamp, names},
 };
-use registry::resource::WriteContext;
 
 use super::{deallocation, validation};
 use crate::{

@@ -63,8 +63,10 @@ impl<'a> Place<'a> {
     /// metadata, that depends on what holds it.
     pub(super) fn tells_empty(&self) -> bool {
         let Step::Field(name, object) = self.step else { return false };
-        let Some(Place { step: Step::Field("metadata", holder), parent: Some(above) }) = self.parent else {
-            return object.field(name).is_some_and(|field| field.tells_empty || super::empty::is_time_pointer(field));
+        let Some(Place { step: Step::Field("metadata", holder), .. }) = self.parent else {
+            return object.field(name).is_some_and(|field| {
+                field.tells_empty || super::empty::is_time_pointer(field) && !self.is_in_custom_metadata()
+            });
         };
         match holder.definition.map(builtin::type_name) {
             Some("PersistentVolumeClaimTemplate" | "ResourceClaimTemplateSpec") => {
@@ -73,8 +75,17 @@ impl<'a> Place<'a> {
                     "creationTimestamp" | "deletionTimestamp" | "finalizers" | "managedFields" | "ownerReferences"
                 )
             }
-            Some(_) => name == "deletionTimestamp" && above.parent.is_none(),
+            Some(_) => name == "deletionTimestamp",
             None => false,
+        }
+    }
+
+    /// Returns whether the document is metadata alone, which upstream encodes again before any rule sees it.
+    fn is_in_custom_metadata(&self) -> bool {
+        match (self.parent, &self.step) {
+            (Some(parent), _) if parent.parent.is_some() => parent.is_in_custom_metadata(),
+            (_, Step::Field(_, root)) => root.definition.map(builtin::type_name) == Some("ObjectMeta"),
+            _ => false,
         }
     }
 

@@ -88,7 +88,9 @@ fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
 
 /// Filters a list, removing it if it becomes empty.
 fn retain(holder: &mut Value, member: &str, keep: impl Fn(&Value) -> bool) {
-    let Some(items) = holder.get(member).and_then(Value::as_array).filter(|items| !items.iter().all(&keep)) else {
+    let Some(items) =
+        holder.get(member).and_then(Value::as_array).filter(|items| items.is_empty() || !items.iter().all(&keep))
+    else {
         return;
     };
     let kept: Vec<Value> = items.iter().filter(|item| keep(item)).cloned().collect();
