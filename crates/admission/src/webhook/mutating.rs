@@ -2,9 +2,19 @@
 
 use std::{sync::Arc, time::Instant};
 
-use apimachinery::{Value, codec::json, go_text::quote, meta::status::Status, patch::json_patch, schema::Origin};
+use apimachinery::{
+    Value,
+    codec::json,
+    go_text::quote,
+    meta::status::Status,
+    patch::{json_patch, text},
+    schema::{Origin, raw},
+};
 use boxed::async_trait;
-use registry::admission::{Admission, Attributes, Steps};
+use registry::{
+    admission::{Admission, Attributes, Steps},
+    resource::Converter,
+};
 
 use crate::{
     engine::MatchedWrite,
@@ -71,7 +81,7 @@ impl Mutating {
         warnings.extend(told);
         let a = found.subject.a;
         let place = (usize::from(rounds.is_second()), index);
-        let changed = answer.and_then(|answer| changed(&target, found, &answer, place));
+        let changed = answer.and_then(|answer| changed(&target, found, &answer, place, warnings));
         let ignored = self.0.observe(&target, found, &changed, begun);
         // Another notation of a quantity is kept, but is no reason to call other webhooks again.
         let row = target.matched.entry.as_ref().map_or(a.row, |entry| &entry.row);
@@ -105,6 +115,7 @@ fn changed(
     found: &MatchedWrite<'_>,
     answer: &Answer,
     place: (usize, usize),
+    warnings: &mut Vec<String>,
 ) -> Result<Option<Value>, Failure> {
     if answer.patch.is_empty() {
         return Ok(None);
@@ -124,11 +135,24 @@ fn changed(
     if answer.patch_type != "JSONPatch" {
         return Err(Failure::Call(format!("unsupported patch type {}", quote(&answer.patch_type)), 400));
     }
-    let patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
+    let mut patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
+    raw::keep_patched_text(&mut patched, || text::of_json_patch(object, &answer.patch));
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
+    let warning = match (&row.conversion, found.subject.a.subresource) {
+        (Some(Converter::Rule(conversion)), "") => conversion.mutation_warning(object, &patched),
+        _ => None,
+    };
     // Unknown fields are dropped, as they are from client input.
-    let patched =
-        conformed(row, &target.matched.kind, patched, Origin::Patch(&answer.patch), &mut Vec::new()).map_err(broken)?;
+    let patched = conformed(
+        row,
+        &target.matched.kind,
+        patched,
+        Origin::Patch(&answer.patch),
+        &found.subject.a.rounds,
+        &mut Vec::new(),
+    )
+    .map_err(broken)?;
+    warnings.extend(warning.map(str::to_owned));
     annotations::patched(place, found.subject.a, target.hook, &patch);
     Ok(Some(patched))
 }

@@ -144,6 +144,12 @@ pub(crate) async fn track(
     let mut written = new.clone();
     if row.built_in {
         schema::omit_empty(&row.schema, &mut written);
+        // An entry's zero time counts: it sorts first, and is no request for a reset.
+        if !written.is_identical(new)
+            && let Some(managers) = new.at(&["metadata", "managedFields"])
+        {
+            written.set(&["metadata", "managedFields"], managers.clone());
+        }
     }
     if let Some((old, notation)) = update {
         notation.restore(&mut written, NotationReader::FieldManager);
@@ -170,6 +176,7 @@ pub(crate) async fn track(
 pub fn track_virtual(row: &Resource, options: &WriteOptions, new: &mut Value) {
     let alone = Siblings { rows: &[], answers: &[], asked: RefCell::default() };
     with_write(row, &alone, &options.field_manager, "", |w| apply::track_update(None, new, &row.schema, w));
+    omit_zero_times(new);
 }
 
 /// Records the managed fields of an object that is posted to a subresource and differs in kind from the resource.
@@ -186,6 +193,14 @@ pub fn track_posted(kind: GvkRef<'_>, subresource: &str, options: &WriteOptions,
         versions: &apply::OneVersion,
     };
     apply::track_update(None, document, schema, &write);
+    omit_zero_times(document);
+}
+
+/// Makes null of the zero times in the metadata of an object that is returned without being stored.
+fn omit_zero_times(object: &mut Value) {
+    if let Some(metadata) = object.get_mut("metadata") {
+        schema::omit_empty(builtin::object_meta(), metadata);
+    }
 }
 
 /// Parses an apply configuration. Returns the object (empty for a null body) and a report of any duplicate keys.
@@ -234,9 +249,7 @@ fn parse_applied(
     };
     let decoded = yaml::decode_fully(bytes).map_err(bad)?;
     warnings.extend(decoded.warnings.iter().map(ToString::to_string));
-    if bytes.starts_with(b"{") && has_character_beyond_yaml(bytes) {
-        warnings.push(BEYOND_YAML.to_owned());
-    }
+    warnings.extend(super::beyond_yaml::warning(bytes).map(str::to_owned));
     let (config, repeated) = (decoded.value, decoded.duplicates.filter(|_| strict));
     let config = match config {
         Value::Object(_) => config,
@@ -259,26 +272,6 @@ fn parse_applied(
         return Err(refuse_repeated(repeated));
     }
     Ok((config, repeated))
-}
-
-const BEYOND_YAML: &str = "the Go kube-apiserver refuses this apply, because it reads JSON as YAML 1.1; escape the \
-                           characters from U+007F to U+009F, and do not escape those beyond U+FFFF";
-
-/// Returns whether JSON has a control character or an escaped surrogate, neither of which upstream's YAML parser takes.
-fn has_character_beyond_yaml(mut json: &[u8]) -> bool {
-    // Without a branch, many bytes are tested at once.
-    if !json.iter().fold(false, |any, &byte| any | (byte >= 0x7f) | (byte == b'\\')) {
-        return false;
-    }
-    while let Some(at) = json.iter().position(|byte| matches!(byte, 0x7f | 0xc2 | b'\\')) {
-        json = match &json[at..] {
-            [0x7f, ..] | [0xc2, 0x80..=0x84 | 0x86..=0x9f, ..] | [b'\\', b'u', b'd' | b'D', b'8'..=b'f', ..] => {
-                return true;
-            }
-            other => other.get(2..).unwrap_or_default(),
-        };
-    }
-    false
 }
 
 fn refuse_repeated(report: &str) -> Status {
@@ -333,7 +326,8 @@ pub struct Apply<'a> {
     subresource: &'a str,
     options: &'a WriteOptions,
     config: Configuration,
-    notation: Mutex<Notation>,
+    /// That of the last result, unless it was a new object.
+    notation: Mutex<Option<Notation>>,
 }
 
 impl<'a> Apply<'a> {
@@ -409,16 +403,16 @@ impl Change for Apply<'_> {
         })?;
         let mut problems = Vec::new();
         if row.built_in
-            && current.is_some()
             && let Ok(mut notation) = self.notation.lock()
         {
-            *notation = Notation::of(&row.schema, &object);
+            *notation = current.map(|_| Notation::of(&row.schema, &object));
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
             && current.is_some_and(|current| !same_fields(current, &object));
-        let object = decode::conform_applied(row, kind, object, &mut problems)
+        let mut object = decode::conform_applied(row, kind, object, &mut problems)
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         if let Some(current) = current.filter(|_| is_rewritten) {
+            schema::raw::forget_immutable_text(&mut object);
             // Decoding may have dropped the change, and then no later step sees one.
             warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
         }
@@ -433,7 +427,10 @@ impl Change for Apply<'_> {
     }
 
     fn notation(&self) -> Notation {
-        self.notation.lock().map(|notation| notation.clone()).unwrap_or_default()
+        let of_update = self.notation.lock().ok().and_then(|notation| notation.clone());
+        of_update
+            .or_else(|| self.row.built_in.then(|| Notation::of(&self.row.schema, &self.config.object)))
+            .unwrap_or_default()
     }
 
     fn tracks_fields(&self) -> bool {
