@@ -12,7 +12,8 @@ column. The JSON has these members:
   of a field       type and format, or ref, list or map; required, default, enum, listType, keys, patch, mergeKey,
                    atomic, granular, proto ([number, type]), pointer (zero and absent differ), keep (written when zero),
                    changed (pairs of a minor version and all facts from then on)
-  of both          since and until: the minor versions that added and removed it
+  of both          since and until: the minor versions that added and removed it. A definition with until 0 is in
+                   no release's OpenAPI, and only the codecs know it
 """
 
 import json

@@ -56,7 +56,6 @@ RETIRED: dict[str, tuple[str | None, dict[str, Any]]] = {
     EXT + "DaemonSetSpec": ("apps.v1.DaemonSetSpec", {"templateGeneration": int64(5)}),
     EXT + "Deployment": DEPLOYMENT,
     EXT + "DeploymentSpec": ("apps.v1.DeploymentSpec", {"rollbackTo": one(8, EXT + "RollbackConfig", pointer=True)}),
-    EXT + "RollbackConfig": (None, {"revision": int64(1)}),
     EXT + "Ingress": INGRESS,
     EXT + "IngressSpec": (
         "networking.v1.IngressSpec",

@@ -81,7 +81,9 @@ pub fn decode(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result<
 fn in_version(error: DecodeError, asked: ReviewKind<'_>) -> DecodeError {
     let package = asked.group.trim_end_matches(".k8s.io");
     match error.0.rsplit_once("v1.") {
-        Some((head, name)) if builtin::by_name(&format!("io.k8s.api.{package}.v1.{name}")).is_some() => {
+        Some((head, name))
+            if builtin::by_name(&format!("io.k8s.api.{package}.v1.{name}")).and_then(builtin::current).is_some() =>
+        {
             DecodeError(format!("{head}{}.{name}", asked.version))
         }
         _ => error,

@@ -9,48 +9,21 @@ use apimachinery::{
     schema::{self, TypeId, builtin},
 };
 
-/// The fixtures of kinds that the server neither reads nor writes as protobuf.
-const UNUSED: &[&str] = &[
-    "admission.k8s.io.v1.AdmissionReview",
-    "admission.k8s.io.v1beta1.AdmissionReview",
-    "apps.v1beta1.DeploymentRollback",
-    "apps.v1beta1.Scale",
-    "apps.v1beta2.Scale",
-    "core.v1.CreateOptions",
-    "core.v1.GetOptions",
-    "core.v1.ListOptions",
-    "core.v1.PatchOptions",
-    "core.v1.UpdateOptions",
-    "extensions.v1beta1.DeploymentRollback",
-    "extensions.v1beta1.Scale",
-    "imagepolicy.k8s.io.v1alpha1.ImageReview",
-];
-
-/// Retired versions' members that their successors, which read them, have under another name.
-const RENAMED: [(&[&str], &[&str]); 2] = [
-    (&["spec", "limited", "assuredConcurrencyShares"], &["spec", "limited", "nominalConcurrencyShares"]),
-    (&["spec", "group"], &["spec", "groups"]),
-];
-
 /// Returns the type that a fixture is read as: its own, or for a retired version, its successor's.
 fn definition(GvkRef { group, version, kind }: GvkRef<'_>) -> Option<TypeId> {
     let retired = || builtin::by_name(&format!("{}.{version}.{kind}", group.split('.').next()?));
+    let options = || builtin::by_name(&format!("apimachinery.pkg.apis.meta.v1.{kind}"));
     let mut kinds = builtin::kinds().iter();
     let successor = kinds.find(|it| it.kind == kind && (it.group == group || group == "extensions"));
-    builtin::by_gvk(GvkRef::new(group, version, kind)).or_else(retired).or(successor.map(|it| it.id))
+    builtin::by_gvk(GvkRef::new(group, version, kind)).or_else(retired).or_else(options).or(successor.map(|it| it.id))
 }
 
 fn round_trip(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     let ensure = |holds: bool, what: &str| if holds { Ok(()) } else { Err(what.to_owned()) };
-    let (bytes, mut object) = (fs::read(path)?, json::decode(&fs::read(path.with_extension("json"))?)?);
+    let (bytes, object) = (fs::read(path)?, json::decode(&fs::read(path.with_extension("json"))?)?);
     assert_eq!(yaml::decode(&fs::read(path.with_extension("yaml"))?)?, object, "{path:?}");
     assert_eq!(yaml::decode(&yaml::encode(&object))?, object, "{path:?}");
     assert_eq!(json::decode(&json::encode(&object))?, object, "{path:?}");
-    for (old, new) in RENAMED {
-        if let Some(value) = object.remove_at(old) {
-            object.set(new, value);
-        }
-    }
     let envelope = protobuf::envelope(&bytes)?;
     let (api_version, kind) = (envelope.api_version, envelope.kind);
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
@@ -83,10 +56,10 @@ fn fixtures_round_trip() {
         let Some(name) = file.to_str().and_then(|name| name.strip_suffix(".pb")) else { continue };
         match round_trip(&entry.path()) {
             Ok(()) => passed += 1,
-            Err(_) if UNUSED.contains(&name) => {}
             Err(why) => failures.push(format!("{name}: {why}")),
         }
     }
     failures.sort();
+    println!("{passed} fixtures passed");
     assert!(failures.is_empty() && passed > 0, "{passed} passed\n{}", failures.join("\n"));
 }

@@ -279,7 +279,7 @@ impl CustomKind<'_> {
     pub fn definition_name(&self, kind: &str) -> String {
         let labels: Vec<&str> = self.group.rsplit('.').collect();
         let name = format!("{}.{}.{kind}", labels.join("."), self.version);
-        let is_taken = builtin::by_name(&name).is_some_and(|id| builtin::name(id) == name);
+        let is_taken = builtin::by_name(&name).and_then(builtin::current).is_some_and(|id| builtin::name(id) == name);
         if is_taken { name + "_v2" } else { name }
     }
 
