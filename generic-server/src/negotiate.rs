@@ -97,6 +97,11 @@ impl Offer {
     /// A JSON-only offer.
     pub const JSON: Offer = Offer { media: &[Media::Json], whole: &[Media::Json], ..Offer::WITHOUT_CBOR };
 
+    /// Returns the offer outside a resource's handler, where only later releases have CBOR.
+    pub(crate) fn outside_resources(self) -> Offer {
+        Offer { cbor: apimachinery::compatibility::has_change("CBOROutsideResources"), ..self }
+    }
+
     /// Returns the offer for a request with these extensions.
     pub(crate) fn to(&self, extensions: &Extensions) -> Offer {
         Offer { cbor: self.cbor && ServesCbor::is_in(extensions), ..*self }

@@ -163,9 +163,9 @@ pub(crate) fn negotiated(request: &Request) -> Option<Accepted> {
     negotiated_of(request, Offer::PLAIN)
 }
 
-/// Negotiates the encoding for errors raised before routing, which never use CBOR.
+/// Negotiates the encoding for errors raised before routing.
 pub(crate) fn negotiated_early(request: &Request) -> Option<Accepted> {
-    negotiated_of(request, Offer::WITHOUT_CBOR)
+    negotiated_of(request, Offer::PLAIN.outside_resources())
 }
 
 fn negotiated_of(request: &Request, offer: Offer) -> Option<Accepted> {
@@ -201,6 +201,9 @@ pub fn content_type(accepted: Accepted) -> &'static str {
         (Media::Protobuf, Form::Aggregated { beta: true }) => {
             "application/vnd.kubernetes.protobuf;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
         }
+        (Media::Cbor, Form::Aggregated { beta: false }) => {
+            "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+        }
         (media, _) => media.name(),
     }
 }
@@ -232,8 +235,7 @@ fn not_acceptable(offer: &Offer, may_stream: bool, routed: bool) -> Status {
     Status::new(406, "NotAcceptable", text).with_details(Details::default())
 }
 
-/// Returns whether upstream would send this Status from its router, which lacks CBOR support. Such a Status has empty
-/// details.
+/// Returns whether upstream would send this Status from its router. Such a Status has empty details.
 fn is_of_router(status: &Status) -> bool {
     matches!(status.code, 404 | 405 | 406 | 415) && status.details.as_deref() == Some(&Details::default())
 }
@@ -241,7 +243,7 @@ fn is_of_router(status: &Status) -> bool {
 /// Builds an error response in the encoding that the client requested.
 pub fn error(status: &Status, wanted: Accepted) -> Response {
     let wanted = match wanted.media {
-        Media::Cbor if is_of_router(status) => or_indented(None),
+        Media::Cbor if is_of_router(status) && !Offer::PLAIN.outside_resources().cbor => or_indented(None),
         _ => Accepted { form: Form::Whole, ..wanted },
     };
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

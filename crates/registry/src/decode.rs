@@ -370,7 +370,7 @@ pub fn other_kind(
             "no kind {} is registered for version {} in scheme {:?}",
             go_text::quote(kind),
             go_text::quote(&api_version.to_string()),
-            scheme.name()
+            scheme.current_name()
         ));
     }
     if let Err(why) = read() {

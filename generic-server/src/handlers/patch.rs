@@ -252,7 +252,7 @@ impl Document {
         if matches!(api_version.as_str(), "" | "/") {
             if !kind.is_empty() && Scheme::versions_of(wanted.group, &kind).is_empty() {
                 let (kind, group, scheme) =
-                    (quote(&kind), quote(wanted.group), quote(Scheme::of_group(wanted.group).name()));
+                    (quote(&kind), quote(wanted.group), quote(Scheme::of_group(wanted.group).current_name()));
                 let why = format!(
                     "no kind {kind} is registered for the internal version of group {group} in scheme {scheme}"
                 );

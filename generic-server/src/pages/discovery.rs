@@ -125,7 +125,7 @@ impl Discovery {
             address,
             made: ArcSwapOption::empty(),
             remote: ArcSwapOption::empty(),
-            offer: Offer::DISCOVERY,
+            offer: Offer::DISCOVERY.outside_resources(),
             whole: None,
         })
     }
@@ -137,7 +137,7 @@ impl Discovery {
 
     /// Also offers the old version of aggregated discovery (when the AggregatedDiscoveryRemoveBetaType gate is off).
     pub fn in_old_version_too(self: Arc<Self>) -> Arc<Self> {
-        Arc::new(Discovery { offer: Offer::OLD_DISCOVERY, ..self.anew() })
+        Arc::new(Discovery { offer: Offer::OLD_DISCOVERY.outside_resources(), ..self.anew() })
     }
 
     /// Returns a copy with an empty cache.
@@ -243,7 +243,7 @@ impl Discovery {
                 Ok(response::document(StatusCode::OK, &versions, accepted))
             }
             Place::Groups { aggregates } => {
-                let offer = if *aggregates { self.offer } else { Offer { routed: false, ..Offer::WITHOUT_CBOR } };
+                let offer = if *aggregates { self.offer } else { Offer { aggregated: &[], ..self.offer } };
                 let accepted = response::accepted(request, &offer)?;
                 if let Form::Aggregated { beta } = accepted.form {
                     if is_for_one_server(request) {
@@ -258,7 +258,7 @@ impl Discovery {
                 Ok(listing(documents.group_list(), accepted))
             }
             Place::Group(group) => {
-                let accepted = response::accepted(request, &Offer { routed: false, ..Offer::WITHOUT_CBOR })?;
+                let accepted = response::accepted(request, &Offer { aggregated: &[], ..self.offer })?;
                 documents.group(group).map(|d| plain(d, accepted)).ok_or_else(Status::path_not_found)
             }
             Place::Version(GroupVersion { group, version }) => {

@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Reply {
     /// The encoding that the client accepts for errors.
     accepted: Option<Accepted>,
-    /// The same for errors from outside a resource's handler, which are never CBOR.
+    /// The same for errors from outside a resource's handler, which only later releases send as CBOR.
     accepted_early: Option<Accepted>,
     is_resource: bool,
     audit_id: Str,

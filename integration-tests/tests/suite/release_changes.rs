@@ -6,7 +6,8 @@ use std::{
     process::{Child, Command},
 };
 
-use integration_tests::{Etcd, Proxy, Server, etcd_binary, free_port, raw, scenario::parse};
+use apimachinery::codec::cbor;
+use integration_tests::{Etcd, Proxy, Reply, Server, etcd_binary, free_port, raw, scenario::parse};
 use serde_json::json;
 
 use crate::{kube_rs, scenarios::target};
@@ -44,6 +45,34 @@ fn answers_follow_the_release() {
         let has =
             ["apiserver_cache_list_total", "storage=\"watchcache\"", "watch_cache_initialization_duration_seconds"];
         assert_eq!(has.map(|text| metrics.contains(text)), [minor == 36, minor == 37, minor == 37]);
+    }
+}
+
+fn get_with(server: &Server, path: &str, headers: &str) -> Reply {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
+    raw(server.port(), request.as_bytes()).expect("an answer")
+}
+
+#[test]
+fn discovery_and_early_errors_are_cbor() {
+    let aggregated = "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+    for version in ["--emulated-version=1.36", NEWER] {
+        let server = start(&[version, "--feature-gates=CBORServingAndStorage=true"]);
+        for (path, token, media, kind) in [
+            ("/api", "admintoken", aggregated, "APIGroupDiscoveryList"),
+            ("/apis", "admintoken", aggregated, "APIGroupDiscoveryList"),
+            ("/api", "admintoken", "application/cbor", "APIVersions"),
+            ("/apis", "admintoken", "application/cbor", "APIGroupList"),
+            ("/apis/apps", "admintoken", "application/cbor", "APIGroup"),
+            (CONFIGMAPS, "unknown", "application/cbor", "Status"),
+        ] {
+            let reply = get_with(&server, path, &format!("Authorization: Bearer {token}\r\nAccept: {media}\r\n"));
+            let is_cbor = reply.headers.iter().any(|(name, value)| name == "content-type" && value == media);
+            assert_eq!(is_cbor, version == NEWER, "{version} {path} {media}");
+            if is_cbor {
+                assert_eq!(cbor::decode(&reply.body).expect("CBOR").str_at(&["kind"]), Some(kind));
+            }
+        }
     }
 }
 

@@ -4,7 +4,9 @@
 #[rustfmt::skip]
 pub static CHANGES: &[(&str, u32)] = &[
     // Types, discovery and OpenAPI.
+    ("CBOROutsideResources", 37), // discovery, and errors before a handler
     ("CSINodeStatus", 37), // CSINodes have a status
+    ("PodStatusResultRemoved", 37), // a kind without a resource
 
     // Defaults, validation, strategies and columns.
     ("BoundedCapacityRange", 37), // a device capacity's step is positive, and its range fits 64 bits
@@ -37,6 +39,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("CELTypedOptionals", 37), // an optional oldSelf keeps its schema
     ("CRDColumns", 37), // scope, versions and more
     ("CRDPreconditionInLowerCase", 37), // in the conflict of a delete
+    ("CRDSchemeMoved", 37), // errors name another line of upstream's source
     ("CRDSetWarnings", 37), // about sets of objects or lists
 
     // The generic server, admission, roles and controllers.

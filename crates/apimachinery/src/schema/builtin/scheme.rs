@@ -1,7 +1,7 @@
 //! The kinds registered in upstream's schemes, served or not. An unexpected object of a registered kind is rejected as
 //! the wrong kind, provided it decodes; other kinds are rejected as unknown.
 
-use crate::meta::GvkRef;
+use crate::{compatibility::has_change, meta::GvkRef};
 
 /// The registered kinds of one of upstream's servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +77,9 @@ const UNVERSIONED: [&str; 5] = ["APIGroup", "APIGroupList", "APIResourceList", "
 
 /// Returns whether the kind is known in its group version without being in the table.
 fn is_other(GvkRef { group, version, kind }: GvkRef<'_>) -> bool {
+    if kind == "PodStatusResult" && has_change("PodStatusResultRemoved") {
+        return false;
+    }
     let of_version = OTHERS.iter().filter(|(g, v, _)| (*g, *v) == (group, version));
     of_version.flat_map(|(_, _, kinds)| kinds.split_ascii_whitespace()).any(|known| match known.strip_suffix('*') {
         Some(known) => kind.strip_suffix("List").unwrap_or(kind) == known,
@@ -109,6 +112,14 @@ impl Scheme {
             Scheme::Core => "pkg/api/legacyscheme/scheme.go:30",
             Scheme::Extensions => "pkg/apiserver/apiserver.go:55",
             Scheme::Aggregator => "pkg/apiserver/scheme/scheme.go:28",
+        }
+    }
+
+    /// Like [`Scheme::name`], in the server's release.
+    pub fn current_name(self) -> &'static str {
+        match self {
+            Scheme::Extensions if has_change("CRDSchemeMoved") => "pkg/apiserver/apiserver.go:56",
+            _ => self.name(),
         }
     }
 
