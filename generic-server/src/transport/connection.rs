@@ -38,7 +38,7 @@ use super::{
     hpack,
     interim::Interim,
     long_target,
-    refuse::{MAX_HEADER_BYTES, MAX_HEADERS, refuse, too_many_headers},
+    refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
     turn::Turns,
     usage::Hold,
 };
@@ -373,7 +373,7 @@ where
         // Match the header casing of Go's servers, since some HTTP/1.1 clients are case-sensitive.
         .title_case_headers(true)
         .header_read_timeout(None)
-        .max_headers(MAX_HEADERS)
+        .max_headers(max_header_lines())
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_HEADER_BYTES);
     let usage = Activity::new(false, server.options.request_timeout, peer.guest.clone());

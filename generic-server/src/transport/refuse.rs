@@ -11,7 +11,14 @@ use crate::Body;
 /// adds.
 pub(super) const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
 /// Upstream knows no limit; the parser needs one.
-pub(super) const MAX_HEADERS: usize = 4096;
+const MAX_HEADERS: usize = 4096;
+/// The limit on header values that upstream has from 1.37.2 on.
+const MAX_HEADER_LINES: usize = 16_384;
+
+/// Returns the number of header lines that an HTTP/1.1 request may have.
+pub(super) fn max_header_lines() -> usize {
+    if apimachinery::compatibility::has_change("MoreHeaderLines") { MAX_HEADER_LINES } else { MAX_HEADERS }
+}
 
 /// Rejects a request with too many distinct header names. The HTTP/2 parser accepts enough of them to fill a
 /// `HeaderMap`, which then panics when a proxy adds a header.

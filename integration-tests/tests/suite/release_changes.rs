@@ -77,6 +77,25 @@ fn discovery_and_early_errors_are_cbor() {
 }
 
 #[test]
+fn users_may_have_many_groups() {
+    let groups = "Impersonate-Group: g\r\n".repeat(16_380);
+    let headers = format!("Authorization: Bearer admintoken\r\nImpersonate-User: u\r\n{groups}");
+    let server = start(&[NEWER]);
+    assert_eq!(get_with(&server, "/version", &headers).status, 200);
+    assert_eq!(get_with(&server, "/version", &(headers + "A: b\r\n")).status, 431);
+}
+
+#[test]
+fn loopback_is_not_advertised() {
+    let loopback = "--advertise-address=127.0.0.1";
+    start(&["--emulated-version=1.36", loopback]);
+    start(&[NEWER, loopback, "--endpoint-reconciler-type=none"]);
+    let mut server = Server::prepare();
+    server.set_arguments(&[NEWER, loopback]);
+    assert!(server.run_in_vain().contains("cannot use public IP 127.0.0.1 with endpoint reconciler"));
+}
+
+#[test]
 fn watch_lists_are_compressed() {
     let (older, newer) = (start(&[]), start(&[NEWER]));
     let large = "x".repeat(200_000);

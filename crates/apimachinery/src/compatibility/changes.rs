@@ -49,6 +49,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("ManagedFieldsAlwaysKept", 37), // also if an object does not fit the schema of a manager
     ("MigrationByMergePatch", 37), // so the migrator need not be allowed to create
     ("MigrationProgress", 37), // a migration's conditions count its objects
+    ("MoreHeaderLines", 37), // 16,384, for users in many groups
     ("MoreWatchListBuckets", 37), // in apiserver_watch_list_duration_seconds
     ("NodeAllocatableClaimRestriction", 37), // a node cannot change its pods' allocatable claims
     ("NodeSignerRestriction", 37), // a node asks only the signers that its pods mount
@@ -60,6 +61,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("StatefulSetReplacesUnavailable", 37), // outdated pods that are down do not wait for maxUnavailable
     ("UnifiedListMetrics", 37), // apiserver_storage_list_* also count lists from a watch cache
     ("UnsafeDeletionInStorage", 37), // it has a dry run, and answers 404 or 409 for other objects
+    ("ValidatedPublicAddress", 37), // one that Endpoints cannot hold fails startup
     ("WiderControllerRoles", 37), // for the controllers of nodes, jobs and resource pools
     ("WorkloadPluginsRemoved", 37), // PodGroupWorkloadExists and JobValidation
 ];

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use admission::{Manifests, Policies, RestMapper};
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use apimachinery::{Str, meta::ip};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
@@ -14,7 +14,7 @@ use generic_server::{
     table::ResourceTable,
     transport::{BindOptions, Lifecycle, Listener},
 };
-use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
+use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::{Resolver, egress::Egress};
 use pki::Pki;
 use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission};
@@ -111,6 +111,7 @@ impl<'a> Assembly<'a> {
         }
         apimachinery::compatibility::set_release(config.versions.binary());
         apimachinery::compatibility::set_minimum(config.versions.compatible);
+        environment.step(check_public_address(config))?;
         kube_core::capabilities::allow_privileged(config.allow_privileged);
         generic_server::handlers::set_uncached(uncached::resources(config));
         let metrics = Metrics::new();
@@ -219,4 +220,21 @@ pub fn settings(config: &Config, placement: Placement) -> RegistrySettings {
         deletes_unreadable: config.features.is_on("AllowUnsafeMalformedObjectDeletion"),
         delete_collection_workers: usize::try_from(config.requests.delete_collection_workers).unwrap_or(usize::MAX),
     }
+}
+
+/// Refuses an address from the flags that the `kubernetes` Service's endpoints cannot hold. One that the server found
+/// by itself is only left out of them, so that a machine without a network can run it.
+fn check_public_address(config: &Config) -> Result<()> {
+    let bound = Some(config.serving.bind.address).filter(|address| !address.is_unspecified() && !address.is_loopback());
+    if config.features.is_on("ValidatedPublicAddress")
+        && config.services.reconciler != Reconciler::None
+        && let Some(address) = config.serving.advertise_address.or(bound)
+        && let Some(why) = ip::non_special_ip(&address.to_string()).first()
+    {
+        bail!(
+            "cannot use public IP {address} with endpoint reconciler: {why}; set another --advertise-address, or \
+             --endpoint-reconciler-type=none"
+        );
+    }
+    Ok(())
 }
