@@ -226,6 +226,11 @@ pub trait Store: Send + Sync + 'static {
     /// Requests a prompt [`Sink::progress`] on the watches of this prefix (etcd's RequestProgress).
     async fn request_progress(&self, prefix: &str) -> Result<(), Error>;
 
+    /// Returns whether [`Store::range`] uses etcd's `RangeStream`.
+    fn streams_ranges(&self) -> bool {
+        false
+    }
+
     /// Returns whether [`Store::request_progress`] would take many messages for a watch that is complete up to `after`.
     fn is_progress_costly(&self, _after: Revision) -> bool {
         false

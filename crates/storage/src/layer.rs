@@ -126,6 +126,10 @@ impl<L: Layer> Store for L {
         self.inner().request_progress(prefix).await
     }
 
+    fn streams_ranges(&self) -> bool {
+        self.inner().streams_ranges()
+    }
+
     fn is_progress_costly(&self, after: Revision) -> bool {
         self.inner().is_progress_costly(after)
     }

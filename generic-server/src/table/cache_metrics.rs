@@ -10,7 +10,7 @@ use prometheus::{
     proto::{LabelPair, Metric, MetricFamily, MetricType},
 };
 use registry::Lister;
-use storage::cache::{FoundBy, Initializations, Metrics, Waits};
+use storage::cache::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
 
 use super::ResourceTable;
 
@@ -44,6 +44,8 @@ enum Read {
     Waits,
     /// The times that filling it took.
     Initializations,
+    /// Histograms, by the value of one additional label.
+    Latencies(fn(&Latencies) -> Vec<(&'static str, &Histogram)>),
 }
 
 /// Metric values keyed by label values.
@@ -76,7 +78,7 @@ const fn several(
     Family { labels, ..family(name, help, MetricType::COUNTER, Read::Several(read)) }
 }
 
-static FAMILIES: [Family; 17] = [
+static FAMILIES: [Family; 19] = [
     gauge("apiserver_resource_objects", "Stored objects by resource.", |m| m.objects),
     Family {
         gate: Some("SizeBasedListCostEstimate"),
@@ -108,7 +110,7 @@ static FAMILIES: [Family; 17] = [
         "apiserver_watch_cache_consistent_read_total",
         "Reads of the latest state, by whether a watch cache has answered them.",
         &["success", "fallback"],
-        |m, _| latest_reads(m),
+        latest_reads,
     ),
     family(
         "apiserver_watch_cache_read_wait_seconds",
@@ -135,6 +137,25 @@ static FAMILIES: [Family; 17] = [
                 let errors = lister.cache().initializations().errors;
                 Vec::from_iter((errors > 0).then_some((Vec::new(), errors)))
             },
+        )
+    },
+    Family {
+        labels: &["streamed"],
+        ..family(
+            "apiserver_storage_list_duration_seconds",
+            "Time that lists from the storage have taken with their decoding, in seconds.",
+            MetricType::HISTOGRAM,
+            Read::Latencies(|all| vec![("false", &all.lists[0]), ("true", &all.lists[1])]),
+        )
+    },
+    // Upstream's other stages measure the queues before a cache and before a watcher, and there are none.
+    Family {
+        labels: &["stage"],
+        ..family(
+            "apiserver_watch_events_dispatch_duration_seconds",
+            "Time from the decoding of a change until a watch has taken it, in seconds.",
+            MetricType::HISTOGRAM,
+            Read::Latencies(|all| vec![("total", &all.dispatches)]),
         )
     },
 ];
@@ -203,14 +224,16 @@ fn index(by: FoundBy, lister: &Lister) -> String {
     }
 }
 
-fn latest_reads(metrics: &Metrics) -> Labelled {
+fn latest_reads(metrics: &Metrics, lister: &Lister) -> Labelled {
     let flags = [false, true];
     let all = flags.into_iter().flat_map(|success| flags.map(|fallback| (success, fallback)));
     let read = |(success, fallback): (bool, bool)| {
         let count = metrics.latest_reads[usize::from(success)][usize::from(fallback)];
         (count > 0).then(|| (vec![success.to_string(), fallback.to_string()], count))
     };
-    all.filter_map(read).collect()
+    let skipped = lister.cache().skipped_fallbacks();
+    let skipped = (skipped > 0).then(|| (vec!["false".to_owned(), "skipped".to_owned()], skipped));
+    all.filter_map(read).chain(skipped).collect()
 }
 
 impl CacheMetrics {
@@ -277,6 +300,10 @@ impl Family {
                 let Initializations { counts, sum, .. } = lister.cache().initializations();
                 let labels = self.labels(lister, &[]);
                 vec![families::histogram(labels, Initializations::BOUNDS, counts.iter().copied(), sum.as_secs_f64())]
+            }
+            Read::Latencies(read) => {
+                let all = lister.cache().latencies().into_iter().flat_map(read);
+                all.filter_map(|(label, times)| times.series(self.labels(lister, &[label.to_owned()]))).collect()
             }
             Read::Any(_) | Read::Waits => Vec::new(),
         }

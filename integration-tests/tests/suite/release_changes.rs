@@ -7,7 +7,7 @@ use std::{
 };
 
 use apimachinery::codec::cbor;
-use integration_tests::{Etcd, Proxy, Reply, Server, etcd_binary, free_port, raw, scenario::parse};
+use integration_tests::{Etcd, Proxy, Reply, Server, Watch, etcd_binary, free_port, raw, scenario::parse};
 use serde_json::json;
 
 use crate::{kube_rs, scenarios::target};
@@ -41,10 +41,20 @@ fn answers_follow_the_release() {
         assert_eq!(played.filter_map(Result::err).collect::<Vec<_>>(), [""; 0], "1.{minor}");
 
         server.request("GET", CONFIGMAPS, None);
+        let path = format!("{CONFIGMAPS}?watch=1&fieldSelector=metadata.name=timed");
+        let mut watch = Watch::open(server.port(), &path).expect("a watch");
+        server.made(CONFIGMAPS, json!({"metadata": {"name": "timed"}}));
+        watch.next_event().expect("an event");
         let metrics = server.request("GET", "/metrics", None).text();
         let has =
             ["apiserver_cache_list_total", "storage=\"watchcache\"", "watch_cache_initialization_duration_seconds"];
         assert_eq!(has.map(|text| metrics.contains(text)), [minor == 36, minor == 37, minor == 37]);
+        for series in [
+            r#"apiserver_storage_list_duration_seconds_count{group="",resource="configmaps",streamed="false"}"#,
+            r#"apiserver_watch_events_dispatch_duration_seconds_count{group="",resource="configmaps",stage="total"}"#,
+        ] {
+            assert_eq!(metrics.contains(series), minor == 37, "{series}");
+        }
     }
 }
 
@@ -120,7 +130,7 @@ fn watch_lists_are_compressed() {
 }
 
 /// Checks that a server loads what an earlier run has stored. The roles take more than one chunk.
-fn reloads_from(url: &str) {
+fn reloads_from(url: &str) -> Server {
     let mut server = start(&[NEWER, &format!("--etcd-servers={url}")]);
     let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
     (0..40).for_each(|n| drop(server.made(roles, json!({"metadata": {"name": format!("r{n}")}}))));
@@ -128,12 +138,13 @@ fn reloads_from(url: &str) {
     server.kill();
     server.run();
     assert_eq!(server.request("GET", roles, None).json()["items"], before["items"]);
+    server
 }
 
 #[test]
 fn old_etcd_gets_plain_ranges() {
     let etcd = Etcd::start();
-    reloads_from(&etcd.url());
+    assert!(!reloads_from(&etcd.url()).request("GET", "/metrics", None).text().contains("streamed=\"true\""));
 }
 
 #[test]
@@ -148,7 +159,8 @@ fn ranges_are_streamed() {
     let flags =
         format!("--unsafe-no-fsync --listen-client-urls=http://{address} --advertise-client-urls=http://{address}");
     let _etcd = Running(Command::new(etcd_binary()).args(flags.split(' ')).current_dir(&folder).spawn().expect("etcd"));
-    reloads_from(&format!("http://{address}"));
+    let server = reloads_from(&format!("http://{address}"));
+    assert!(server.request("GET", "/metrics", None).text().contains("streamed=\"true\""));
     let (mut connection, mut metrics) = (TcpStream::connect(address).expect("connected"), String::new());
     connection.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("sent");
     connection.read_to_string(&mut metrics).expect("text");

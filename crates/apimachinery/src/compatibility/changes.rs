@@ -45,6 +45,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     // The generic server, admission, roles and controllers.
     ("CacheInitializationMetrics", 37), // metrics of the time and failures of filling a watch cache
     ("DeclarativeObjectMeta", 37), // errors in owner references and managed fields are worded anew
+    ("LatencyMetrics", 37), // of lists from the store, and of watch events
     ("ListErrorNamesCause", 37), // a list's error names its first unreadable object
     ("ManagedFieldsAlwaysKept", 37), // also if an object does not fit the schema of a manager
     ("MigrationByMergePatch", 37), // so the migrator need not be allowed to create

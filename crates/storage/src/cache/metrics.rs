@@ -8,6 +8,9 @@ use std::{
     time::Duration,
 };
 
+use histograms::families;
+use prometheus::proto::{LabelPair, Metric};
+
 use super::Cache;
 
 /// The current counter and gauge values of one cache.
@@ -99,7 +102,70 @@ impl Initializations {
     pub const BOUNDS: [f64; 12] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
 }
 
+/// The upper bounds of the buckets for lists from the store, in seconds.
+const LIST_BOUNDS: &[f64] = &[
+    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0,
+    45.0, 60.0,
+];
+/// The same for watch events.
+const DISPATCH_BOUNDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0];
+
+/// The times that a cache measures in later releases.
+#[non_exhaustive]
+pub struct Latencies {
+    /// Lists from the store with their decoding, by whether the store streamed them.
+    pub lists: [Histogram; 2],
+    /// From the decoding of a change until a watcher takes it.
+    pub dispatches: Histogram,
+}
+
+impl Default for Latencies {
+    fn default() -> Self {
+        Latencies { lists: [LIST_BOUNDS; 2].map(Histogram::new), dispatches: Histogram::new(DISPATCH_BOUNDS) }
+    }
+}
+
+/// A histogram of times.
+pub struct Histogram {
+    bounds: &'static [f64],
+    counts: Box<[Counter]>,
+    nanos: Counter,
+}
+
+impl Histogram {
+    fn new(bounds: &'static [f64]) -> Self {
+        Histogram {
+            bounds,
+            counts: (0..=bounds.len()).map(|_| Counter::default()).collect(),
+            nanos: Counter::default(),
+        }
+    }
+
+    pub(super) fn observe(&self, time: Duration) {
+        self.counts[self.bounds.partition_point(|bound| *bound < time.as_secs_f64())].add(1);
+        self.nanos.add(usize::try_from(time.as_nanos()).unwrap_or(usize::MAX));
+    }
+
+    /// Returns it as a series with these labels, unless it is empty.
+    pub fn series(&self, labels: Vec<LabelPair>) -> Option<Metric> {
+        let (counts, sum) = (self.counts.iter().map(Counter::get), Duration::from_nanos(self.nanos.get()));
+        let is_used = counts.clone().any(|count| count > 0);
+        is_used.then(|| families::histogram(labels, self.bounds.iter().copied(), counts, sum.as_secs_f64()))
+    }
+}
+
 impl Cache {
+    /// Returns the times of lists and watch events, if the server's release measures them.
+    pub fn latencies(&self) -> Option<&Latencies> {
+        self.shared.latencies.as_deref()
+    }
+
+    /// Returns how often [`Cache::read_prefix_without_fallback`] has spared the store. [`Metrics::latest_reads`] leaves
+    /// those out.
+    pub fn skipped_fallbacks(&self) -> u64 {
+        self.shared.counters.skipped_fallbacks.get()
+    }
+
     /// Returns the durations and failures of the lists that fill the cache.
     pub fn initializations(&self) -> Initializations {
         *self.shared.counters.initializations.lock().unwrap_or_else(PoisonError::into_inner)
@@ -120,6 +186,7 @@ pub(super) struct Counters {
     pub(super) bookmarks: Counter,
     pub(super) initial_events: Counter,
     pub(super) latest_reads: [[Counter; 2]; 2],
+    pub(super) skipped_fallbacks: Counter,
     searches: [(Counter, Counter); 3],
     listed: Counter,
     waits: [Counter; 14],

@@ -47,7 +47,7 @@ pub use change::{Change, EventType, Everything, Filter, WatchEvent};
 pub use encodings::FormId;
 pub use follow::{Followed, Follower};
 pub use index::Term;
-pub use metrics::{FoundBy, Initializations, Metrics, Waits};
+pub use metrics::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
 pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object};
 pub use packed_strings::{Fields, Labels};
 pub use reader::{Cache, CacheError, ReadAt};

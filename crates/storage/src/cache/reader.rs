@@ -158,7 +158,9 @@ impl Cache {
             Some(snapshot) => Ok(snapshot).inspect(|_| counters.was_fresh(at != ReadAt::Any)),
             None => self.in_time(at, listed, &mut from_store).await,
         };
-        if at == ReadAt::Latest {
+        if matches!(read, Err(CacheError::TooLarge { .. })) && listed.is_some_and(|listed| !listed.falls_back) {
+            counters.skipped_fallbacks.add(1);
+        } else if at == ReadAt::Latest {
             counters.latest_reads[usize::from(read.is_ok())][usize::from(from_store)].add(1);
         }
         read

@@ -152,8 +152,18 @@ async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &
     }
 }
 
-/// Reads all objects as they are at one revision, page by page; a page is decoded while the next one is read.
+/// Reads all objects as they are at one revision.
 pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Revision>) -> Result<Snapshot, Error> {
+    let begun = Instant::now();
+    let found = read_pages(store, shared, at).await;
+    if let Some(latencies) = &shared.latencies {
+        latencies.lists[usize::from(store.streams_ranges())].observe(begun.elapsed());
+    }
+    found
+}
+
+/// Decodes each page while the next one is read.
+async fn read_pages(store: &dyn Store, shared: &Arc<Shared>, at: Option<Revision>) -> Result<Snapshot, Error> {
     let prefix = &shared.prefix;
     let page = |start, at| store.range(Range { prefix: prefix.clone(), start, limit: shared.options.page, at });
     let mut tree = Tree::new(&shared.options.indexed, shared.options.labels_from);

@@ -112,6 +112,8 @@ pub struct Watcher {
     after: Revision,
     /// The revision up to which changes have been read.
     last: Revision,
+    /// The cache's revision when the watch began. The age of changes up to it is no latency.
+    begun_at: Revision,
     /// Whether the watcher began with past state or changes, and has not reached the present. Until it has, it
     /// continues from the store if the window moves past it.
     is_catching_up: bool,
@@ -163,6 +165,7 @@ impl Cache {
             epoch,
             after,
             last: after,
+            begun_at: self.shared.revision(),
             is_catching_up,
             loading: None,
             initial,
@@ -334,6 +337,9 @@ impl Watcher {
                 .seen_by(|object| object.fields().get(*field) == Some(value.as_str()) && self.filter.matches(object)),
             _ => change.seen_by(|object| self.filter.matches(object)),
         }?;
+        if let Some(latencies) = self.cache.latencies().filter(|_| change.revision > self.begun_at) {
+            latencies.dispatches.observe(change.at.elapsed());
+        }
         Some(WatchEvent::Object { kind, object, change: Some(change) })
     }
 

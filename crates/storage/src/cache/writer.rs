@@ -6,6 +6,7 @@ use std::{
     time::Instant,
 };
 
+use apimachinery::compatibility::has_change;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
@@ -14,7 +15,7 @@ use super::{
     change::Change,
     compression::Backlog,
     encodings::FormBudget,
-    metrics::Counters,
+    metrics::{Counters, Latencies},
     object::{Broken, CacheEntry, Decode, DecodeError, Object},
     past::PastSnapshots,
     snapshot::{Snapshot, Tree},
@@ -56,6 +57,7 @@ pub(super) struct Shared {
     pub(super) forms: FormBudget,
     pub(super) backlog: Backlog,
     pub(super) counters: Counters,
+    pub(super) latencies: Option<Box<Latencies>>,
     /// Updated logs awaiting a bulk wakeup.
     to_wake: Mutex<Vec<Arc<Log>>>,
     many: Notify,
@@ -80,6 +82,7 @@ impl Shared {
             forms: FormBudget::new(options.form_bytes),
             backlog: Backlog::default(),
             counters: Counters::default(),
+            latencies: has_change("LatencyMetrics").then(Box::default),
             to_wake: Mutex::default(),
             many: Notify::new(),
             epoch: Mutex::default(),

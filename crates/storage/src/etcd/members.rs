@@ -153,6 +153,12 @@ impl Members {
         self.conditions.borrow().iter().filter_map(Condition::ranked).any(|(link, _)| link.progress == Progress::Loose)
     }
 
+    /// Returns whether no member in the rotation has refused a `RangeStream`.
+    pub(super) fn all_stream_ranges(&self) -> bool {
+        let all = self.conditions.borrow();
+        all.iter().filter_map(Condition::ranked).all(|(link, _)| !link.lacks_range_stream.load(Ordering::Relaxed))
+    }
+
     /// Returns each member's address, and whether it is in the rotation.
     pub(super) fn health(&self) -> Vec<(String, bool)> {
         let all = self.conditions.borrow();

@@ -388,6 +388,10 @@ impl Store for Etcd {
         Ok(())
     }
 
+    fn streams_ranges(&self) -> bool {
+        self.streams_ranges.load(Relaxed) && self.shared.members.all_stream_ranges()
+    }
+
     fn is_progress_costly(&self, after: Revision) -> bool {
         if !self.shared.members.is_any_loose() {
             return false;

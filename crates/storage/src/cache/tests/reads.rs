@@ -200,6 +200,7 @@ async fn a_store_that_cannot_tell_what_it_delivered_is_asked_and_waited_for() {
     let (known, is_latest) = cache.peek(&key);
     assert_eq!((known.map(|entry| entry.revision()), is_latest), (Some(snapshot.revision()), false));
     assert!(matches!(cache.read_prefix_without_fallback(PREFIX, 0).await, Err(CacheError::TooLarge { .. })));
+    assert_eq!(cache.skipped_fallbacks(), 1);
     let late = cache.read(ReadAt::Latest).await.unwrap();
     assert_eq!((show(&late), late.revision()), ("a/x=2".to_owned(), held));
     let error = cache.read(ReadAt::NotOlderThan(held)).await.unwrap_err();
