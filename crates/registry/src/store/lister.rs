@@ -185,7 +185,11 @@ impl Lister {
         self.cache.get_or_init(|| {
             let indexed = self.indexed_fields();
             let options = CacheOptions { namespaced: self.row.namespaced, indexed, ..CacheOptions::default() };
-            Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options)
+            let cache = Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options);
+            if self.settings().features.is_on("ConcurrentWatchObjectDecode") {
+                cache.decode_concurrently();
+            }
+            cache
         })
     }
 

@@ -1,7 +1,7 @@
 //! The cache's read API.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, SystemTime},
 };
 
@@ -113,6 +113,11 @@ impl Cache {
             keeper,
             past_reads: Semaphore::new(1),
         })
+    }
+
+    /// Decodes large batches of changes on several threads (the ConcurrentWatchObjectDecode feature gate).
+    pub fn decode_concurrently(&self) {
+        self.shared.decodes_concurrently.store(true, Relaxed);
     }
 
     /// Returns the key prefix.

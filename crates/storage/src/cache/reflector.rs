@@ -11,7 +11,7 @@ use super::{
     compression,
     object::CacheEntry,
     snapshot::{Snapshot, Tree},
-    writer::{Phase, Shared},
+    writer::{Phase, Shared, decode_share},
 };
 use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
@@ -27,8 +27,6 @@ const MIN_AGING: Duration = Duration::from_secs(1);
 const FINE_AFTER: Duration = Duration::from_secs(5);
 /// How long watchers outlast the feed, which a store only ends after trying to restore it.
 const DETACHED_GRACE: Duration = Duration::from_secs(1);
-/// The fewest values that are worth a thread of their own to decode, and the most threads for one page.
-const DECODE_SHARE: (usize, usize) = (500, 4);
 
 /// Runs until it is aborted or the store is closed.
 pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
@@ -213,11 +211,7 @@ async fn decode(
     page: Vec<KeyValue>,
     compresses: bool,
 ) -> Result<Vec<Vec<CacheEntry>>, JoinError> {
-    let threads = match page.len() / DECODE_SHARE.0 {
-        0 | 1 => 1,
-        wanted => std::thread::available_parallelism().map_or(1, usize::from).min(wanted).min(DECODE_SHARE.1),
-    };
-    let (share, mut page) = (page.len().div_ceil(threads), page.into_iter());
+    let (share, mut page) = (decode_share(page.len()), page.into_iter());
     let mut parts = Vec::new();
     while page.len() > 0 {
         let (shared, part) = (shared.clone(), page.by_ref().take(share).collect::<Vec<_>>());

@@ -2,7 +2,8 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
+    thread,
     time::Instant,
 };
 
@@ -26,6 +27,16 @@ use crate::{Epoch, Error, Event, KeyValue, Revision, Sink};
 
 /// The maximum number of tasks woken on the store's own thread.
 const FEW: usize = 16;
+/// The fewest values that are worth a thread of their own to decode, and the most threads for one page or batch.
+const DECODE_SHARE: (usize, usize) = (250, 4);
+
+/// Returns how many of so many values one thread decodes.
+pub(super) fn decode_share(values: usize) -> usize {
+    values.div_ceil(match values / DECODE_SHARE.0 {
+        0 | 1 => 1,
+        wanted => thread::available_parallelism().map_or(1, usize::from).min(wanted).min(DECODE_SHARE.1),
+    })
+}
 
 /// The state of a cache's connection to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +55,7 @@ pub(super) enum Phase {
 pub(super) struct Shared {
     pub(super) prefix: String,
     pub(super) decode: Arc<dyn Decode>,
+    pub(super) decodes_concurrently: AtomicBool,
     pub(super) options: CacheOptions,
     /// The latest snapshot. Its changes are in the window by the time its revision is visible.
     latest: RwLock<Snapshot>,
@@ -73,6 +85,7 @@ impl Shared {
         Shared {
             prefix,
             decode,
+            decodes_concurrently: AtomicBool::new(false),
             latest: RwLock::new(Snapshot::new(0, tree)),
             revision: AtomicU64::new(0),
             window: Window::new(0, options.window),
@@ -201,12 +214,12 @@ impl Shared {
         self.revision.load(Ordering::SeqCst)
     }
 
-    fn apply(&self, events: &[Event]) {
+    fn apply(self: &Arc<Self>, events: &[Event]) {
         // A feed that starts where a list ended may repeat changes already in the list.
         let known = self.revision();
         let events = &events[events.partition_point(|event| event.revision <= known)..];
         let Some(newest) = events.last().map(|event| event.revision) else { return };
-        let entries = self.decode_all(events);
+        let entries = self.decode_batch(events);
         let now = Instant::now();
         let (mut changes, mut lost) = (Vec::with_capacity(events.len()), false);
         let mut latest = self.latest.write();
@@ -229,6 +242,25 @@ impl Shared {
         self.counters.changes.add(changes.len());
         self.fresh.notify_waiters();
         self.wake(news);
+    }
+
+    /// Decodes the events in order, on several threads if they are many and the cache may.
+    fn decode_batch(self: &Arc<Self>, events: &[Event]) -> Vec<(Arc<str>, Option<CacheEntry>)> {
+        if !self.decodes_concurrently.load(Ordering::Relaxed) {
+            return self.decode_all(events);
+        }
+        let (own, rest) = events.split_at(decode_share(events.len()));
+        let start = |part: &[Event]| {
+            let (shared, part) = (self.clone(), part.to_vec());
+            server_local::spawn(thread::Builder::new().name("watch-decode".into()), move || shared.decode_all(&part))
+        };
+        let helpers: Vec<_> = rest.chunks(own.len()).map(|part| (part, start(part))).collect();
+        let mut entries = self.decode_all(own);
+        for (part, helper) in helpers {
+            // The system may have no thread to spare.
+            entries.extend(helper.ok().and_then(|helper| helper.join().ok()).unwrap_or_else(|| self.decode_all(part)));
+        }
+        entries
     }
 
     /// Decodes the events into entries, reusing existing keys so that versions share one copy.

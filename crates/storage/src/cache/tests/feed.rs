@@ -1,7 +1,9 @@
 //! Tests of losing and recovering the feed.
 
+use std::{collections::HashSet, sync::Mutex, thread};
+
 use super::*;
-use crate::{Error, cache::tests::remote::Remote};
+use crate::{Error, Event, Sink, cache::tests::remote::Remote};
 
 async fn until(what: impl Fn() -> bool) {
     while !what() {
@@ -213,4 +215,33 @@ async fn one_revision_with_several_changes() {
     };
     crate::Sink::apply(&*cache.shared.feed(), &[expired("a/x"), expired("a/y")]);
     assert_eq!(drain(&mut watcher), [format!("D a/x=1@{revision}"), format!("D a/y=1@{revision}")]);
+}
+
+#[tokio::test]
+async fn concurrent_decoding_keeps_order() {
+    #[derive(Default)]
+    struct Threads(Mutex<HashSet<thread::ThreadId>>);
+    impl Decode for Threads {
+        fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
+            self.0.lock().unwrap().insert(thread::current().id());
+            Words.decode(key, value, revision)
+        }
+    }
+    let threads = Arc::new(Threads::default());
+    let cache = Cache::start(Memory::new(), PREFIX.into(), threads.clone(), options());
+    cache.decode_concurrently();
+    let mut watcher = cache.watch(Start::Now, all()).await.unwrap();
+    let event = |revision| Event {
+        key: format!("{PREFIX}a/x").into(),
+        value: Some("l f 1".into()),
+        previous: None,
+        revision,
+        create_revision: 10,
+    };
+    cache.shared.feed().apply(&(10..1011).map(event).collect::<Vec<_>>());
+    for revision in 10..1011 {
+        let Some(Ok(WatchEvent::Object { object, .. })) = watcher.next().await else { panic!("no event") };
+        assert_eq!(object.revision(), revision);
+    }
+    assert_eq!(threads.0.lock().unwrap().len(), thread::available_parallelism().unwrap().get().min(4));
 }
