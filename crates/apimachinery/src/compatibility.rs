@@ -15,6 +15,17 @@ pub const BINARY: u32 = 36;
 /// The newest release whose server this one can act as.
 pub const NEWEST: u32 = 37;
 
+/// The patch release that the server follows, for each release from [`BINARY`] on. The packaging reads this line.
+const PATCHES: [&str; (NEWEST - BINARY + 1) as usize] = ["v1.36.2", "v1.37.3"];
+
+/// Returns the version that the server reports as a release, such as `v1.36.2`.
+///
+/// # Panics
+/// The release is not between [`BINARY`] and [`NEWEST`].
+pub const fn version_of(release: u32) -> &'static str {
+    PATCHES[(release - BINARY) as usize]
+}
+
 static RELEASE: ServerLocal<AtomicU32> = ServerLocal::new(|| AtomicU32::new(DEFAULT));
 
 /// Sets the release that the server acts as, from [`BINARY`] to [`NEWEST`].

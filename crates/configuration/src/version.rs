@@ -1,20 +1,16 @@
 //! This build's version.
 
-use apimachinery::go_text::quote;
+use apimachinery::{
+    compatibility::{DEFAULT, version_of},
+    go_text::quote,
+};
 
-/// The version of this build.
-pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
-
-/// The patch releases that the server follows as a later release than this build's.
-const LATER: [(u32, &str); 1] = [(37, "v1.37.3")];
+/// The version of this build, which is that of its default release.
+pub const VERSION: &str = version_of(DEFAULT);
 
 /// Returns the version that the server reports as a release, with the suffix of `--version`.
 pub(crate) fn reported(flag: &str, release: u32) -> String {
-    match LATER.iter().find(|(minor, _)| *minor == release) {
-        Some((_, version)) => format!("{version}{}", flag.find(['-', '+']).map_or("", |start| &flag[start..])),
-        None if flag.is_empty() => VERSION.to_owned(),
-        None => flag.to_owned(),
-    }
+    format!("{}{}", version_of(release), flag.find(['-', '+']).map_or("", |start| &flag[start..]))
 }
 
 /// Checks that a version to report (`--version=v1.36.2-custom`) is a semantic version of the same release.

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use apimachinery::compatibility::version_of;
 use arc_swap::ArcSwap;
 use registry::{RegistrySettings, features::Minor};
 
@@ -14,9 +15,6 @@ use crate::{
     pages::{Build, Discovery, DiscoveryPaths, Index, NoRemotes, NothingHere, OpenApi, Profiles, Statusz, Version},
     table::ResourceTable,
 };
-
-/// The version of Kubernetes that this library implements.
-pub(super) const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
 /// What the pages show.
 pub(super) struct Pages<'a> {
@@ -67,7 +65,7 @@ impl Pages<'_> {
             .path("/metrics", Arc::new(self.metrics))
             .path("/metrics/slis", slis);
         if features.is_on("ComponentStatusz") {
-            front = front.path("/statusz", Arc::new(Statusz::new(VERSION, versions, index)));
+            front = front.path("/statusz", Arc::new(Statusz::new(version_of(versions.binary()), versions, index)));
         }
         if let Some(control) = self.flow_control {
             front = front.prefix("/debug/api_priority_and_fairness/", Arc::new(Dumps(control)));

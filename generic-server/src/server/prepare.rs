@@ -13,7 +13,7 @@ use super::{
     Builder, ServerError,
     builder::Front,
     checks::{Checks, HealthEndpoints, announce_readiness, storage_readiness},
-    pages::{Pages, VERSION},
+    pages::Pages,
     recommended::Access,
     storage::Stores,
 };
@@ -309,5 +309,6 @@ fn storage_tasks(
 
 fn library_build(settings: &RegistrySettings) -> Build {
     let date = "1970-01-01T00:00:00Z".to_owned();
-    Build { version: VERSION.to_owned(), commit: "", tree_state: "", date, versions: settings.versions }
+    let version = apimachinery::compatibility::version_of(settings.versions.binary()).to_owned();
+    Build { version, commit: "", tree_state: "", date, versions: settings.versions }
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use apimachinery::{
     Value, array,
+    compatibility::{release, version_of},
     meta::{Meta, Quantity, TimeForm, Timestamp},
     object,
 };
@@ -26,7 +27,6 @@ const TAINTS: [(&str, &str, &str, &str); 8] = [
     ("PIDPressure", "True", "node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("NetworkUnavailable", "True", "node.kubernetes.io/network-unavailable", "NoSchedule"),
 ];
-const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 /// The type, reason and message of the conditions that are false on a healthy node.
 const PRESSURES: [(&str, &str, &str); 3] = [
     ("MemoryPressure", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
@@ -95,12 +95,6 @@ pub(super) fn reported(mut node: Value, behavior: &Behavior, address: IpAddr) ->
     node
 }
 
-/// Returns this build's version, or the first of a later release that the server acts as.
-fn kubelet_version() -> String {
-    let release = format!("v1.{}.", apimachinery::compatibility::release());
-    if VERSION.starts_with(&release) { VERSION.to_owned() } else { release + "0" }
-}
-
 /// Returns what a kubelet says of itself once.
 fn registration(name: &str) -> Value {
     // A label's value is shorter than a node's name can be.
@@ -113,7 +107,7 @@ fn registration(name: &str) -> Value {
         "daemonEndpoints" => object! { "kubeletEndpoint" => object! { "Port" => 10250 } },
         "nodeInfo" => object! {
             "architecture" => "amd64", "operatingSystem" => "linux", "osImage" => "Simulated",
-            "kernelVersion" => "simulated", "kubeletVersion" => kubelet_version(),
+            "kernelVersion" => "simulated", "kubeletVersion" => version_of(release()),
             "containerRuntimeVersion" => concat!("simulated://", env!("CARGO_PKG_VERSION")),
         },
     };
