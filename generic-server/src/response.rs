@@ -98,8 +98,16 @@ pub fn encode(value: &Value, accepted: Accepted) -> Vec<u8> {
 const MAX_WARNINGS: usize = 4 * 1024;
 const MAX_CUT_WARNING: usize = 256;
 
+/// The warnings of a response, before any was truncated.
+#[derive(Clone, Default)]
+struct Warnings(Vec<String>);
+
 /// Adds deduplicated Warning headers (RFC 7234, code 299). Skips warnings that are empty or contain control characters.
 pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
+    if warnings.is_empty() {
+        return response;
+    }
+    response.extensions_mut().get_or_insert_default::<Warnings>().0.extend_from_slice(warnings);
     for text in fitting(warnings) {
         let header = format!("299 - \"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
         if let Ok(value) = HeaderValue::from_bytes(header.as_bytes()) {
@@ -111,11 +119,7 @@ pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
 
 /// Puts a warning before those that [`add_warnings`] has added, within the same limit on their total length.
 pub(crate) fn prepend_warning(mut response: Response, first: String) -> Response {
-    let text = |header: &HeaderValue| {
-        let quoted = str::from_utf8(header.as_bytes()).ok()?.strip_prefix("299 - \"")?.strip_suffix('"')?;
-        Some(quoted.replace("\\\"", "\"").replace("\\\\", "\\"))
-    };
-    let later = response.headers().get_all(header::WARNING).iter().filter_map(text);
+    let later = response.extensions_mut().remove::<Warnings>().unwrap_or_default().0;
     let warnings: Vec<String> = std::iter::once(first).chain(later).collect();
     response.headers_mut().remove(header::WARNING);
     add_warnings(response, &warnings)
@@ -123,9 +127,6 @@ pub(crate) fn prepend_warning(mut response: Response, first: String) -> Response
 
 /// Returns the texts to send. If one exceeds the total, all are truncated, and those after it fill what room is left.
 fn fitting(warnings: &[String]) -> Vec<&str> {
-    if warnings.is_empty() {
-        return Vec::new();
-    }
     let mut seen = HashSet::new();
     let mut texts: Vec<&str> =
         warnings.iter().map(String::as_str).filter(|text| !text.is_empty() && seen.insert(*text)).collect();
