@@ -10,6 +10,7 @@ use apimachinery::{Str, meta::GvkRef};
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use columns::Columns;
+pub(crate) use scale::unreadable_scale;
 pub use scale::{ScalePaths, go_type};
 pub use strategy::{CustomStrategy, CustomVersion, Hooks};
 

@@ -36,14 +36,25 @@ impl ScalePaths {
     pub(super) fn status_errors(&self, object: &Value) -> Vec<FieldError> {
         let mut errors: Vec<FieldError> = replicas_error(object, &self.status_replicas).into_iter().collect();
         if let Some(path) = &self.selector {
-            let wrong = match nested(object, path) {
-                Ok(None | Some(Value::String(_))) => None,
-                Ok(Some(other)) => Some(accessor_error(path, other, "string")),
-                Err(why) => Some(why),
-            };
-            errors.extend(wrong.map(|why| FieldError::invalid(path, "", why)));
+            errors.extend(typed(object, path, "string").err().map(|why| FieldError::invalid(path, "", why)));
         }
         errors
+    }
+}
+
+/// Returns why an object has no Scale. It may have been stored before its CRD had that subresource.
+pub(crate) fn unreadable_scale(object: &Value, counts: [&[Str]; 2], selector: Option<&[Str]>) -> Option<String> {
+    let fields = counts.map(|path| (path, "int64")).into_iter().chain(selector.map(|path| (path, "string")));
+    fields
+        .map(|(path, expected)| (format!(".{}", path.join(".")), expected))
+        .find_map(|(path, expected)| typed(object, &path, expected).err())
+}
+
+/// Returns the value at a path, or an error if it is not of this Go type.
+fn typed<'a>(object: &'a Value, path: &str, expected: &str) -> Result<Option<&'a Value>, String> {
+    match nested(object, path)? {
+        Some(value) if go_type(value) != expected => Err(accessor_error(path, value, expected)),
+        found => Ok(found),
     }
 }
 
@@ -72,12 +83,9 @@ fn accessor_error(path: &str, value: &Value, expected: &str) -> String {
 }
 
 fn replicas_error(object: &Value, path: &str) -> Option<FieldError> {
-    let wrong = |why: String| Some(FieldError::invalid(path, 0, why));
-    let number = match nested(object, path) {
-        Ok(None) => return None,
-        Ok(Some(Value::Int(number))) => *number,
-        Ok(Some(other)) => return wrong(accessor_error(path, other, "int64")),
-        Err(why) => return wrong(why),
+    let number = match typed(object, path, "int64") {
+        Ok(found) => found?.as_i64()?,
+        Err(why) => return Some(FieldError::invalid(path, 0, why)),
     };
     let max = i64::from(i32::MAX);
     if number < 0 {

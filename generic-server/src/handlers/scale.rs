@@ -34,7 +34,7 @@ use super::{
     scale_view::ScaleView,
     warned,
 };
-use crate::response::Response;
+use crate::{custom::unreadable_scale, response::Response};
 
 /// The replicas that a patch sees if a custom resource has none.
 const UNSET: i64 = i32::MIN as i64;
@@ -66,12 +66,18 @@ impl Paths {
 
     /// Builds an object's scale. A custom resource must have the replicas field.
     fn scale_of(&self, row: &Resource, object: &Value) -> Result<Value, Status> {
+        self.check_types(row, object)?;
         let path = self.replicas_path();
         if !row.built_in && object.at(&path).is_none() {
             let why = format!("the spec replicas field {} does not exist", quote(&format!(".{}", path.join("."))));
             return Err(Status::internal_error(why));
         }
         Ok(self.scale(object))
+    }
+
+    fn check_types(&self, row: &Resource, object: &Value) -> Result<(), Status> {
+        let find = || unreadable_scale(object, [&self.replicas, &self.status_replicas], self.selector.as_deref());
+        is_of_crd(row).then(find).flatten().map_or(Ok(()), |why| Err(Status::unknown_error(why)))
     }
 
     fn replicas_path(&self) -> Vec<&str> {
@@ -126,6 +132,10 @@ pub fn scale_of(row: &Resource, object: &Value) -> Value {
 /// Applies a Scale, as mutated by admission, to its object.
 pub fn rescale(row: &Resource, scale: &Value, object: &mut Value) {
     Paths::of(row).rescale(scale, object);
+}
+
+fn is_of_crd(row: &Resource) -> bool {
+    !row.built_in && row.strategy.strategic_schema(&row.version).is_none()
 }
 
 /// Returns whether a path leads to a map with arbitrary keys.
@@ -248,6 +258,7 @@ struct SetReplicas<'a> {
 impl Change for SetReplicas<'_> {
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         let Some(current) = current else { return Ok(None) };
+        self.paths.check_types(self.row, current)?;
         let mut before = self.paths.scale(current);
         if !self.row.built_in && current.at(&self.paths.replicas_path()).is_none() {
             before.set(&["spec", "replicas"], UNSET);
@@ -257,8 +268,7 @@ impl Change for SetReplicas<'_> {
             NewScale::Applied(config) => {
                 let merged = self.fields.apply(&before, config.object(warnings))?;
                 config.report_duplicates(self.fields.options.field_validation, warnings)?;
-                let is_of_crd = !self.row.built_in && self.row.strategy.strategic_schema(&self.row.version).is_none();
-                if is_of_crd && merged.get("spec") != before.get("spec") {
+                if is_of_crd(self.row) && merged.get("spec") != before.get("spec") {
                     warnings.push(REFUSED_UPSTREAM.to_owned());
                 }
                 self.decoded(merged, warnings)?
