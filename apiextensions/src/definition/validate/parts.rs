@@ -40,7 +40,10 @@ impl<'a> Parts<'a> {
 
     /// Formats `spec.versions` as upstream prints the internal form.
     pub(super) fn versions_text(&self, definition: &Value) -> String {
-        let versions = Definition(definition).versions().map(|v| self.version_text(v.0));
+        // Lists that are all empty or absent are equal too, and so are hoisted.
+        let is_own = |key: &&str| Definition(definition).versions().any(|v| self.own(v.0, key).is_some());
+        let lists = ["additionalPrinterColumns", "selectableFields"].map(|key| Some(key).filter(is_own));
+        let versions = Definition(definition).versions().map(|v| self.version_text(v.0, lists));
         let all: Vec<String> = versions.collect();
         match definition.at(&["spec", "versions"]) {
             Some(Value::Array(_)) => format!("[{}]", all.join(",")),
@@ -48,7 +51,9 @@ impl<'a> Parts<'a> {
         }
     }
 
-    fn version_text(&self, version: &Value) -> String {
+    /// `lists` has the keys of the columns and the selectable fields, unless those are hoisted.
+    fn version_text(&self, version: &Value, lists: [Option<&str>; 2]) -> String {
+        let [columns, fields] = lists.map(|key| version.get(key?).filter(|list| !list.is_null()));
         let flag = |key: &str| version.get(key).and_then(Value::as_bool).unwrap_or(false);
         let warning =
             version.get("deprecationWarning").map_or_else(|| "null".to_owned(), apimachinery::json::encode_text);
@@ -68,9 +73,8 @@ impl<'a> Parts<'a> {
             flag("storage"),
             flag("deprecated"),
             self.own(version, "subresources").map_or_else(|| "null".to_owned(), subresources_text),
-            self.own(version, "additionalPrinterColumns")
-                .map_or_else(|| "null".to_owned(), |c| list_text(c, column_text)),
-            self.own(version, "selectableFields").map_or_else(|| "null".to_owned(), |f| list_text(f, field_text)),
+            columns.map_or_else(|| "null".to_owned(), |c| list_text(c, column_text)),
+            fields.map_or_else(|| "null".to_owned(), |f| list_text(f, field_text)),
         )
     }
 }
