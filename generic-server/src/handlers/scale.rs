@@ -77,7 +77,7 @@ impl Paths {
 
     fn check_types(&self, row: &Resource, object: &Value) -> Result<(), Status> {
         let find = || unreadable_scale(object, [&self.replicas, &self.status_replicas], self.selector.as_deref());
-        is_of_crd(row).then(find).flatten().map_or(Ok(()), |why| Err(Status::unknown_error(why)))
+        row.is_of_crd().then(find).flatten().map_or(Ok(()), |why| Err(Status::unknown_error(why)))
     }
 
     fn replicas_path(&self) -> Vec<&str> {
@@ -132,10 +132,6 @@ pub fn scale_of(row: &Resource, object: &Value) -> Value {
 /// Applies a Scale, as mutated by admission, to its object.
 pub fn rescale(row: &Resource, scale: &Value, object: &mut Value) {
     Paths::of(row).rescale(scale, object);
-}
-
-fn is_of_crd(row: &Resource) -> bool {
-    !row.built_in && row.strategy.strategic_schema(&row.version).is_none()
 }
 
 /// Returns whether a path leads to a map with arbitrary keys.
@@ -268,7 +264,7 @@ impl Change for SetReplicas<'_> {
             NewScale::Applied(config) => {
                 let merged = self.fields.apply(&before, config.object(warnings))?;
                 config.report_duplicates(self.fields.options.field_validation, warnings)?;
-                if is_of_crd(self.row) && merged.get("spec") != before.get("spec") {
+                if self.row.is_of_crd() && merged.get("spec") != before.get("spec") {
                     warnings.push(REFUSED_UPSTREAM.to_owned());
                 }
                 self.decoded(merged, warnings)?

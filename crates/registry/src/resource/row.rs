@@ -235,6 +235,12 @@ impl Resource {
         (&self.group, &self.version) == (&self.storage_version.group, &self.storage_version.version)
     }
 
+    /// Returns whether a CRD defines the resource, and not a built-in type or one of a library server.
+    #[doc(hidden)]
+    pub fn is_of_crd(&self) -> bool {
+        !self.built_in && self.strategy.strategic_schema(&self.version).is_none()
+    }
+
     /// Hides the storage version hash from discovery unless the StorageVersionHash feature is enabled.
     pub fn show_hash(&mut self, features: &Features) {
         if let Some(hash) = self.storage_version_hash.as_mut().filter(|_| !features.is_on("StorageVersionHash")) {

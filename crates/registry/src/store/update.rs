@@ -22,6 +22,7 @@ use super::{
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
     reserve::HeldReservation,
+    versions::VersionForm,
 };
 use crate::{
     admission::Operation,
@@ -53,6 +54,11 @@ pub trait Change: Send + Sync {
 
     /// Checks and completes the new state of an existing object, once mutating admission has run.
     fn admitted(&self, _new: &mut Value, _current: &Value) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// Checks that the valid new state of an existing object can be converted to the storage version.
+    fn check_storable(&self, _current: &Value) -> Result<(), Status> {
         Ok(())
     }
 
@@ -234,10 +240,17 @@ impl Registry {
         self.admission.validate(&attributes, &new, write.warnings).await?;
         drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
+        change.check_storable(old)?;
+        // What deletes a custom resource is never stored, so the client gets it back with all of its version's fields.
+        let unconverted = (metadata::is_deleting(old) && write.row.is_of_crd()).then(|| to_store.clone());
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
-            return self.finish(write, subject, &stored, current).await;
+            let written = match unconverted.zip(VersionForm::of(write.row, self.lister())) {
+                Some((object, version)) => Written { bytes: version.encode(&object), created: false },
+                None => self.unwritten(&stored, current)?,
+            };
+            return self.finish(write, subject, written, current).await;
         }
         let spared = write.options.dry_run
             || self.same_as_stored(&new, current, &stored)
@@ -425,10 +438,9 @@ impl Registry {
         &self,
         write: &Write<'_>,
         subject: Subject<'_>,
-        stored: &Bytes,
+        written: Written,
         current: &Current,
     ) -> Result<Attempt<Written>, Status> {
-        let written = self.unwritten(stored, current)?;
         if write.options.dry_run {
             return Ok(Attempt::Done(written));
         }

@@ -75,7 +75,7 @@ impl VersionForm {
         bytes.starts_with(&self.head)
     }
 
-    fn encode(&self, object: &Value) -> Bytes {
+    pub(super) fn encode(&self, object: &Value) -> Bytes {
         codec::encode_after(&self.head, object, true)
     }
 }
