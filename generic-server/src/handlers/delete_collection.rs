@@ -21,7 +21,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let view = View::of_request(&target.request, &target.entry)?;
     view.check_list()?;
     let features = &target.registry.settings().features;
-    let list = ListOptions::read(&target.request, &target.entry.row, false, features)?;
+    let list = ListOptions::read_whole(&target.request, &target.entry.row, false, features)?;
     let options = read_options(&mut target.request, target.registry.settings()).await?;
     if options.ignore_store_read_error {
         let why = "is not allowed with DELETECOLLECTION, try again after removing the option";
@@ -30,6 +30,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     if options.propagation.is_none() && options.orphan_dependents.is_none() {
         warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // even with no objects
     }
+    let list = list.continued(&target.request)?;
     let info = &target.request.info;
     let page = collection::of(&target.registry).page(target, &view, &list).await?;
     view.convert_all(target.registry.lister(), &page.objects).await?;

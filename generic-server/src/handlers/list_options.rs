@@ -171,15 +171,20 @@ impl Filter for Selection {
 impl ListOptions {
     /// Reads and validates the query.
     pub(super) fn read(request: &Request, row: &Resource, watch: bool, features: &Features) -> Result<Self, Status> {
-        let mut options = Self::read_whole(request, row, watch, features)?;
+        let options = Self::read_whole(request, row, watch, features)?;
+        if watch { Ok(options) } else { options.continued(request) }
+    }
+
+    /// Adds the continue token. Upstream leaves it to the storage, so a request's other mistakes are reported first.
+    pub(super) fn continued(mut self, request: &Request) -> Result<Self, Status> {
         let token = request.query.get("continue").unwrap_or("");
-        if !token.is_empty() && !watch {
-            options.continuation = Some(ContinueToken::open(token)?);
-            if !matches!(options.resource_version.as_str(), "" | "0") {
+        if !token.is_empty() {
+            self.continuation = Some(ContinueToken::open(token)?);
+            if !matches!(self.resource_version.as_str(), "" | "0") {
                 return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
             }
         }
-        Ok(options)
+        Ok(self)
     }
 
     /// Reads the options without pagination, ignoring any continue token.
