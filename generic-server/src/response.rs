@@ -98,8 +98,16 @@ pub fn encode(value: &Value, accepted: Accepted) -> Vec<u8> {
 const MAX_WARNINGS: usize = 4 * 1024;
 const MAX_CUT_WARNING: usize = 256;
 
+/// The warnings of a response, before any was truncated.
+#[derive(Clone, Default)]
+struct Warnings(Vec<String>);
+
 /// Adds deduplicated Warning headers (RFC 7234, code 299). Skips warnings that are empty or contain control characters.
 pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
+    if warnings.is_empty() {
+        return response;
+    }
+    response.extensions_mut().get_or_insert_default::<Warnings>().0.extend_from_slice(warnings);
     for text in fitting(warnings) {
         let header = format!("299 - \"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
         if let Ok(value) = HeaderValue::from_bytes(header.as_bytes()) {
@@ -111,11 +119,7 @@ pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
 
 /// Puts a warning before those that [`add_warnings`] has added, within the same limit on their total length.
 pub(crate) fn prepend_warning(mut response: Response, first: String) -> Response {
-    let text = |header: &HeaderValue| {
-        let quoted = str::from_utf8(header.as_bytes()).ok()?.strip_prefix("299 - \"")?.strip_suffix('"')?;
-        Some(quoted.replace("\\\"", "\"").replace("\\\\", "\\"))
-    };
-    let later = response.headers().get_all(header::WARNING).iter().filter_map(text);
+    let later = response.extensions_mut().remove::<Warnings>().unwrap_or_default().0;
     let warnings: Vec<String> = std::iter::once(first).chain(later).collect();
     response.headers_mut().remove(header::WARNING);
     add_warnings(response, &warnings)
@@ -123,9 +127,6 @@ pub(crate) fn prepend_warning(mut response: Response, first: String) -> Response
 
 /// Returns the texts to send. If one exceeds the total, all are truncated, and those after it fill what room is left.
 fn fitting(warnings: &[String]) -> Vec<&str> {
-    if warnings.is_empty() {
-        return Vec::new();
-    }
     let mut seen = HashSet::new();
     let mut texts: Vec<&str> =
         warnings.iter().map(String::as_str).filter(|text| !text.is_empty() && seen.insert(*text)).collect();
@@ -163,9 +164,9 @@ pub(crate) fn negotiated(request: &Request) -> Option<Accepted> {
     negotiated_of(request, Offer::PLAIN)
 }
 
-/// Negotiates the encoding for errors raised before routing, which never use CBOR.
+/// Negotiates the encoding for errors raised before routing.
 pub(crate) fn negotiated_early(request: &Request) -> Option<Accepted> {
-    negotiated_of(request, Offer::WITHOUT_CBOR)
+    negotiated_of(request, Offer::PLAIN.outside_resources())
 }
 
 fn negotiated_of(request: &Request, offer: Offer) -> Option<Accepted> {
@@ -201,6 +202,9 @@ pub fn content_type(accepted: Accepted) -> &'static str {
         (Media::Protobuf, Form::Aggregated { beta: true }) => {
             "application/vnd.kubernetes.protobuf;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
         }
+        (Media::Cbor, Form::Aggregated { beta: false }) => {
+            "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+        }
         (media, _) => media.name(),
     }
 }
@@ -232,8 +236,7 @@ fn not_acceptable(offer: &Offer, may_stream: bool, routed: bool) -> Status {
     Status::new(406, "NotAcceptable", text).with_details(Details::default())
 }
 
-/// Returns whether upstream would send this Status from its router, which lacks CBOR support. Such a Status has empty
-/// details.
+/// Returns whether upstream would send this Status from its router. Such a Status has empty details.
 fn is_of_router(status: &Status) -> bool {
     matches!(status.code, 404 | 405 | 406 | 415) && status.details.as_deref() == Some(&Details::default())
 }
@@ -241,7 +244,7 @@ fn is_of_router(status: &Status) -> bool {
 /// Builds an error response in the encoding that the client requested.
 pub fn error(status: &Status, wanted: Accepted) -> Response {
     let wanted = match wanted.media {
-        Media::Cbor if is_of_router(status) => or_indented(None),
+        Media::Cbor if is_of_router(status) && !Offer::PLAIN.outside_resources().cbor => or_indented(None),
         _ => Accepted { form: Form::Whole, ..wanted },
     };
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

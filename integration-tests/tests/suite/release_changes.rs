@@ -6,7 +6,8 @@ use std::{
     process::{Child, Command},
 };
 
-use integration_tests::{Etcd, Proxy, Server, etcd_binary, free_port, raw, scenario::parse};
+use apimachinery::codec::cbor;
+use integration_tests::{Etcd, Proxy, Reply, Server, Watch, etcd_binary, free_port, raw, scenario::parse};
 use serde_json::json;
 
 use crate::{kube_rs, scenarios::target};
@@ -40,11 +41,68 @@ fn answers_follow_the_release() {
         assert_eq!(played.filter_map(Result::err).collect::<Vec<_>>(), [""; 0], "1.{minor}");
 
         server.request("GET", CONFIGMAPS, None);
+        let path = format!("{CONFIGMAPS}?watch=1&fieldSelector=metadata.name=timed");
+        let mut watch = Watch::open(server.port(), &path).expect("a watch");
+        server.made(CONFIGMAPS, json!({"metadata": {"name": "timed"}}));
+        watch.next_event().expect("an event");
         let metrics = server.request("GET", "/metrics", None).text();
         let has =
             ["apiserver_cache_list_total", "storage=\"watchcache\"", "watch_cache_initialization_duration_seconds"];
         assert_eq!(has.map(|text| metrics.contains(text)), [minor == 36, minor == 37, minor == 37]);
+        for series in [
+            r#"apiserver_storage_list_duration_seconds_count{group="",resource="configmaps",streamed="false"}"#,
+            r#"apiserver_watch_events_dispatch_duration_seconds_count{group="",resource="configmaps",stage="total"}"#,
+        ] {
+            assert_eq!(metrics.contains(series), minor == 37, "{series}");
+        }
     }
+}
+
+fn get_with(server: &Server, path: &str, headers: &str) -> Reply {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
+    raw(server.port(), request.as_bytes()).expect("an answer")
+}
+
+#[test]
+fn discovery_and_early_errors_are_cbor() {
+    let aggregated = "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+    for version in ["--emulated-version=1.36", NEWER] {
+        let server = start(&[version, "--feature-gates=CBORServingAndStorage=true"]);
+        for (path, token, media, kind) in [
+            ("/api", "admintoken", aggregated, "APIGroupDiscoveryList"),
+            ("/apis", "admintoken", aggregated, "APIGroupDiscoveryList"),
+            ("/api", "admintoken", "application/cbor", "APIVersions"),
+            ("/apis", "admintoken", "application/cbor", "APIGroupList"),
+            ("/apis/apps", "admintoken", "application/cbor", "APIGroup"),
+            (CONFIGMAPS, "unknown", "application/cbor", "Status"),
+        ] {
+            let reply = get_with(&server, path, &format!("Authorization: Bearer {token}\r\nAccept: {media}\r\n"));
+            let is_cbor = reply.headers.iter().any(|(name, value)| name == "content-type" && value == media);
+            assert_eq!(is_cbor, version == NEWER, "{version} {path} {media}");
+            if is_cbor {
+                assert_eq!(cbor::decode(&reply.body).expect("CBOR").str_at(&["kind"]), Some(kind));
+            }
+        }
+    }
+}
+
+#[test]
+fn users_may_have_many_groups() {
+    let groups = "Impersonate-Group: g\r\n".repeat(16_380);
+    let headers = format!("Authorization: Bearer admintoken\r\nImpersonate-User: u\r\n{groups}");
+    let server = start(&[NEWER]);
+    assert_eq!(get_with(&server, "/version", &headers).status, 200);
+    assert_eq!(get_with(&server, "/version", &(headers + "A: b\r\n")).status, 431);
+}
+
+#[test]
+fn loopback_is_not_advertised() {
+    let loopback = "--advertise-address=127.0.0.1";
+    start(&["--emulated-version=1.36", loopback]);
+    start(&[NEWER, loopback, "--endpoint-reconciler-type=none"]);
+    let mut server = Server::prepare();
+    server.set_arguments(&[NEWER, loopback]);
+    assert!(server.run_in_vain().contains("cannot use public IP 127.0.0.1 with endpoint reconciler"));
 }
 
 #[test]
@@ -72,7 +130,7 @@ fn watch_lists_are_compressed() {
 }
 
 /// Checks that a server loads what an earlier run has stored. The roles take more than one chunk.
-fn reloads_from(url: &str) {
+fn reloads_from(url: &str) -> Server {
     let mut server = start(&[NEWER, &format!("--etcd-servers={url}")]);
     let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
     (0..40).for_each(|n| drop(server.made(roles, json!({"metadata": {"name": format!("r{n}")}}))));
@@ -80,12 +138,13 @@ fn reloads_from(url: &str) {
     server.kill();
     server.run();
     assert_eq!(server.request("GET", roles, None).json()["items"], before["items"]);
+    server
 }
 
 #[test]
 fn old_etcd_gets_plain_ranges() {
     let etcd = Etcd::start();
-    reloads_from(&etcd.url());
+    assert!(!reloads_from(&etcd.url()).request("GET", "/metrics", None).text().contains("streamed=\"true\""));
 }
 
 #[test]
@@ -100,7 +159,8 @@ fn ranges_are_streamed() {
     let flags =
         format!("--unsafe-no-fsync --listen-client-urls=http://{address} --advertise-client-urls=http://{address}");
     let _etcd = Running(Command::new(etcd_binary()).args(flags.split(' ')).current_dir(&folder).spawn().expect("etcd"));
-    reloads_from(&format!("http://{address}"));
+    let server = reloads_from(&format!("http://{address}"));
+    assert!(server.request("GET", "/metrics", None).text().contains("streamed=\"true\""));
     let (mut connection, mut metrics) = (TcpStream::connect(address).expect("connected"), String::new());
     connection.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("sent");
     connection.read_to_string(&mut metrics).expect("text");

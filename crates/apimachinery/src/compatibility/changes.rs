@@ -4,7 +4,9 @@
 #[rustfmt::skip]
 pub static CHANGES: &[(&str, u32)] = &[
     // Types, discovery and OpenAPI.
+    ("CBOROutsideResources", 37), // discovery, and errors before a handler
     ("CSINodeStatus", 37), // CSINodes have a status
+    ("PodStatusResultRemoved", 37), // a kind without a resource
 
     // Defaults, validation, strategies and columns.
     ("BoundedCapacityRange", 37), // a device capacity's step is positive, and its range fits 64 bits
@@ -37,15 +39,18 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("CELTypedOptionals", 37), // an optional oldSelf keeps its schema
     ("CRDColumns", 37), // scope, versions and more
     ("CRDPreconditionInLowerCase", 37), // in the conflict of a delete
+    ("CRDSchemeMoved", 37), // errors name another line of upstream's source
     ("CRDSetWarnings", 37), // about sets of objects or lists
 
     // The generic server, admission, roles and controllers.
     ("CacheInitializationMetrics", 37), // metrics of the time and failures of filling a watch cache
     ("DeclarativeObjectMeta", 37), // errors in owner references and managed fields are worded anew
+    ("LatencyMetrics", 37), // of lists from the store, and of watch events
     ("ListErrorNamesCause", 37), // a list's error names its first unreadable object
     ("ManagedFieldsAlwaysKept", 37), // also if an object does not fit the schema of a manager
     ("MigrationByMergePatch", 37), // so the migrator need not be allowed to create
     ("MigrationProgress", 37), // a migration's conditions count its objects
+    ("MoreHeaderLines", 37), // 16,384, for users in many groups
     ("MoreWatchListBuckets", 37), // in apiserver_watch_list_duration_seconds
     ("NodeAllocatableClaimRestriction", 37), // a node cannot change its pods' allocatable claims
     ("NodeSignerRestriction", 37), // a node asks only the signers that its pods mount
@@ -57,6 +62,7 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("StatefulSetReplacesUnavailable", 37), // outdated pods that are down do not wait for maxUnavailable
     ("UnifiedListMetrics", 37), // apiserver_storage_list_* also count lists from a watch cache
     ("UnsafeDeletionInStorage", 37), // it has a dry run, and answers 404 or 409 for other objects
+    ("ValidatedPublicAddress", 37), // one that Endpoints cannot hold fails startup
     ("WiderControllerRoles", 37), // for the controllers of nodes, jobs and resource pools
     ("WorkloadPluginsRemoved", 37), // PodGroupWorkloadExists and JobValidation
 ];

@@ -1,7 +1,7 @@
 //! The cache's read API.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, SystemTime},
 };
 
@@ -115,6 +115,11 @@ impl Cache {
         })
     }
 
+    /// Decodes large batches of changes on several threads (the ConcurrentWatchObjectDecode feature gate).
+    pub fn decode_concurrently(&self) {
+        self.shared.decodes_concurrently.store(true, Relaxed);
+    }
+
     /// Returns the key prefix.
     pub fn prefix(&self) -> &str {
         &self.shared.prefix
@@ -158,7 +163,9 @@ impl Cache {
             Some(snapshot) => Ok(snapshot).inspect(|_| counters.was_fresh(at != ReadAt::Any)),
             None => self.in_time(at, listed, &mut from_store).await,
         };
-        if at == ReadAt::Latest {
+        if matches!(read, Err(CacheError::TooLarge { .. })) && listed.is_some_and(|listed| !listed.falls_back) {
+            counters.skipped_fallbacks.add(1);
+        } else if at == ReadAt::Latest {
             counters.latest_reads[usize::from(read.is_ok())][usize::from(from_store)].add(1);
         }
         read
