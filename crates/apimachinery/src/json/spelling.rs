@@ -56,7 +56,7 @@ impl<'t> Spellings<'t> {
             return Some(parts.into());
         }
         let member = |[name, value]: &[Value; 2]| Some((name.as_shared_str()?.clone(), value.clone()));
-        let members = Map::from_entries(parts.as_chunks().0.iter().filter_map(member).collect());
+        let members = Map::from_entries(parts.as_chunks::<2>().0.iter().filter_map(member).collect());
         self.objects.extend(address(&members).map(|at| (at, (members.clone(), &start[..start.len() - rest.len()]))));
         Some(members.into())
     }

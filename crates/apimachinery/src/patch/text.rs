@@ -10,20 +10,20 @@ use crate::{
 };
 
 /// Returns the text of [`merge::apply`].
-pub fn of_merge_patch(doc: &Value, mut patch: &[u8]) -> Option<String> {
+pub fn of_merge_patch(doc: &Value, patch: &[u8]) -> Option<String> {
     let (doc, mut spellings) = (json::encode_text(doc), Spellings::default());
     let limit = doc.len() + patch.len() + MAX_COPIED_BYTES;
-    let patch = spellings.read(&mut patch)?;
+    let patch = spellings.read(&mut patch.trim_ascii())?;
     spellings.forget_objects(); // upstream parses them to find their nulls
     let patched = merge::apply(&spellings.read(&mut doc.as_bytes())?, &patch).ok()?;
     written(&spellings, &patched, limit)
 }
 
 /// Returns the text of [`json_patch::apply`].
-pub fn of_json_patch(doc: &Value, mut patch: &[u8]) -> Option<String> {
+pub fn of_json_patch(doc: &Value, patch: &[u8]) -> Option<String> {
     let (doc, mut spellings) = (json::encode_text(doc), Spellings::default());
     let limit = doc.len() + patch.len() + MAX_COPIED_BYTES;
-    let mut patch = spellings.read(&mut patch)?;
+    let mut patch = spellings.read(&mut patch.trim_ascii())?;
     // The tests have passed, and the numbers of these trees cannot be compared.
     patch.as_array_mut()?.retain(|operation| operation.str_at(&["op"]) != Some("test"));
     let patched = json_patch::apply(&spellings.read(&mut doc.as_bytes())?, &patch).ok()?;
