@@ -6,7 +6,6 @@ use apimachinery::{
     Value,
     codec::json,
     meta::{Meta, status::Status},
-    schema,
 };
 use auth::Authorizer;
 use generic_server::handlers::scale;
@@ -292,9 +291,8 @@ impl Engine {
                 (&entry.row, Documents { object, old: self.document(&entry.row, sub, old).await? })
             }
         };
-        // Validation tells some empty lists from absent ones, but upstream does not encode them.
         if row.built_in && documents.object.str_at(&["kind"]) == Some(&row.kind) {
-            schema::omit_empty(&row.schema, &mut documents.object);
+            registry::decode::as_encoded(row, &mut documents.object);
         }
         Ok(documents)
     }

@@ -20,7 +20,7 @@ use apimachinery::{
 use bytes::Bytes;
 pub use cbor::type_of as cbor_type;
 pub(crate) use conforming::conform_applied;
-pub use conforming::{check_convertible, conform, conform_from, defaulted, refusal};
+pub use conforming::{as_encoded, check_convertible, conform, conform_from, defaulted, refusal};
 pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
 use crate::{options::FieldValidation, resource::Resource};

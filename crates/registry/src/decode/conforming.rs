@@ -95,6 +95,15 @@ pub fn refusal(error: DecodeError, other: impl FnOnce(DecodeError) -> Status) ->
     if error.is_too_large() { Status::request_entity_too_large(error) } else { other(error) }
 }
 
+/// Gives a decoded built-in object the form that admission and field management see: without the empty values that only
+/// validation tells from absent ones, and with what its version derives.
+pub fn as_encoded(row: &Resource, object: &mut Value) {
+    schema::omit_empty(&row.schema, object);
+    if let Some(Converter::Rule(conversion)) = &row.conversion {
+        conversion.add_derived(object);
+    }
+}
+
 /// Applies defaults to an object of the row's type.
 pub fn defaulted(row: &Resource, mut value: Value) -> Value {
     schema::apply_defaults(&row.schema, &mut value);

@@ -24,6 +24,10 @@ pub trait Conversion: Send + Sync {
         self.from_storage(stored)
     }
 
+    /// Adds what readers of the served version see, but [`Conversion::with_defaults`] leaves out because it would be stored.
+    #[doc(hidden)]
+    fn add_derived(&self, _object: &mut Value) {}
+
     /// Returns a warning if upstream refuses a webhook's patch of the served version by mistake.
     #[doc(hidden)]
     fn mutation_warning(&self, _before: &Value, _patched: &Value) -> Option<&'static str> {

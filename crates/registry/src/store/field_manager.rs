@@ -143,9 +143,9 @@ pub(crate) async fn track(
     let (row, manager) = (write.row, &write.options.field_manager);
     let mut written = new.clone();
     if row.built_in {
-        schema::omit_empty(&row.schema, &mut written);
+        decode::as_encoded(row, &mut written);
         // An entry's zero time counts: it sorts first, and is no request for a reset.
-        if !written.is_identical(new)
+        if !written.as_object().zip(new.as_object()).is_some_and(|(written, new)| written.shares(new))
             && let Some(managers) = new.at(&["metadata", "managedFields"])
         {
             written.set(&["metadata", "managedFields"], managers.clone());

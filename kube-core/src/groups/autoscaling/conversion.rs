@@ -32,6 +32,24 @@ impl Conversion for V1 {
         object
     }
 
+    /// The annotation would give a bare CPU percentage an average value of 0.
+    fn with_defaults(&self, object: Value, default: &dyn Fn(&mut Value)) -> Value {
+        let is_bare = has_bare_percentage(&object);
+        let mut stored = self.to_storage(object);
+        default(&mut stored);
+        let mut served = self.from_storage(stored);
+        if is_bare {
+            remove_annotations(&mut served, &[CURRENT_METRICS]);
+        }
+        served
+    }
+
+    fn add_derived(&self, object: &mut Value) {
+        if has_bare_percentage(object) {
+            *object = self.from_storage(self.to_storage(object.clone()));
+        }
+    }
+
     /// Differs: without a CPU percentage, upstream keeps the earlier metrics. If there is an annotation too, it keeps the
     /// first, and an empty one for each of the others.
     fn mutation_warning(&self, before: &Value, patched: &Value) -> Option<&'static str> {
@@ -46,13 +64,23 @@ impl Conversion for V1 {
     }
 }
 
+/// Returns whether the status of a v1 object has a CPU percentage, and no annotation that overrides it.
+fn has_bare_percentage(object: &Value) -> bool {
+    object.at(&["status", "currentCPUUtilizationPercentage"]).is_some()
+        && annotations::parse(object, CURRENT_METRICS).is_none()
+}
+
 /// Removes the annotations that carry fields missing from one version. They are never stored.
 pub(super) fn drop_annotations(object: &mut Value) {
+    remove_annotations(object, &ALL);
+}
+
+fn remove_annotations(object: &mut Value, names: &[&str]) {
     let Some(held) = object.at(&["metadata", "annotations"]) else { return };
-    if !ALL.iter().any(|name| held.get(name).is_some()) {
+    if !names.iter().any(|name| held.get(name).is_some()) {
         return;
     }
-    for name in ALL {
+    for &name in names {
         object.remove_at(&["metadata", "annotations", name]);
     }
     if object.at(&["metadata", "annotations"]).and_then(Value::as_object).is_some_and(Map::is_empty) {
