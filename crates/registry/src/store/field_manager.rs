@@ -437,19 +437,8 @@ impl Change for Apply<'_> {
         true
     }
 
-    /// Only a conversion decodes the applied metadata of a custom resource. By then, the server has replaced the other
-    /// times and numbers.
-    fn check_storable(&self, current: &Value) -> Result<(), Status> {
-        if self.row.is_storage_version() || !self.row.is_of_crd() || !self.subresource.is_empty() {
-            return Ok(());
-        }
-        let mut deletion = Value::object();
-        for path in [["metadata", "deletionGracePeriodSeconds"], ["metadata", "deletionTimestamp"]] {
-            if let (Some(applied), None) = (self.config.object.at(&path), current.at(&path)) {
-                deletion.set(&path, applied.clone());
-            }
-        }
-        schema::read_metadata(&mut deletion).map(drop).map_err(Status::unknown_error)
+    fn applied(&self) -> Option<&Value> {
+        Some(&self.config.object)
     }
 }
 

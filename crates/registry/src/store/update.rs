@@ -20,7 +20,9 @@ use super::{
     Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
-    is_too_large, metadata,
+    is_too_large,
+    malformed_deletion::MalformedDeletion,
+    metadata,
     reserve::HeldReservation,
     versions::VersionForm,
 };
@@ -57,9 +59,9 @@ pub trait Change: Send + Sync {
         Ok(())
     }
 
-    /// Checks that the valid new state of an existing object can be converted to the storage version.
-    fn check_storable(&self, _current: &Value) -> Result<(), Status> {
-        Ok(())
+    /// Returns the configuration, if the change is an apply.
+    fn applied(&self) -> Option<&Value> {
+        None
     }
 
     /// Returns the version in the request's path, if the write may go through the row of another.
@@ -225,7 +227,9 @@ impl Registry {
         let mut to_store = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         let written = (aligned.is_some() || !notation.is_empty()).then_some((notation, old));
-        self.validate(write, verb, (&new, comparable), written).await?;
+        let deletion = change.applied().and_then(|config| MalformedDeletion::of(write, config, old));
+        let undecoded = deletion.as_ref().and_then(|deletion| deletion.field_error(&new));
+        self.validate(write, verb, (&new, comparable), written, undecoded).await?;
         let mut whole = None;
         if let Some(step) = &self.complete {
             let previous = Previous { shown: old, stored: &current.value };
@@ -237,7 +241,7 @@ impl Registry {
         self.admission.validate(&attributes, &new, write.warnings).await?;
         drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
-        change.check_storable(old)?;
+        deletion.map_or(Ok(()), |deletion| deletion.check_conversion(write.row))?;
         // What deletes a custom resource is never stored, so the client gets it back with all of its version's fields.
         let unconverted = (metadata::is_deleting(old) && write.row.is_of_crd()).then(|| to_store.clone());
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;
@@ -353,11 +357,15 @@ impl Registry {
         verb: Verb,
         (new, old): (&Value, &Value),
         written: Option<(&Notation, &Value)>,
+        undecoded: Option<FieldError>,
     ) -> Result<(), Status> {
         let strategy = &self.row.strategy;
         let mut errors = validation::validate_common_update(Meta::of(new), Meta::of(old), self.row.namespaced);
         errors.extend(self.consult(write, verb, new, Some(old)).await);
-        self.look_again(&write.context(&self.settings), new, old, &mut errors);
+        match undecoded {
+            Some(error) => errors.push(error),
+            None => self.look_again(&write.context(&self.settings), new, old, &mut errors),
+        }
         let cx = write.context(&self.settings);
         let rules = |new: &Value, old: &Value| match cx.subresource {
             "" => strategy.validate_update(&cx, new, old),
