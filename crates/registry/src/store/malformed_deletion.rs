@@ -45,6 +45,8 @@ impl<'a> MalformedDeletion<'a> {
         let why = match (self.key, self.value) {
             (TIME, Value::String(_)) => self.error.to_string(),
             (TIME, other) => format!("json: cannot unmarshal {} into Go value of type string", json_type_name(other)),
+            (_, Value::Float(number)) if number.fract() == 0.0 => return None,
+            (_, Value::Float(_)) => "cannot convert float64 to int64".to_owned(),
             _ => "unrecognized type: int64".to_owned(),
         };
         Some(FieldError::invalid("metadata", &metadata, why))
