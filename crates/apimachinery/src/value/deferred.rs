@@ -5,7 +5,7 @@ use std::{
     sync::OnceLock,
 };
 
-use super::{Str, Value};
+use super::{Str, Value, entries::Entries};
 
 /// The greatest nesting depth of a deferred object. Deeper documents are parsed at once.
 pub(crate) const MAX_DEFERRED_DEPTH: usize = 64;
@@ -32,7 +32,7 @@ pub(crate) trait Source: Send + Sync + UnwindSafe + RefUnwindSafe {
 
 /// A source, and its members once they have been read.
 pub(crate) struct Deferred<S: ?Sized = dyn Source> {
-    members: OnceLock<Vec<(Str, Value)>>,
+    members: OnceLock<Entries>,
     pub(super) source: S,
 }
 
@@ -44,7 +44,7 @@ impl<S: Source> Deferred<S> {
 
 impl Deferred {
     #[inline(never)] // keeps the many inlined reads of ordinary maps small
-    pub(super) fn members(&self) -> &[(Str, Value)] {
-        self.members.get_or_init(|| self.source.parse())
+    pub(super) fn members(&self) -> &Entries {
+        self.members.get_or_init(|| Entries::new(self.source.parse()))
     }
 }

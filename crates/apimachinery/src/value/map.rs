@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use super::{
     Str, Value,
     deferred::{Deferred, Source},
+    entries::Entries,
     name::{self, order},
 };
 use crate::stacks::make_room;
@@ -18,7 +19,7 @@ pub struct Map(Members);
 #[derive(Clone)]
 enum Members {
     /// The members; `None` saves the allocation for an empty map.
-    Parsed(Option<Arc<Vec<(Str, Value)>>>),
+    Parsed(Option<Arc<Entries>>),
     /// An unmodified part of a stored object.
     Deferred(Arc<Deferred>),
 }
@@ -57,22 +58,26 @@ impl Map {
     /// Builds a map from entries with sorted, unique keys.
     pub fn from_sorted(entries: Vec<(Str, Value)>) -> Self {
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "sorted by key");
-        Map(Members::Parsed((!entries.is_empty()).then(|| Arc::new(entries))))
+        Map(Members::Parsed((!entries.is_empty()).then(|| Arc::new(Entries::new(entries)))))
+    }
+
+    #[inline]
+    fn parsed(&self) -> Option<&Entries> {
+        match &self.0 {
+            Members::Parsed(entries) => entries.as_deref(),
+            Members::Deferred(deferred) => Some(deferred.members()),
+        }
     }
 
     #[inline]
     fn entries(&self) -> &[(Str, Value)] {
-        match &self.0 {
-            Members::Parsed(Some(entries)) => entries,
-            Members::Parsed(None) => &[],
-            Members::Deferred(deferred) => deferred.members(),
-        }
+        self.parsed().map_or(&[], Entries::list)
     }
 
     /// Returns the entries for modification, unsharing them first.
-    fn entries_mut(&mut self) -> &mut Vec<(Str, Value)> {
+    fn entries_mut(&mut self) -> &mut Entries {
         if let Members::Deferred(deferred) = &self.0 {
-            *self = Map::from_sorted(deferred.members().to_vec());
+            self.0 = Members::Parsed(Some(Arc::new(deferred.members().clone())));
         }
         match &mut self.0 {
             Members::Parsed(entries) => Arc::make_mut(entries.get_or_insert_default()),
@@ -102,7 +107,7 @@ impl Map {
 
     /// Adds a member that is absent.
     fn add(&mut self, key: Str, value: Value) -> &mut Value {
-        let entries = self.entries_mut();
+        let entries = self.entries_mut().adding(&key);
         let i = entries.partition_point(|(k, _)| order(k, &key).is_lt());
         make_room(entries);
         entries.insert(i, (key, value));
@@ -111,19 +116,19 @@ impl Map {
 
     /// Returns the member's index.
     fn position(&self, key: &str) -> Option<usize> {
-        search(self.entries(), key)
+        self.parsed()?.position(key)
     }
 
     /// Returns the member `key`.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        let entries = self.entries();
-        search(entries, key).map(|i| &entries[i].1)
+        let entries = self.parsed()?;
+        entries.position(key).map(|i| &entries.list()[i].1)
     }
 
     /// Returns the member `key` mutably. A miss does not unshare the map.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         let i = self.position(key)?;
-        Some(&mut self.entries_mut()[i].1)
+        Some(&mut self.entries_mut().list_mut()[i].1)
     }
 
     /// Returns whether the map contains `key`.
@@ -134,7 +139,7 @@ impl Map {
     /// Returns the member `key` mutably, inserting `null` if absent.
     pub fn entry(&mut self, key: &str) -> &mut Value {
         match self.position(key) {
-            Some(i) => &mut self.entries_mut()[i].1,
+            Some(i) => &mut self.entries_mut().list_mut()[i].1,
             None => self.add(key.into(), Value::Null),
         }
     }
@@ -155,13 +160,13 @@ impl Map {
     /// Removes a member. A miss does not unshare the map.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let i = self.position(key)?;
-        Some(self.entries_mut().remove(i).1)
+        Some(self.entries_mut().list_mut().remove(i).1)
     }
 
     /// Retains the members for which `keep` holds. Copies nothing if none is removed.
     pub fn retain(&mut self, mut keep: impl FnMut(&str, &Value) -> bool) {
         if self.entries().iter().any(|(k, v)| !keep(k, v)) {
-            self.entries_mut().retain(|(k, v)| keep(k, v));
+            self.entries_mut().list_mut().retain(|(k, v)| keep(k, v));
         }
     }
 
@@ -172,10 +177,10 @@ impl Map {
 
     fn append(&mut self, mut more: Vec<(Str, Value)>) {
         let entries = self.entries_mut();
-        let mut all = Vec::with_capacity(entries.len() + more.len());
-        all.append(entries);
+        let mut all = Vec::with_capacity(entries.list().len() + more.len());
+        all.append(entries.list_mut());
         all.append(&mut more);
-        *entries = Map::sorted(all);
+        *entries = Entries::new(Map::sorted(all));
     }
 
     /// Returns the number of members.
@@ -195,7 +200,7 @@ impl Map {
 
     /// Iterates over the members, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Str, &mut Value)> {
-        self.entries_mut().iter_mut().map(|(k, v)| (&*k, v))
+        self.entries_mut().list_mut().iter_mut().map(|(k, v)| (&*k, v))
     }
 
     /// Iterates over the keys in order.
@@ -213,7 +218,7 @@ impl Map {
         let (entries, mut next) = (self.entries(), 0);
         move |key| {
             let is_next = entries.get(next).is_some_and(|(own, _)| name::is_same(own, key));
-            let at = if is_next { next } else { search(entries, key)? };
+            let at = if is_next { next } else { self.position(key)? };
             next = at + 1;
             Some(&entries[at].1)
         }
@@ -232,14 +237,10 @@ impl Map {
     /// Returns the entries, copying only if the map is shared.
     pub fn into_entries(self) -> Vec<(Str, Value)> {
         match self.0 {
-            Members::Parsed(entries) => entries.map(Arc::unwrap_or_clone).unwrap_or_default(),
-            Members::Deferred(deferred) => deferred.members().to_vec(),
+            Members::Parsed(entries) => entries.map(Arc::unwrap_or_clone).unwrap_or_default().into_list(),
+            Members::Deferred(deferred) => deferred.members().list().to_vec(),
         }
     }
-}
-
-fn search(entries: &[(Str, Value)], key: &str) -> Option<usize> {
-    name::search(entries, key, |(name, _)| name)
 }
 
 impl Default for Map {
@@ -291,6 +292,25 @@ mod tests {
                 assert_eq!(m.get(&format!("k{i}")), Some(&Value::from(i as i64)), "{size}");
             }
             assert!(["", "k", "k100", "j0", "l0"].iter().all(|key| m.get(key).is_none() && !m.contains_key(key)));
+        }
+    }
+
+    #[test]
+    fn lookups_agree_with_a_model_after_every_change() {
+        let names: Vec<String> =
+            (0..70u8).map(|i| char::from(b'0' + i).to_string().repeat(usize::from(i % 9))).collect();
+        let (mut map, mut model) = (Map::new(), std::collections::BTreeMap::new());
+        for step in 0..1000usize {
+            let (name, value) = (names[(step * step / 7) % names.len()].as_str(), Value::from(step as i64));
+            let _shared = (step % 2 == 0).then(|| map.clone());
+            model.insert(name, value.clone());
+            match step % 5 {
+                0 => drop(map.insert(name, value)),
+                1 => *map.entry(name) = value,
+                2 => map.extend([(name.into(), value)]),
+                _ => drop((map.remove(name), model.remove(name))),
+            }
+            assert!(names.iter().all(|name| map.get(name) == model.get(name.as_str())), "step {step}");
         }
     }
 

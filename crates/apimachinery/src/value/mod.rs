@@ -1,6 +1,7 @@
 //! The JSON tree that represents every decoded object: cheap to clone, and copied only where modified.
 
 mod deferred;
+mod entries;
 mod map;
 pub(crate) mod name;
 mod number;
