@@ -15,7 +15,7 @@ pub use versions::{BINARY, DEFAULT, Minor, NEWEST, OLDEST, Versions};
 
 /// The set of enabled features. The default holds those enabled by default.
 #[derive(Clone, Debug)]
-pub struct Features(Arc<BTreeSet<&'static str>>);
+pub struct Features(Arc<Vec<&'static str>>); // sorted by length first, which spares most comparisons of text
 
 impl PartialEq for Features {
     fn eq(&self, other: &Self) -> bool {
@@ -41,7 +41,7 @@ impl Features {
 
     /// Returns whether a feature is enabled. Unknown features are disabled.
     pub fn is_on(&self, gate: &str) -> bool {
-        self.0.contains(gate)
+        self.0.binary_search_by(|own| own.len().cmp(&gate.len()).then_with(|| (*own).cmp(gate))).is_ok()
     }
 }
 
@@ -53,7 +53,8 @@ impl Default for Features {
 
 impl FromIterator<&'static str> for Features {
     fn from_iter<I: IntoIterator<Item = &'static str>>(gates: I) -> Self {
-        Features(Arc::new(gates.into_iter().collect()))
+        let sorted: BTreeSet<_> = gates.into_iter().map(|gate| (gate.len(), gate)).collect();
+        Features(Arc::new(sorted.into_iter().map(|(_, gate)| gate).collect()))
     }
 }
 
