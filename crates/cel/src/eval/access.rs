@@ -45,8 +45,11 @@ impl Machine<'_> {
         };
         for (i, step) in steps.iter().enumerate() {
             optional |= step.optional;
-            let by = self.operand(&step.by)?;
-            let found = find(&here, &by);
+            let by = match &step.by {
+                Plan::Constant(name) => name,
+                computed => &self.operand(computed)?,
+            };
+            let found = find(&here, by);
             let is_test = access.test && i + 1 == steps.len();
             self.charge(u64::from(is_test || !optional || matches!(found, Ok(Some(_)))))?;
             here = match found? {
@@ -83,6 +86,7 @@ fn find(of: &Value, by: &Value) -> Result<Option<Value>> {
         return usize::try_from(position(by)?).ok().and_then(|i| of.item(i)).transpose();
     }
     match (of, by) {
+        (Value::Data(data), Value::String(name)) => data.entry(name).transpose(),
         (Value::Opaque(opaque), Value::String(name)) => opaque.member(name).transpose(),
         (_, Value::Bool(_) | Value::Int(_) | Value::Uint(_) | Value::Double(_) | Value::String(_)) => {
             Key::of(by).ok().and_then(|key| of.entry(&key)).transpose()

@@ -176,15 +176,16 @@ impl Machine<'_> {
 
     /// Evaluates a call, which is paid for before it runs.
     fn call(&mut self, calling: &Calling) -> Result {
-        let mut args = Vec::with_capacity(calling.args.len());
-        for arg in &calling.args {
-            args.push(self.run(arg)?);
-        }
-        self.work(charge::work(&calling.function, &args, self.affordable()))?;
-        self.charge(charge::cost(&calling.function, calling.priced_as, &args))?;
+        let args: &[Value] = match &calling.args[..] {
+            [only] => &[self.run(only)?],
+            [left, right] => &[self.run(left)?, self.run(right)?],
+            all => &all.iter().map(|arg| self.run(arg)).collect::<Result<Vec<_>>>()?,
+        };
+        self.work(charge::work(&calling.function, args, self.affordable()))?;
+        self.charge(charge::cost(&calling.function, calling.priced_as, args))?;
         match &calling.regex {
-            Some(regex) => regex::with(regex, &calling.function, &args),
-            None => calling.apply(calling.choose(&args)?, &args),
+            Some(regex) => regex::with(regex, &calling.function, args),
+            None => calling.apply(calling.choose(args)?, args),
         }
     }
 
