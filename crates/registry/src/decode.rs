@@ -2,6 +2,7 @@
 
 mod cbor;
 mod conforming;
+pub(crate) mod deletion;
 mod other_version;
 mod type_meta;
 
@@ -62,7 +63,7 @@ pub fn inspect_update(row: &Resource, subresource: &str, document: &mut Value) -
     if subresource == "status" && document.str_at(&["kind"]).is_some_and(|kind| !kind.is_empty() && kind != row.kind) {
         document.set(&["kind"], row.kind.clone());
     }
-    Notation::default()
+    deletion::of_sent(row, document)
 }
 
 /// Parses a body again, and returns what decoding has dropped from it.

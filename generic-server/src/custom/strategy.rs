@@ -11,7 +11,7 @@ use apimachinery::{
     meta::{
         GroupVersionKind, Meta,
         field_error::{FieldError, FieldErrorKind},
-        validation::validate_object_meta,
+        validation::{validate_common_update, validate_object_meta},
     },
     patch::apply::{ResetFields, Versions},
     request::Verbs,
@@ -183,6 +183,10 @@ impl CustomVersion {
             |pass| if subresource == "status" { self.status(pass, new, old) } else { self.update(pass, new, old) };
         let errors = run(first);
         let Some(refusal) = errors.iter().find(|error| !error.tolerated) else { return errors };
+        // An update that the registry refuses anyway needs no excuse.
+        if !validate_common_update(Meta::of(new), Meta::of(old), !Meta::of(old).namespace().is_empty()).is_empty() {
+            return errors;
+        }
         let is_old_valid = |semantics: Semantics| semantics.validate(&self.schema, old, &Path::ROOT).is_empty();
         let exact_if = |is_needed| if is_needed { Semantics::Exact } else { semantics };
         let second = Pass {

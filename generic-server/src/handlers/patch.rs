@@ -162,8 +162,8 @@ impl Document {
         let prefix = if kind == PatchType::Strategic { "" } else { "error decoding patch: " };
         let (patch, mut oddities) =
             json::decode_strict(bytes).map_err(|e| match has_change("PatchSyntaxCheckedFirst") {
-                true => Status::bad_request(NOT_JSON),
-                false => Status::bad_request(format!("{prefix}{e}")),
+                true if !matches!(e, apimachinery::json::JsonError::NumberRange(_)) => Status::bad_request(NOT_JSON),
+                _ => Status::bad_request(format!("{prefix}{e}")),
             })?;
         Size::of(&patch).map_err(Status::request_entity_too_large)?; // applying it copies it
         let repeats_key = !oddities.is_empty();

@@ -23,6 +23,8 @@ enum Note {
     /// A quantity in an atomic list.
     Quantity,
     Below(Notation),
+    /// A member of a custom resource's metadata, as upstream holds it. It is never put back.
+    Metadata(Value),
 }
 
 /// What encloses a value.
@@ -52,6 +54,20 @@ impl Notation {
             (Shape::Object(object), Value::Object(members)) => of_struct(object, members, Scope::default(), "metadata"),
             _ => Notation::default(),
         }
+    }
+
+    /// Notes members of a custom resource's metadata.
+    pub fn of_metadata(members: impl IntoIterator<Item = (&'static str, Value)>) -> Self {
+        let noted = |(key, value)| (Step::Member(Str::new_static(key)), Note::Metadata(value));
+        Notation(members.into_iter().map(noted).collect())
+    }
+
+    /// Returns a member that [`Notation::of_metadata`] has noted.
+    pub fn metadata(&self, key: &str) -> Option<&Value> {
+        self.0.iter().find_map(|noted| match noted {
+            (Step::Member(name), Note::Metadata(value)) if name.as_str() == key => Some(value),
+            _ => None,
+        })
     }
 
     /// Returns whether there are no such places.
@@ -87,6 +103,7 @@ impl Note {
     fn restore(&self, place: &mut Value, reader: NotationReader) -> bool {
         match self {
             Note::Below(below) => return below.restore(place, reader),
+            Note::Metadata(_) => return false,
             Note::Quantity => *place = Value::Null,
             Note::Empty(empty, _) if place.is_null() => *place = empty.clone(),
             Note::Empty(empty, _) => return place == empty, // or else a default has replaced it

@@ -23,6 +23,7 @@ use bytes::Bytes;
 
 use crate::{
     decode,
+    decode::deletion::DELETION_TIME,
     options::{FieldValidation, WriteOptions},
     resource::{Converter, Resource},
     store::{Change, Registry, Write},
@@ -153,6 +154,9 @@ pub(crate) async fn track(
     }
     if let Some((old, notation)) = update {
         notation.restore(&mut written, NotationReader::FieldManager);
+        if let Some(time) = notation.metadata(DELETION_TIME) {
+            written.set(&["metadata", DELETION_TIME], time.clone());
+        }
         schema::raw::clear_rewritten(&mut written, old);
     }
     let tracked = with_answers(registry, |siblings| {
@@ -427,18 +431,15 @@ impl Change for Apply<'_> {
     }
 
     fn notation(&self) -> Notation {
+        if !self.row.built_in {
+            return decode::deletion::of_applied(self.row, &self.config.object);
+        }
         let of_update = self.notation.lock().ok().and_then(|notation| notation.clone());
-        of_update
-            .or_else(|| self.row.built_in.then(|| Notation::of(&self.row.schema, &self.config.object)))
-            .unwrap_or_default()
+        of_update.unwrap_or_else(|| Notation::of(&self.row.schema, &self.config.object))
     }
 
     fn tracks_fields(&self) -> bool {
         true
-    }
-
-    fn applied(&self) -> Option<&Value> {
-        Some(&self.config.object)
     }
 }
 

@@ -17,7 +17,6 @@ mod guaranteed_update;
 mod internal_writes;
 mod lister;
 mod listers;
-mod malformed_deletion;
 pub mod metadata;
 mod metrics;
 mod reserve;

@@ -20,14 +20,13 @@ use super::{
     Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
-    is_too_large,
-    malformed_deletion::MalformedDeletion,
-    metadata,
+    is_too_large, metadata,
     reserve::HeldReservation,
     versions::VersionForm,
 };
 use crate::{
     admission::Operation,
+    decode::deletion::{DELETION_TIME, MalformedDeletion},
     resource::{MetadataRevalidation, WriteContext},
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
@@ -57,11 +56,6 @@ pub trait Change: Send + Sync {
     /// Checks and completes the new state of an existing object, once mutating admission has run.
     fn admitted(&self, _new: &mut Value, _current: &Value) -> Result<(), Status> {
         Ok(())
-    }
-
-    /// Returns the configuration, if the change is an apply.
-    fn applied(&self) -> Option<&Value> {
-        None
     }
 
     /// Returns the version in the request's path, if the write may go through the row of another.
@@ -168,6 +162,9 @@ impl Registry {
         let notation = change.notation();
         if !change.tracks_fields() {
             field_manager::track(write, self, Some((&old_versioned, &notation)), &mut new).await;
+            if notation.metadata(DELETION_TIME).is_some() {
+                new.remove_at(&["metadata", DELETION_TIME]);
+            }
         }
         let has_raw_text = schema::raw::is_in(new.str_at(&["apiVersion"]).unwrap_or_default(), &self.row.kind);
         let (mutated, patched) = {
@@ -227,7 +224,7 @@ impl Registry {
         let mut to_store = self.note_change(write, &mut new, old, comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         let written = (aligned.is_some() || !notation.is_empty()).then_some((notation, old));
-        let deletion = change.applied().and_then(|config| MalformedDeletion::of(write, config, old));
+        let deletion = MalformedDeletion::of(notation, old).filter(|_| write.subresource.is_empty());
         let undecoded = deletion.as_ref().and_then(|deletion| deletion.field_error(&new));
         self.validate(write, verb, (&new, comparable), written, undecoded).await?;
         let mut whole = None;

@@ -364,7 +364,10 @@ fn track(
     // A new custom resource cannot be converted to a foreign manager's version, and so starts without any managers.
     let is_foreign =
         |entry: &Entry| entry.version != updater.version && write.versions.schema(&entry.version).is_none();
-    if old.is_none() && is_custom(schema) && managers.0.iter().any(is_foreign) {
+    // Later releases also keep an existing one's managers if a client sends such an entry.
+    let is_unconvertible =
+        || old.is_none() || !as_stored && crate::compatibility::has_change("ManagedFieldsAlwaysKept");
+    if is_custom(schema) && is_unconvertible() && managers.0.iter().any(is_foreign) {
         return keep(new);
     }
     // A write of the scale can leave two entries for one manager, which any later write reduces to one.
