@@ -64,7 +64,10 @@ fn temporary_directory() -> io::Result<TempDir> {
     let directory = tempfile::Builder::new().prefix("kube-apiserver-").tempdir()?;
     fs::set_permissions(directory.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
     pki::skip_syncs();
-    let (pki, key) = (directory.path().join("pki"), KeyPair::generate().map_err(io::Error::other)?);
+    let (pki, key) = (
+        directory.path().join("pki"),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)?,
+    );
     pki::store_service_account_key(&pki, &key).map_err(io::Error::other)?;
     Ok(directory)
 }

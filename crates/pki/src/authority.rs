@@ -112,7 +112,9 @@ impl Authority {
 }
 
 fn create_key(folder: &Folder, name: &str) -> Result<String, PkiError> {
-    let key = KeyPair::generate().map_err(|error| PkiError::new(&folder.path(name), error))?.serialize_pem();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .map_err(|error| PkiError::new(&folder.path(name), error))?
+        .serialize_pem();
     folder.write(name, &key)?;
     Ok(key)
 }

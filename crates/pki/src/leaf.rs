@@ -120,7 +120,7 @@ impl Leaf {
             if let Some(current) = current {
                 return folder.write(&names.0, &self.sign(&sans, &current.key, issuer, pass).map_err(failed)?);
             }
-            let key = KeyPair::generate().map_err(failed)?;
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
             let certificate = self.sign(&sans, &key, issuer, pass).map_err(failed)?;
             folder.write_all(&[(&names.1, &key.serialize_pem()), (&names.0, &certificate)])
         };

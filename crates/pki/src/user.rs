@@ -79,7 +79,7 @@ impl User {
         let not_after = now.saturating_add_unsigned(self.lifetime.as_secs()).min(issuer.not_after());
         let terms =
             Terms { not_before: now - BACKDATE, not_after, key_usage: DIGITAL_SIGNATURE, extended: vec![CLIENT_AUTH] };
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let der = issuer.issue(&self.request(&key)?, &terms)?;
         let (leaf, mut certificate) = (Certificate::parse(&der)?, encode_certificate(&der));
         let until = roots.verify(&leaf, &[], Purpose::Client, now).or_else(|_| {

@@ -6,6 +6,7 @@ use std::{
     path::Path,
 };
 
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use x509::pem::{encode_certificate, encode_private_key};
 
 use crate::transport::CertificateFiles;
@@ -19,9 +20,10 @@ pub(super) fn ensure(directory: &Path) -> io::Result<CertificateFiles> {
     }
     fs::create_dir_all(directory)?;
     let names = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    let made = rcgen::generate_simple_self_signed(names).map_err(io::Error::other)?;
-    let key = encode_private_key(made.signing_key.serialized_der());
-    for (path, pem) in [(&files.key, key), (&files.certificate, encode_certificate(made.cert.der()))] {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)?;
+    let certificate = CertificateParams::new(names).and_then(|it| it.self_signed(&key)).map_err(io::Error::other)?;
+    let key = encode_private_key(key.serialized_der());
+    for (path, pem) in [(&files.key, key), (&files.certificate, encode_certificate(certificate.der()))] {
         let mut file = tempfile::NamedTempFile::new_in(directory)?; // mode 0600
         file.write_all(pem.as_bytes())?;
         file.as_file().sync_all()?;
