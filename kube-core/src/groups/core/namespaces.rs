@@ -100,7 +100,7 @@ const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDelet
 fn validate_status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     let phase = status.at("phase");
-    let (expected, when) = match new.at("metadata").at("deletionTimestamp").is_set() {
+    let (expected, when) = match new.at("metadata").at("deletionTimestamp").printed_time().is_set() {
         true => ("Terminating", "not empty"),
         false => ("Active", "empty"),
     };
