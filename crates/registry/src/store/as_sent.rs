@@ -7,6 +7,7 @@ use apimachinery::{
 };
 
 use super::{Change, Write, field_manager};
+use crate::resource::{Converter, Resource};
 
 /// Warns if upstream refuses the text that an immutable raw extension has there after admission.
 pub(super) fn check_raw_text(
@@ -34,12 +35,22 @@ pub(super) fn raw_text_warning(new: &Value, old: &Value, subresource: &str, is_p
 /// Makes errors print the object as it was sent. `validate` prepares it and finds them again; what else it finds is
 /// ignored, because rules expect the decoded form.
 pub(super) fn show_in_errors(
+    row: &Resource,
     errors: &mut [FieldError],
     (new, notation): (&Value, &Notation),
     validate: &dyn Fn(Value) -> Vec<FieldError>,
 ) {
-    let mut sent = new.clone();
-    notation.restore(&mut sent, NotationReader::Message);
+    let restored = |mut object: Value| {
+        notation.restore(&mut object, NotationReader::Message);
+        object
+    };
+    // The notation has the paths of the request's version.
+    let sent = match &row.conversion {
+        Some(Converter::Rule(rule)) if !notation.is_empty() => {
+            rule.to_storage(restored(rule.from_storage(new.clone())))
+        }
+        _ => restored(new.clone()),
+    };
     let mut again = validate(sent).into_iter();
     for error in errors {
         let is_same = |it: &FieldError| {

@@ -245,7 +245,7 @@ impl Registry {
         let cx = write.context(&self.settings);
         let mut found = validate::findings_of_new(&self.row, &cx, object);
         if let Some(notation) = (!found.is_empty()).then(notation).filter(|notation| !notation.is_empty()) {
-            as_sent::show_in_errors(&mut found, (object, &notation), &|mut sent| {
+            as_sent::show_in_errors(write.row, &mut found, (object, &notation), &|mut sent| {
                 self.row.strategy.prepare_create(&cx, &mut sent);
                 validate::findings_of_new(&self.row, &cx, &sent)
             });

@@ -374,7 +374,7 @@ impl Registry {
         };
         let mut found = rules(new, old);
         if let Some((notation, stored)) = written.filter(|_| !found.is_empty()) {
-            as_sent::show_in_errors(&mut found, (new, notation), &|mut sent| {
+            as_sent::show_in_errors(write.row, &mut found, (new, notation), &|mut sent| {
                 self.prepare(write, &mut sent, stored);
                 rules(&sent, stored)
             });

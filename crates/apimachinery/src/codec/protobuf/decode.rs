@@ -428,6 +428,7 @@ impl Decoder {
 fn sent_empty(member: &Member) -> Value {
     match member.kind {
         Kind::Time if member.pointer => Timestamp::ZERO.text(TimeForm::Seconds).into(),
+        Kind::MicroTime if member.pointer => Timestamp::ZERO.text(TimeForm::Micros).into(),
         Kind::Strings => Vec::<Value>::new().into(),
         _ => Value::Null,
     }
