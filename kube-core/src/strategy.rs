@@ -51,6 +51,8 @@ pub(crate) struct Rules {
     pub(crate) on_request: fn(&mut Value),
     /// Whether a status update validates the changes of the metadata again.
     pub(crate) revalidates_metadata_with_status: bool,
+    /// Whether `revalidate` and the checks of metadata around it apply to subresources too.
+    pub(crate) revalidates_subresources: bool,
     /// Applies defaults that depend on other members.
     pub(crate) defaults: fn(&mut Value),
     /// Completes a stored object. Receives the primary family of service addresses.
@@ -111,6 +113,7 @@ impl Rules {
         counts_empty_values: false,
         on_request: |_| {},
         revalidates_metadata_with_status: true,
+        revalidates_subresources: false,
         defaults: |_| {},
         on_read: |_, _| {},
         features: &[],
@@ -426,6 +429,10 @@ impl Strategy for KindStrategy {
 
     fn revalidates_metadata_with_status(&self) -> bool {
         self.rules.revalidates_metadata_with_status
+    }
+
+    fn revalidates_subresources(&self) -> bool {
+        self.rules.revalidates_subresources
     }
 
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {

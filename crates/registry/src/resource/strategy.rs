@@ -140,6 +140,11 @@ pub trait Strategy: Send + Sync {
         true
     }
 
+    /// Returns whether updates of subresources repeat all that those of the object do, with [`Strategy::revalidate`].
+    fn revalidates_subresources(&self) -> bool {
+        false
+    }
+
     /// Returns warnings about a valid object. `old` is set for updates.
     fn warnings(&self, _new: &Value, _old: Option<&Value>) -> Vec<String> {
         Vec::new()

@@ -397,7 +397,7 @@ impl Registry {
     fn look_again(&self, cx: &WriteContext<'_>, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         let strategy = &self.row.strategy;
         let look = match strategy.traits().metadata_revalidation {
-            look if cx.subresource.is_empty() => look,
+            look if cx.subresource.is_empty() || strategy.revalidates_subresources() => look,
             _ if !strategy.revalidates_metadata_with_status() => MetadataRevalidation::Nothing,
             MetadataRevalidation::Nothing | MetadataRevalidation::Whole => MetadataRevalidation::Nothing,
             _ => MetadataRevalidation::Changes,

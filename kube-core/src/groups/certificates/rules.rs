@@ -27,13 +27,16 @@ pub(super) const SIGNING_REQUESTS: Rules = Rules {
         stamp(new, old);
     },
     validate: |_, new, errors| validate(new, None, errors),
-    revalidate: Some(|_, new, old, errors| validate_update(new, old, Through::Itself, errors)),
-    validate_status: |_, new, old, errors| validate_update(new, old, Through::Status, errors),
-    subresources: &[SubresourceRules {
-        name: "approval",
-        update: approval,
-        validate: |_, new, old, errors| validate_update(new, old, Through::Approval, errors),
-    }],
+    revalidate: Some(|cx, new, old, errors| {
+        let through = match cx.subresource {
+            "status" => Through::Status,
+            "approval" => Through::Approval,
+            _ => Through::Itself,
+        };
+        validate_update(new, old, through, errors);
+    }),
+    revalidates_subresources: true,
+    subresources: &[SubresourceRules { name: "approval", update: approval, validate: |_, _, _, _| {} }],
     resets: &[
         ("", &[&["spec"], &["status"]]),
         ("status", &[&["spec"], &["status", "conditions"]]),
