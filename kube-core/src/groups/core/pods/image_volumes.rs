@@ -6,7 +6,7 @@ use apimachinery::{Str, Value};
 
 use super::{
     image,
-    validation::scope::{list, name},
+    validation::scope::{CONTAINERS, containers, list, name},
 };
 use crate::{
     defaults::{each, each_written, is_empty, text, within},
@@ -14,7 +14,6 @@ use crate::{
 };
 
 const GATE: &str = "ImageVolume";
-const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
 
 /// The image volume rules for pods.
 pub(crate) const OF_PODS: FeatureRules = FeatureRules {
@@ -64,8 +63,7 @@ fn is_image(volume: &Value) -> bool {
 fn has_empty_list(spec: &Value) -> bool {
     let is_empty_at =
         |holder: &Value, name| holder.get(name).and_then(Value::as_array).is_some_and(<[Value]>::is_empty);
-    let mut containers = CONTAINERS.iter().flat_map(|name| list(spec, name));
-    is_empty_at(spec, "volumes") || containers.any(|container| is_empty_at(container, "volumeMounts"))
+    is_empty_at(spec, "volumes") || containers(spec).any(|container| is_empty_at(container, "volumeMounts"))
 }
 
 /// Drops image volumes and their mounts from the pod spec at a path, unless the old object has any.
