@@ -43,6 +43,11 @@ impl<S: Source> Deferred<S> {
 }
 
 impl Deferred {
+    #[inline(never)]
+    pub(super) fn get(&self, name: &str) -> Option<&Value> {
+        self.members.get().unwrap_or_else(|| self.members()).get(name)
+    }
+
     #[inline(never)] // keeps the many inlined reads of ordinary maps small
     pub(super) fn members(&self) -> &Entries {
         self.members.get_or_init(|| Entries::new(self.source.parse()))

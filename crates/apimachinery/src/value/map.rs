@@ -8,9 +8,8 @@ use super::{
     entries::Entries,
     name::{self, order},
 };
-use crate::stacks::make_room;
 
-/// An object's fields, sorted by key. Lookups use binary search; clones share storage.
+/// An object's fields, sorted by key. Clones share storage.
 ///
 /// Insertion is O(n); use [`Map::from_entries`] or [`Map::extend`] to build or merge many members.
 #[derive(Clone)]
@@ -105,15 +104,6 @@ impl Map {
         self.source()?.sent()
     }
 
-    /// Adds a member that is absent.
-    fn add(&mut self, key: Str, value: Value) -> &mut Value {
-        let entries = self.entries_mut().adding(&key);
-        let i = entries.partition_point(|(k, _)| order(k, &key).is_lt());
-        make_room(entries);
-        entries.insert(i, (key, value));
-        &mut entries[i].1
-    }
-
     /// Returns the member's index.
     fn position(&self, key: &str) -> Option<usize> {
         self.parsed()?.position(key)
@@ -121,26 +111,28 @@ impl Map {
 
     /// Returns the member `key`.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        let entries = self.parsed()?;
-        entries.position(key).map(|i| &entries.list()[i].1)
+        match &self.0 {
+            Members::Parsed(entries) => entries.as_ref()?.get(key),
+            Members::Deferred(deferred) => deferred.get(key),
+        }
     }
 
     /// Returns the member `key` mutably. A miss does not unshare the map.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         let i = self.position(key)?;
-        Some(&mut self.entries_mut().list_mut()[i].1)
+        Some(&mut self.entries_mut().values_mut()[i].1)
     }
 
     /// Returns whether the map contains `key`.
     pub fn contains_key(&self, key: &str) -> bool {
-        self.position(key).is_some()
+        self.get(key).is_some()
     }
 
     /// Returns the member `key` mutably, inserting `null` if absent.
     pub fn entry(&mut self, key: &str) -> &mut Value {
         match self.position(key) {
-            Some(i) => &mut self.entries_mut().list_mut()[i].1,
-            None => self.add(key.into(), Value::Null),
+            Some(i) => &mut self.entries_mut().values_mut()[i].1,
+            None => self.entries_mut().add(key.into(), Value::Null),
         }
     }
 
@@ -153,14 +145,14 @@ impl Map {
         if let Some(member) = self.get_mut(&key) {
             return Some(std::mem::replace(member, value));
         }
-        self.add(key, value);
+        self.entries_mut().add(key, value);
         None
     }
 
     /// Removes a member. A miss does not unshare the map.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let i = self.position(key)?;
-        Some(self.entries_mut().list_mut().remove(i).1)
+        Some(self.entries_mut().remove(i))
     }
 
     /// Retains the members for which `keep` holds. Copies nothing if none is removed.
@@ -176,11 +168,11 @@ impl Map {
     }
 
     fn append(&mut self, mut more: Vec<(Str, Value)>) {
-        let entries = self.entries_mut();
-        let mut all = Vec::with_capacity(entries.list().len() + more.len());
-        all.append(entries.list_mut());
+        let entries = self.entries_mut().list_mut();
+        let mut all = Vec::with_capacity(entries.len() + more.len());
+        all.append(entries);
         all.append(&mut more);
-        *entries = Entries::new(Map::sorted(all));
+        *entries = Map::sorted(all);
     }
 
     /// Returns the number of members.
@@ -200,7 +192,7 @@ impl Map {
 
     /// Iterates over the members, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Str, &mut Value)> {
-        self.entries_mut().list_mut().iter_mut().map(|(k, v)| (&*k, v))
+        self.entries_mut().values_mut().iter_mut().map(|(k, v)| (&*k, v))
     }
 
     /// Iterates over the keys in order.

@@ -7,22 +7,33 @@ use super::Str;
 /// The size up to which linear search beats binary search.
 pub(super) const FEW: usize = 16;
 
-/// Compares two names. The first byte usually decides.
+/// Compares two names. One of the first bytes usually decides.
 #[inline]
-pub(super) fn order(a: &str, b: &str) -> Ordering {
-    a.as_bytes().first().cmp(&b.as_bytes().first()).then_with(|| a.cmp(b))
+pub(crate) fn order(a: &str, b: &str) -> Ordering {
+    match (a.as_bytes().first_chunk(), b.as_bytes().first_chunk()) {
+        (Some(x), Some(y)) if x != y => u32::from_be_bytes(*x).cmp(&u32::from_be_bytes(*y)),
+        _ => a.cmp(b),
+    }
 }
 
 /// Returns whether two names are equal.
 #[inline(always)] // or the call would merely be another
 pub(crate) fn is_same(a: &str, b: &str) -> bool {
+    a.len() == b.len() && if a.len() <= 32 { is_same_short(a, b) } else { a == b }
+}
+
+/// Returns whether two names are equal and have at most 32 bytes.
+#[inline(always)]
+pub(super) fn is_same_short(a: &str, b: &str) -> bool {
     let (a, b) = (a.as_bytes(), b.as_bytes());
-    a.len() == b.len()
-        && match a.len() {
-            4..8 => same_ends::<4>(a, b),
-            8..=16 => same_ends::<8>(a, b),
-            _ => a == b,
-        }
+    match a.len() {
+        8..=16 => same_ends::<8>(a, b),
+        4..8 => same_ends::<4>(a, b),
+        17..=32 => same_ends::<16>(a, b),
+        2..4 => same_ends::<2>(a, b),
+        ..2 => same_ends::<1>(a, b),
+        _ => false,
+    }
 }
 
 #[inline(always)]

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 
 use super::element::Element;
-use crate::{Map, Str, Value, json::JsonError, stacks::make_room, value::name::is_same};
+use crate::{Map, Str, Value, json::JsonError, stacks::make_room, value::name::{is_same, order}};
 
 const SELF: &str = ".";
 
@@ -300,7 +300,7 @@ pub(super) fn next_pair<'m>(
 ) -> Option<(&'m Str, Option<&'m Value>, Option<&'m Value>)> {
     match (a.as_slice().first(), b.as_slice().first()) {
         (None, None) => None,
-        (Some((ka, _)), Some((kb, _))) => match if is_same(ka, kb) { Ordering::Equal } else { ka.as_str().cmp(kb) } {
+        (Some((ka, _)), Some((kb, _))) => match if is_same(ka, kb) { Ordering::Equal } else { order(ka, kb) } {
             Ordering::Less => a.next().map(|(k, v)| (k, Some(v), None)),
             Ordering::Greater => b.next().map(|(k, v)| (k, None, Some(v))),
             Ordering::Equal => {
