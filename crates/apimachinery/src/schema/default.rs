@@ -1,9 +1,9 @@
 //! Applies static schema defaults to absent fields, with structural schema semantics.
 
-use super::{Field, Object, Schema, Shape, stored::is_normalized};
+use super::{Field, Object, Schema, Shape, known::{is_known, remember}};
 use crate::{
     Value,
-    value::{Size, TooLarge},
+    value::{Property::Defaulted, Size, TooLarge},
 };
 
 /// Applies defaults to absent fields in every object present, including nested objects, list items and map values. A
@@ -57,8 +57,15 @@ fn member_default<'a>(object: &Object, field: &'a Field) -> Option<&'a Value> {
     (!(left_out && is_zero(default))).then_some(default)
 }
 
+/// Returns the complete default of a member that decoding has left absent or `null`.
+pub(super) fn of_unset(object: &Object, field: &Field, is_null: bool) -> Option<Value> {
+    let mut default = member_default(object, field).filter(|_| !is_null || replaces(&field.schema))?.clone();
+    apply_defaults(&field.schema, &mut default);
+    Some(default)
+}
+
 fn lacks(schema: &Schema, value: &Value) -> bool {
-    if schema.plain || is_normalized(schema.resolve(), value) {
+    if schema.plain || is_known(Defaulted, schema, value) {
         return false;
     }
     match (&schema.resolve().shape, value) {
@@ -67,11 +74,15 @@ fn lacks(schema: &Schema, value: &Value) -> bool {
                 member_default(object, f).is_some()
                     && members.get(&f.name).is_none_or(|v| v.is_null() && replaces(&f.schema))
             });
-            missing
+            let is_lacking = missing
                 || members.iter().filter(|(_, v)| is_open(v)).any(|(name, v)| match object.field(name) {
                     Some(field) => lacks(&field.schema, v),
                     None => object.additional.as_ref().is_some_and(|s| lacks_item(s, v)),
-                })
+                });
+            if !is_lacking {
+                remember(Defaulted, schema, value);
+            }
+            is_lacking
         }
         (Shape::Map(values), Value::Object(members)) => members.values().any(|v| lacks_item(values, v)),
         (Shape::List(items), Value::Array(array)) => array.iter().any(|v| lacks_item(items, v)),
@@ -88,7 +99,7 @@ fn lacks_item(schema: &Schema, value: &Value) -> bool {
 type Added = Option<Size>;
 
 fn fill(schema: &Schema, value: &mut Value, added: &mut Added) -> Result<(), TooLarge> {
-    if schema.plain || is_normalized(schema.resolve(), value) {
+    if schema.plain || is_known(Defaulted, schema, value) {
         return Ok(());
     }
     match (&schema.resolve().shape, value) {

@@ -7,7 +7,7 @@ use std::sync::atomic::{
 
 use wide::u8x16;
 
-use super::{Str, Value, name};
+use super::{Memo, Str, Value, name};
 
 /// The number of leading members that have a tag.
 const TAGGED: usize = 16;
@@ -18,6 +18,7 @@ pub(super) struct Entries {
     list: Vec<(Str, Value)>,
     /// The [`tag`] of each name, in little-endian order, and then zeros. All are zero until the first lookup.
     tags: [AtomicU64; 2],
+    pub(super) memo: Memo,
 }
 
 impl Entries {

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use super::{
-    Str, Value,
+    Memo, Str, Value,
     deferred::{Deferred, Source},
     entries::Entries,
     name::{self, order},
@@ -78,9 +78,18 @@ impl Map {
         if let Members::Deferred(deferred) = &self.0 {
             self.0 = Members::Parsed(Some(Arc::new(deferred.members().clone())));
         }
-        match &mut self.0 {
-            Members::Parsed(entries) => Arc::make_mut(entries.get_or_insert_default()),
-            Members::Deferred(_) => unreachable!("parsed above"),
+        let Members::Parsed(entries) = &mut self.0 else { unreachable!("parsed above") };
+        let entries = Arc::make_mut(entries.get_or_insert_default());
+        entries.memo = Memo::default();
+        entries
+    }
+
+    /// Returns the memo, unless the map is deferred or was never allocated.
+    #[inline]
+    pub(crate) fn memo(&self) -> Option<&Memo> {
+        match &self.0 {
+            Members::Parsed(entries) => Some(&entries.as_ref()?.memo),
+            Members::Deferred(_) => None,
         }
     }
 

@@ -3,6 +3,7 @@
 mod deferred;
 mod entries;
 mod map;
+mod memo;
 pub(crate) mod name;
 mod number;
 mod path;
@@ -12,6 +13,7 @@ mod tree;
 
 pub(crate) use deferred::{MAX_DEFERRED_DEPTH, Source};
 pub use map::Map;
+pub(crate) use memo::{Memo, Property};
 pub use number::write_float;
 pub(crate) use path::clipped;
 pub use path::{Path, Segment};

@@ -1,7 +1,7 @@
 //! The size of a tree, and the limit on it. A body's length does not bound its tree: zero values, defaults, aliases and
 //! copies multiply it.
 
-use super::{Str, Value};
+use super::{Memo, Str, Value};
 
 /// The size of a tree, with shared parts counted each time they occur.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,25 +42,32 @@ impl Size {
     /// The sum is over the limit. The rest of the tree is not visited.
     pub fn add(&mut self, value: &Value) -> Result<(), TooLarge> {
         let mut bytes = 0;
-        let values = match value {
+        match value {
             Value::Array(items) => {
                 for item in items.iter() {
                     bytes += 1 + self.add_unless_scalar(item)?;
                 }
-                items.len()
+                self.grow(items.len(), bytes.max(1) + 1)
+            }
+            Value::Object(members) if let Some(source) = members.source() => {
+                self.grow(source.values(), source.text().len())
+            }
+            Value::Object(members) if let Some((values, bytes)) = members.memo().and_then(Memo::size) => {
+                self.grow(values, bytes)
             }
             Value::Object(members) => {
-                if let Some(source) = members.source() {
-                    return self.grow(source.values(), source.text().len());
-                }
+                let before = *self;
                 for (name, value) in members {
                     bytes += name.len() + 4 + self.add_unless_scalar(value)?;
                 }
-                members.len()
+                self.grow(members.len(), bytes.max(1) + 1)?;
+                if let Some(memo) = members.memo() {
+                    memo.set_size(self.values - before.values, self.bytes - before.bytes);
+                }
+                Ok(())
             }
-            scalar => return self.add_unless_scalar(scalar).and_then(|bytes| self.grow(0, bytes)),
-        };
-        self.grow(values, bytes.max(1) + 1)
+            scalar => self.add_unless_scalar(scalar).and_then(|bytes| self.grow(0, bytes)),
+        }
     }
 
     /// Adds a container. For a scalar it returns the length instead, so that the limit is checked once for many.

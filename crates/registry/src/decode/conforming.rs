@@ -67,9 +67,8 @@ pub fn conform_from(
     if value.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         value.set(&["metadata", "managedFields"], vec![Value::object()]);
     }
-    let (mut value, unknown) = schema::decode_from(shape, value, origin)?;
+    let (mut value, unknown) = schema::decode_defaulted(shape, value, origin)?;
     problems.extend(unknown.iter().map(|path| unknown_field(path)));
-    schema::try_apply_defaults(shape, &mut value)?;
     if own {
         value = default_in_storage_version(row, value);
         row.strategy.default_request(&mut value);

@@ -2,7 +2,8 @@
 
 use crate::{
     Value,
-    schema::{Field, Schema, Shape, StringFormat, decode::json_schema, stored::is_normalized},
+    schema::{Field, Schema, Shape, StringFormat, decode::json_schema, known::{is_known, remember}},
+ value::Property::WithoutEmpty,
 };
 
 /// Removes empty list and map fields of a built-in type, or sets them to `null` where Go always writes the field.
@@ -41,7 +42,7 @@ const READ: EmptyMembers = EmptyMembers { written: false, stored: true };
 const OMIT: EmptyMembers = EmptyMembers { written: false, stored: false };
 
 /// How empty members are normalized.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct EmptyMembers {
     /// Whether empty members that are always serialized become `null`.
     written: bool,
@@ -69,7 +70,8 @@ fn holds_more(schema: &Schema) -> bool {
 
 impl EmptyMembers {
     fn walk(self, schema: &Schema, value: &mut Value) {
-        if self.has_empty(schema, value) {
+        // The strictest check comes first, because its result serves all later ones.
+        if NORMALIZE.has_empty(schema, value) && (self == NORMALIZE || self.has_empty(schema, value)) {
             self.make_absent(schema, value);
         }
     }
@@ -84,11 +86,15 @@ impl EmptyMembers {
 
     fn has_empty(self, schema: &Schema, value: &Value) -> bool {
         match (&schema.resolve().shape, value) {
-            _ if is_normalized(schema.resolve(), value) => false,
+            _ if is_known(WithoutEmpty, schema, value) => false,
             (Shape::Object(object), Value::Object(members)) => {
-                members.iter().filter(|(_, v)| may_change(v)).any(|(name, v)| {
+                let found = members.iter().filter(|(_, v)| may_change(v)).any(|(name, v)| {
                     object.field(name).is_some_and(|f| self.changes(f, v) || self.has_empty(&f.schema, v))
-                })
+                });
+                if !found && self == NORMALIZE {
+                    remember(WithoutEmpty, schema, value);
+                }
+                found
             }
             (Shape::Map(values), Value::Object(members)) if is_nil_bytes(values, &Value::Null) => {
                 self.stored && members.values().any(Value::is_null)

@@ -15,13 +15,13 @@ pub use self::{
     source::{Origin, check_text},
 };
 use super::{
-    Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, stored::is_normalized, types::position,
+    Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, default, known::remember, stored::is_normalized, types::position,
 };
 use crate::{
     Map, Str, Value,
     json::{scan, spelling},
     meta::{Quantity, TimeForm, Timestamp},
-    value::{Size, TooLarge},
+    value::{Property::Defaulted, Size, TooLarge},
 };
 
 /// The maximum number of unknown members that upstream records.
@@ -66,12 +66,17 @@ pub fn decode_text(schema: &Schema, value: Value, text: Option<&[u8]>) -> Result
 
 /// Like [`decode_text`], for a document of any origin.
 pub fn decode_from(schema: &Schema, value: Value, origin: Origin<'_>) -> Result<(Value, Vec<String>), DecodeError> {
-    let mut decoder = Decoder::new(origin);
-    let value = decoder.value(schema, value, &Place::ROOT)?;
-    match decoder.wrong {
-        Some(error) => Err(error),
-        None => Ok((value, decoder.unknown)),
+    Decoder::new(origin).document(schema, value)
+}
+
+/// Like [`decode_from`] followed by [`try_apply_defaults`](super::try_apply_defaults). A built-in type takes one pass.
+pub fn decode_defaulted(schema: &Schema, value: Value, origin: Origin<'_>) -> Result<(Value, Vec<String>), DecodeError> {
+    let adds_defaults = schema.as_object().is_some_and(|object| object.definition.is_some());
+    let (mut value, unknown) = Decoder { adds_defaults, ..Decoder::new(origin) }.document(schema, value)?;
+    if !adds_defaults {
+        default::try_apply_defaults(schema, &mut value)?;
     }
+    Ok((value, unknown))
 }
 
 struct Decoder<'t> {
@@ -79,6 +84,7 @@ struct Decoder<'t> {
     /// The first type mismatch. Go keeps decoding, and a parse error takes precedence over it.
     wrong: Option<DecodeError>,
     depth: usize,
+    adds_defaults: bool,
     /// The size of the lists and structs so far, which zero values multiply.
     size: Size,
     origin: Origin<'t>,
@@ -91,19 +97,30 @@ struct Decoder<'t> {
 impl<'t> Decoder<'t> {
     fn new(origin: Origin<'t>) -> Self {
         let (size, notations) = (Size::default(), OnceCell::new());
-        Decoder { unknown: Vec::new(), wrong: None, depth: 0, size, origin, notations, literal: None }
+        Decoder { unknown: Vec::new(), wrong: None, depth: 0, adds_defaults: false, size, origin, notations, literal: None }
+    }
+
+    fn document(mut self, schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
+        let value = self.value(schema, value, &Place::ROOT)?;
+        self.wrong.map_or(Ok((value, self.unknown)), Err)
     }
 
     /// Decodes `value` as a list item, a map value or the root; `null` becomes the type's zero value.
-    fn value(&mut self, schema: &Schema, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
-        let schema = schema.resolve();
+    fn value(&mut self, declared: &Schema, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
+        let schema = declared.resolve();
         if is_normalized(schema, &value) {
             self.size.add(&value)?;
             return Ok(value);
         }
         match (&schema.shape, value) {
             (Shape::Any, value) => Ok(value),
-            (Shape::Object(object), Value::Object(members)) => self.object(object, members, place),
+            (Shape::Object(object), Value::Object(members)) => {
+                let value = self.object(object, members, place)?;
+                if self.adds_defaults {
+                    remember(Defaulted, declared, &value);
+                }
+                Ok(value)
+            }
             (Shape::Object(object), Value::Null) => self.object(object, Map::new(), place),
             (Shape::Map(values), Value::Object(members)) => self.map(values, members, place),
             (Shape::List(items), Value::Array(array)) => self.list(items, array, place),
@@ -183,14 +200,15 @@ impl<'t> Decoder<'t> {
                 self.unknown_member(name, object, place);
                 continue;
             };
-            for absent in fields[..at].iter().filter(|field| field.keep) {
+            for absent in fields[..at].iter().filter(|field| may_be_added(field)) {
                 added.extend(self.absent(absent, object, place)?);
             }
             let field = &fields[at];
             fields = &fields[at + 1..];
             if !stays_as_it_is(&field.schema, &entries[i].1) {
                 let place = place.child(Step::Field(&field.name, object));
-                let Some(value) = self.member(field, entries[i].1.take(), &place)? else { continue };
+                let value = self.member(field, entries[i].1.take(), &place)?;
+let Some(value) = self.or_default(object, field, value) else { continue };
                 entries[i].1 = value;
             }
             if kept < i {
@@ -199,7 +217,7 @@ impl<'t> Decoder<'t> {
             kept += 1;
         }
         entries.truncate(kept);
-        for field in fields.iter().filter(|field| field.keep) {
+        for field in fields.iter().filter(|field| may_be_added(field)) {
             added.extend(self.absent(field, object, place)?);
         }
         if !added.is_empty() {
@@ -226,8 +244,17 @@ impl<'t> Decoder<'t> {
         object: &Object,
         place: &Place<'_>,
     ) -> Result<Option<(Str, Value)>, DecodeError> {
-        let value = self.member(field, Value::Null, &place.child(Step::Field(&field.name, object)))?;
-        Ok(value.map(|v| (field.name.clone(), v)))
+        let place = place.child(Step::Field(&field.name, object));
+        let value = if field.keep { self.member(field, Value::Null, &place)? } else { None };
+        Ok(self.or_default(object, field, value).map(|v| (field.name.clone(), v)))
+    }
+
+    #[inline]
+    fn or_default(&self, object: &Object, field: &Field, decoded: Option<Value>) -> Option<Value> {
+        match self.adds_defaults && decoded.as_ref().is_none_or(Value::is_null) {
+            true => default::of_unset(object, field, decoded.is_some()).or(decoded),
+            false => decoded,
+        }
     }
 
     /// Decodes a member's value. Returns `None` if Go would omit it.
@@ -241,7 +268,7 @@ impl<'t> Decoder<'t> {
                 _ => {}
             }
         }
-        let value = self.value(schema, value, place)?;
+        let value = self.value(&field.schema, value, place)?;
         let empty = match (&schema.shape, &value) {
             // A short form that decodes to nothing is dropped when stored.
             (Shape::SchemaOr(_), value) => value.is_null(),
@@ -279,8 +306,8 @@ impl<'t> Decoder<'t> {
         {
             return Ok(Value::Array(array));
         }
-        let items = items.resolve();
-        if array.iter().all(|item| is_normalized(items, item)) {
+        let resolved = items.resolve();
+        if array.iter().all(|item| is_normalized(resolved, item)) {
             array.iter().try_for_each(|item| self.size.add(item))?;
             return Ok(Value::Array(array));
         }
@@ -346,6 +373,10 @@ impl<'t> Decoder<'t> {
         let wrong = std::mem::replace(&mut self.wrong, earlier);
         value.and_then(|value| wrong.map_or(Ok(value), Err))
     }
+}
+
+fn may_be_added(field: &Field) -> bool {
+    field.keep || field.schema.default.is_some()
 }
 
 /// Returns whether a member is of the commonest kind, which needs no decoding: a plain string that is not empty.
