@@ -50,18 +50,19 @@ fn encode_members(out: &mut Vec<u8>, members: &Map) {
     if let Some(source) = members.source() {
         return out.extend_from_slice(source.text().as_bytes());
     }
-    out.push(b'{');
+    if members.is_empty() {
+        return out.extend_from_slice(b"{}");
+    }
     for (i, (name, value)) in members.iter().enumerate() {
-        if i > 0 {
-            out.push(b',');
-        }
-        write_string(out, name);
-        out.push(b':');
+        write_quoted(out, [if i == 0 { b'{' } else { b',' }, b'"'], name);
         match value {
-            Value::String(text) => write_string(out, text),
+            Value::String(text) => write_quoted(out, *b":\"", text),
             // Half of a field set is these.
-            Value::Object(inner) if inner.shares(&Map::new()) => out.extend_from_slice(b"{}"),
-            _ => encode_into(out, value),
+            Value::Object(inner) if inner.shares(&Map::new()) => out.extend_from_slice(b":{}"),
+            _ => {
+                out.push(b':');
+                encode_into(out, value);
+            }
         }
     }
     out.push(b'}');
@@ -129,22 +130,51 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value) {
 }
 
 /// Appends a quoted string. Escapes `<`, `>`, `&`, U+2028 and U+2029 for HTML safety, as Go does.
-#[inline]
 pub fn write_string(out: &mut Vec<u8>, s: &str) {
-    let bytes = s.as_bytes();
-    if !needs_no_escape(s) {
-        return write_escaped(out, bytes);
+    write_quoted(out, *b"\"", s);
+}
+
+/// Appends `head`, which has the opening quote, then the escaped text and the closing quote.
+#[inline(always)] // most strings are short, and take fewer instructions than a call
+pub(crate) fn write_quoted<const H: usize>(out: &mut Vec<u8>, head: [u8; H], text: &str) {
+    /// Copies the first and last `N` bytes, which may overlap, over a run of quotes.
+    #[inline(always)]
+    fn by_ends<const N: usize, const H: usize>(out: &mut Vec<u8>, head: [u8; H], bytes: &[u8]) {
+        let (start, len) = (out.len(), bytes.len());
+        out.extend_from_slice(&[b'"'; 32]);
+        if let Some(room) = out.last_chunk_mut::<32>() {
+            room[..H].copy_from_slice(&head);
+            room[H..H + N].copy_from_slice(&bytes[..N]);
+            room[H + len - N..H + len].copy_from_slice(&bytes[len - N..]);
+        }
+        out.truncate(start + H + len + 1);
     }
-    out.reserve(bytes.len() + 2);
-    out.push(b'"');
-    out.extend_from_slice(bytes);
+    // A buffer of exactly the needed size must not grow.
+    let has_room = out.capacity() - out.len() >= 32;
+    match text.len() {
+        8..=16 if has_room && needs_no_escape(text) => by_ends::<8, H>(out, head, text.as_bytes()),
+        4..8 if has_room && needs_no_escape(text) => by_ends::<4, H>(out, head, text.as_bytes()),
+        _ => {
+            out.extend_from_slice(&head);
+            write_rest(out, text);
+        }
+    }
+}
+
+/// Appends what follows a string's opening quote.
+#[inline(never)]
+fn write_rest(out: &mut Vec<u8>, text: &str) {
+    if !needs_no_escape(text) {
+        return write_escaped(out, text.as_bytes());
+    }
+    out.reserve(text.len() + 1);
+    out.extend_from_slice(text.as_bytes());
     out.push(b'"');
 }
 
 #[inline(never)]
 fn write_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
-    out.push(b'"');
     let mut start = 0;
     for (i, &b) in bytes.iter().enumerate() {
         if !STOPS[usize::from(b)] {

@@ -50,7 +50,7 @@ pub(super) fn container_end(bytes: &[u8], start: usize) -> Option<usize> {
 
 /// Returns whether the encoder is sure to write a string as it is: it has no control character, quote, backslash or
 /// HTML character, and not the first byte of U+2028 and U+2029.
-#[inline]
+#[inline(always)] // callers know the length
 pub(crate) fn needs_no_escape(text: &str) -> bool {
     #[inline(always)]
     fn is_plain(chunk: [u8; 16]) -> bool {
