@@ -52,6 +52,11 @@ pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Vec<String>), JsonError> {
     Ok((value, if parser.has_duplicates { duplicates(bytes)? } else { Vec::new() }))
 }
 
+/// Decodes what was encoded from a tree, however deep that was.
+pub(crate) fn decode_own(text: &str) -> Value {
+    Parser { max_depth: usize::MAX, ..Parser::new(text.as_bytes(), None) }.document().expect("the encoder writes JSON")
+}
+
 /// Decodes a string literal.
 pub(crate) fn unquote(literal: &str) -> Option<Str> {
     Lexer::new(literal.as_bytes()).string().ok()

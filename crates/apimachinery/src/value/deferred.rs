@@ -1,4 +1,4 @@
-//! An object of a stored document, which is parsed when it is first read.
+//! An object that is held as text, such as a part of a stored document, and parsed when it is first read.
 
 use std::{
     panic::{RefUnwindSafe, UnwindSafe},
@@ -26,7 +26,7 @@ pub(crate) trait Source: Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Returns the address of the schema that the object was normalized by; 0 if it is untyped.
     fn schema(&self) -> usize;
 
-    /// Parses the members, sorted by name. Objects among them are deferred in turn.
+    /// Parses the members, sorted by name. Objects among them may be deferred in turn.
     fn parse(&self) -> Vec<(Str, Value)>;
 }
 

@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use super::{
     element::field_key,
     field_set::{FieldSet, next_pair, node},
-    items::{item_key, repeated_keys},
+    items::{item_key, item_keys},
     types::{Atom, ListAtom, MapAtom, Type},
     validate::scalar_problem,
+ whole::whole_node,
 };
 use crate::{Map, Str, Value, schema::ListType, stacks::make_room};
 
@@ -41,6 +42,8 @@ pub(super) fn compare(old: &Value, new: &Value, ty: Type<'_>) -> Result<Comparis
 struct Part {
     member: bool,
     below: Vec<(Str, Value)>,
+    /// The finished node, if only one side has a value.
+    whole: Option<Value>,
 }
 
 #[derive(Default)]
@@ -51,8 +54,9 @@ struct Found {
 }
 
 impl Part {
+    #[inline(always)] // two of the three are usually empty
     fn push(&mut self, key: &Key<'_>, inner: Part) {
-        if let Some(node) = node(inner.member, inner.below) {
+        if let Some(node) = inner.whole.or_else(|| node(inner.member, inner.below)) {
             make_room(&mut self.below);
             self.below.push((key.text(), node));
         }
@@ -112,8 +116,8 @@ impl Walk {
         let mut found = Found::default();
         match (old, new) {
             (None, None) => {}
-            (None, Some(new)) => found.added = Part { member: true, below: self.all_below(new, ty) },
-            (Some(old), None) => found.removed = Part { member: true, below: self.all_below(old, ty) },
+            (None, Some(new)) => found.added = self.whole(new, ty),
+            (Some(old), None) => found.removed = self.whole(old, ty),
             (Some(old @ (Value::Array(_) | Value::Object(_))), Some(new)) if old.is_identical(new) => {}
             (Some(old), Some(new)) => {
                 let after = ty.atom(Some(new));
@@ -129,43 +133,9 @@ impl Walk {
         found
     }
 
-    /// Returns the nodes of all fields below a value that only one side has, as in every create.
-    #[inline]
-    fn all_below(&mut self, value: &Value, ty: Type<'_>) -> Vec<(Str, Value)> {
-        match value {
-            Value::Object(members) if let Atom::Map(map) = ty.atom(Some(value)) => self.all_members(members, &map),
-            Value::Array(items) if let Atom::List(list) = ty.atom(Some(value)) => self.all_items(items, &list),
-            _ => Vec::new(),
-        }
-    }
-
-    fn all_members(&mut self, members: &Map, map: &MapAtom<'_>) -> Vec<(Str, Value)> {
-        if map.atomic || members.is_empty() {
-            return Vec::new();
-        }
-        let mut nodes = Vec::with_capacity(members.len() + 1); // with the membership marker
-        let mut types = map.in_order();
-        for (name, value) in members {
-            if let Some((ty, _)) = types.member(name)
-                && let Some(node) = node(true, self.all_below(value, ty))
-            {
-                nodes.push((field_key(name), node));
-            }
-        }
-        nodes
-    }
-
-    fn all_items(&mut self, items: &[Value], list: &ListAtom<'_>) -> Vec<(Str, Value)> {
-        if *list.list_type == ListType::Atomic {
-            return Vec::new();
-        }
-        let keys = self.keys(items, list).unwrap_or_default();
-        let (repeated, mut nodes) = (repeated_keys(keys.iter()), Vec::with_capacity(keys.len() + 1));
-        for (key, item) in keys.iter().zip(items) {
-            let below = if repeated.contains(key) { Vec::new() } else { self.all_below(item, list.items) };
-            nodes.extend(node(true, below).map(|node| (key.clone(), node)));
-        }
-        nodes
+    /// Returns all fields of a value that only one side has.
+    fn whole(&mut self, value: &Value, ty: Type<'_>) -> Part {
+        Part { member: true, below: Vec::new(), whole: self.noting(whole_node(value, ty)) }
     }
 
     /// Compares two values as the given atom.
@@ -219,7 +189,7 @@ impl Walk {
                 return self.paired(old, new, list, found);
             }
         }
-        let (Some(a), Some(b)) = (self.keys(old, list), self.keys(new, list)) else { return };
+        let (Some(a), Some(b)) = (self.noting(item_keys(list, old)), self.noting(item_keys(list, new))) else { return };
         let mut groups: Vec<(Str, Vec<&Value>, Vec<&Value>)> = Vec::with_capacity(a.len().max(b.len()));
         let mut places: HashMap<Str, usize> = HashMap::with_capacity(a.len().max(b.len()));
         for (is_new, keys, items) in [(false, a, old), (true, b, new)] {
@@ -277,18 +247,9 @@ impl Walk {
         found
     }
 
-    fn keys(&mut self, items: &[Value], list: &ListAtom<'_>) -> Option<Vec<Str>> {
-        let mut keys = Vec::with_capacity(items.len());
-        for (i, item) in items.iter().enumerate() {
-            match item_key(list, i, item) {
-                Ok(key) => keys.push(key),
-                Err(e) => {
-                    self.error.get_or_insert(format!("element {i}: {e}"));
-                    return None;
-                }
-            }
-        }
-        Some(keys)
+    /// Keeps the first error.
+    fn noting<T>(&mut self, result: Result<T, String>) -> Option<T> {
+        result.map_err(|error| _ = self.error.get_or_insert(error)).ok()
     }
 }
 

@@ -12,6 +12,15 @@ pub(super) fn repeated_keys<'k>(keys: impl Iterator<Item = &'k Str>) -> Seen<&'k
     keys.filter(|key| !seen.insert(*key)).collect()
 }
 
+/// Returns the keys of all items, or upstream's error message.
+pub(super) fn item_keys(list: &ListAtom<'_>, items: &[Value]) -> Result<Vec<Str>, String> {
+    let mut keys = Vec::with_capacity(items.len());
+    for (i, item) in items.iter().enumerate() {
+        keys.push(item_key(list, i, item).map_err(|e| format!("element {i}: {e}"))?);
+    }
+    Ok(keys)
+}
+
 /// Returns an item's serialized path element, or upstream's error message.
 pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Result<Str, String> {
     match list.list_type {

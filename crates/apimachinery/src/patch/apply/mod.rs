@@ -23,6 +23,7 @@ mod translate;
 mod types;
 mod updater;
 mod validate;
+mod whole;
 
 pub use field_set::{FieldSet, FieldSetError};
 pub use managers::ManagedFieldsError;
