@@ -235,7 +235,7 @@ impl<'a, 's> Parser<'a, 's> {
                 None => return Ok(Some(value)),
                 Some(&Open::Object(first)) => {
                     if let Some(waiting) = self.stacks.members.last_mut() {
-                        waiting.1 = value;
+                        std::mem::forget(std::mem::replace(&mut waiting.1, value)); // a null, which needs no drop
                     }
                     match self.lexer.peek() {
                         Some(b',') => {

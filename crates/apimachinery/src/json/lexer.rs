@@ -65,7 +65,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Reads a string, starting at its opening quote.
-    #[inline]
+    #[inline(always)] // so that the result is built in place
     pub(super) fn string(&mut self) -> Result<Str, Fault> {
         self.pos += 1;
         let start = self.pos;

@@ -48,6 +48,27 @@ pub(super) fn container_end(bytes: &[u8], start: usize) -> Option<usize> {
     None
 }
 
+/// The bytes outside strings that give 64 bytes of JSON their structure, one bit per byte.
+pub(crate) struct Structure {
+    pub(crate) opens: u64,
+    pub(crate) closes: u64,
+    pub(crate) commas: u64,
+    /// Whether there is no whitespace outside strings, and no control character.
+    pub(crate) is_compact: bool,
+}
+
+/// Returns the offset and structure of each block of a text.
+#[inline]
+pub(crate) fn structure(bytes: &[u8]) -> impl Iterator<Item = (usize, Structure)> {
+    let mut strings = Strings::default();
+    (0..bytes.len()).step_by(64).map(move |pos| {
+        let block = Block::of(&window(bytes, pos));
+        let bare = !strings.within(&block) & u64::MAX >> (pos + 64).saturating_sub(bytes.len());
+        let (opens, closes, commas) = (block.opens & bare, block.closes & bare, block.commas & bare);
+        (pos, Structure { opens, closes, commas, is_compact: (block.controls | block.spaces & bare) == 0 })
+    })
+}
+
 /// Returns whether the encoder is sure to write a string as it is: it has no control character, quote, backslash or
 /// HTML character, and not the first byte of U+2028 and U+2029.
 #[inline(always)] // callers know the length
@@ -101,10 +122,12 @@ struct Block {
     opens: u64,
     closes: u64,
     controls: u64,
+    commas: u64,
+    spaces: u64,
 }
 
 impl Block {
-    #[inline]
+    #[inline(always)] // each caller needs only some classes
     fn of(bytes: &[u8; 64]) -> Self {
         let mut block = Block::default();
         for (i, chunk) in bytes.as_chunks::<16>().0.iter().enumerate() {
@@ -116,6 +139,8 @@ impl Block {
             block.opens |= bits(equal(folded, b'{')) << (16 * i);
             block.closes |= bits(equal(folded, b'}')) << (16 * i);
             block.controls |= bits(controls(lane)) << (16 * i);
+            block.commas |= bits(equal(lane, b',')) << (16 * i);
+            block.spaces |= bits(equal(lane, b' ')) << (16 * i);
         }
         block
     }

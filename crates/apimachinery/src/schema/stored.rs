@@ -8,7 +8,7 @@ use std::{panic::AssertUnwindSafe, ptr, sync::Arc};
 use super::{Schema, Shape};
 use crate::{
     Map, Str, Value,
-    json::{self, JsonError, simd::plain_end},
+    json::{self, JsonError, simd::{Structure, plain_end, structure}},
     stacks::make_room,
     value::{MAX_DEFERRED_DEPTH, Source},
 };
@@ -28,8 +28,8 @@ const MAX_LEN: usize = 1 << 20;
 pub fn decode_stored(schema: &'static Schema, bytes: &[u8]) -> Result<Value, JsonError> {
     let Some(document) = Document::index(bytes) else { return json::decode(bytes) };
     let mut object = Map::from_sorted(Part::new(&Arc::new(document), 0, Some(schema.resolve())).parse());
-    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
-        *metadata = Map::from_sorted(std::mem::take(metadata).into_entries());
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") && let Some(source) = metadata.source() {
+        *metadata = Map::from_sorted(source.parse());
     }
     Ok(Value::Object(object))
 }
@@ -77,44 +77,51 @@ impl Document {
         if bytes.len() > MAX_LEN || !bytes.starts_with(b"{\"") {
             return None;
         }
-        let mut objects: Vec<Extent> = Vec::with_capacity(bytes.len() / 64);
-        let mut open = [Open::default(); MAX_DEFERRED_DEPTH];
-        let (mut pos, mut depth, mut here, mut all) = (0, 0, 0, 0);
-        loop {
-            match *bytes.get(pos)? {
-                b'"' => pos = string_end(bytes, pos)?,
-                b',' => (here, all) = (here + 1, all + 1),
-                b'{' | b'[' if matches!(bytes.get(pos + 1), Some(b'}' | b']')) && depth < open.len() => pos += 1,
-                opening @ (b'{' | b'[') => {
-                    let object = (opening == b'{').then_some(objects.len() as u32);
-                    if object.is_some() {
+        let mut objects: Vec<Extent> = Vec::with_capacity(bytes.len() / 40);
+        let mut open = [Open::default(); MAX_DEFERRED_DEPTH - 1]; // and one level of empty containers
+        let (mut depth, mut here, mut all, mut carry) = (0usize, 0, 0, 0);
+        for (offset, Structure { opens, closes, mut commas, is_compact }) in structure(bytes) {
+            if !is_compact {
+                return None;
+            }
+            let next_closes = u64::from(matches!(bytes.get(offset + 64), Some(b'}' | b']')));
+            let empty = opens & (closes >> 1 | next_closes << 63);
+            let mut stops = (opens | closes) & !(empty | empty << 1 | carry);
+            carry = empty >> 63;
+            while stops != 0 {
+                let (pos, before) = (offset + stops.trailing_zeros() as usize, stops ^ (stops - 1));
+                while commas & before != 0 {
+                    (commas, here, all) = (commas & (commas - 1), here + 1, all + 1);
+                }
+                let (is_opening, is_object) = (opens & stops & before != 0, matches!(bytes[pos], b'{' | b'}'));
+                stops &= !before;
+                if is_opening {
+                    *open.get_mut(depth)? = Open { object: is_object.then_some(objects.len() as u32), siblings: here };
+                    if is_object {
                         objects.push(Extent { start: pos as u32, values: all, ..Extent::default() });
                     }
-                    *open.get_mut(depth)? = Open { object, siblings: here };
                     (depth, here, all) = (depth + 1, 1, all + 1);
+                    continue;
                 }
-                closing @ (b'}' | b']') => {
-                    depth -= 1;
-                    let Open { object, siblings } = open[depth];
-                    if object.is_some() != (closing == b'}') {
-                        return None;
-                    }
-                    if let Some(index) = object {
-                        let next = objects.len() as u32;
-                        let it = &mut objects[index as usize];
-                        *it = Extent { end: pos as u32 + 1, next, members: here, values: all - it.values, ..*it };
-                    }
-                    if depth == 0 {
-                        let text = std::str::from_utf8(bytes).ok().filter(|_| pos + 1 == bytes.len())?;
-                        return Some(Document { text: text.into(), objects });
-                    }
-                    here = siblings;
+                depth -= 1;
+                let Open { object, siblings } = open[depth];
+                if object.is_some() != is_object {
+                    return None;
                 }
-                ..=b' ' => return None,
-                _ => {}
+                if let Some(index) = object {
+                    let next = objects.len() as u32;
+                    let it = &mut objects[index as usize];
+                    *it = Extent { end: pos as u32 + 1, next, members: here, values: all - it.values, ..*it };
+                }
+                if depth == 0 {
+                    let text = std::str::from_utf8(bytes).ok().filter(|_| pos + 1 == bytes.len())?;
+                    return Some(Document { text: text.into(), objects });
+                }
+                here = siblings;
             }
-            pos += 1;
+            (here, all) = (here + commas.count_ones(), all + commas.count_ones());
         }
+        None
     }
 }
 
@@ -241,7 +248,7 @@ impl Cursor<'_> {
         Value::Array(Arc::new(items))
     }
 
-    #[inline]
+    #[inline(always)]
     fn string(&mut self) -> Str {
         let (text, start) = (&*self.document.text, self.pos);
         let end = plain_end(text.as_bytes(), start + 1);
@@ -249,6 +256,12 @@ impl Cursor<'_> {
             self.pos = end + 1;
             return Str::new(&text[start + 1..end]);
         }
+        self.escaped_string()
+    }
+
+    #[inline(never)]
+    fn escaped_string(&mut self) -> Str {
+        let (text, start) = (&*self.document.text, self.pos);
         self.pos = string_end(text.as_bytes(), start).expect(TRUSTED) + 1;
         json::unquote(&text[start..self.pos]).expect(TRUSTED)
     }

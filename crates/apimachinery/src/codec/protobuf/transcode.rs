@@ -120,7 +120,9 @@ impl Open {
         self.bytes.extend_from_slice(&[0; CHUNK]);
         let mut next = 0;
         for slot in ones(self.filled) {
-            append(out, &layout.zeros, layout.zeros_of(next..slot));
+            if next < slot {
+                append(out, &layout.zeros, layout.zeros_of(next..slot));
+            }
             append(out, &self.bytes, self.spans[slot].0..self.spans[slot].1);
             next = slot + 1;
         }
@@ -397,14 +399,19 @@ fn nest(out: &mut Vec<u8>, key: u32, write: impl FnOnce(&mut Vec<u8>) -> Option<
 }
 
 /// Appends the key and length of a field.
-#[inline]
+#[inline(always)]
 fn put_head(out: &mut Vec<u8>, key: u32, len: usize) {
     if (key as usize | len) < 0x80 {
         out.extend_from_slice(&[key as u8, len as u8]);
     } else {
-        put_varint(out, key.into());
-        put_varint(out, len as u64);
+        put_long_head(out, key, len);
     }
+}
+
+#[inline(never)]
+fn put_long_head(out: &mut Vec<u8>, key: u32, len: usize) {
+    put_varint(out, key.into());
+    put_varint(out, len as u64);
 }
 
 /// Appends a range of bytes. Copying a fixed size and dropping the excess avoids a call to `memcpy`.

@@ -87,12 +87,17 @@ impl<'a> Reader<'a> {
         follows
     }
 
-    #[inline]
+    #[inline(always)] // most take one byte
     pub(super) fn varint(&mut self) -> Result<u64, Fault> {
         if let [first @ 0..0x80, rest @ ..] = self.bytes {
             self.bytes = rest;
             return Ok(u64::from(*first));
         }
+        self.long_varint()
+    }
+
+    #[inline(never)]
+    fn long_varint(&mut self) -> Result<u64, Fault> {
         let mut value = 0;
         for (i, &b) in self.bytes.iter().enumerate().take(10) {
             value |= u64::from(b & 0x7f) << (7 * i);
