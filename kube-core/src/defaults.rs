@@ -55,7 +55,6 @@ pub(crate) fn each(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Valu
 /// Like [`each`], for a rule that looks only at the item. Items that a write left alone have their defaults, and are not
 /// even parsed.
 pub(crate) fn each_written(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Value)) {
-    let is_written = |item: &Value| !item.as_object().is_some_and(Map::is_stored);
     if object.get(key).and_then(Value::as_array).is_some_and(|items| items.iter().any(is_written)) {
         each(object, key, |item| {
             if is_written(item) {
@@ -63,6 +62,11 @@ pub(crate) fn each_written(object: &mut Value, key: &str, mut rule: impl FnMut(&
             }
         });
     }
+}
+
+/// Returns whether a value may lack defaults, because it is not an unmodified part of a stored object.
+pub(crate) fn is_written(value: &Value) -> bool {
+    !value.as_object().is_some_and(Map::is_stored)
 }
 
 /// Copies the members of `from` that are missing in `to`.

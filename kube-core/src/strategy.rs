@@ -370,7 +370,7 @@ impl KindStrategy {
             self.definition().into_iter().flat_map(builtin::gated).filter(|it| is_known(it.gate)).collect()
         });
         for gated in gated.iter().filter(|gated| !cx.features.is_on(gated.gate)) {
-            if gated.is_in(new) && !old.is_some_and(|old| gated.is_used_in(old)) {
+            if old.map_or_else(|| gated.is_in(new), |old| gated.is_introduced(new, old)) {
                 gated.drop_from(new, of_status);
             }
         }

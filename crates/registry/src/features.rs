@@ -15,7 +15,7 @@ pub use versions::{BINARY, DEFAULT, Minor, NEWEST, OLDEST, Versions};
 
 /// The set of enabled features. The default holds those enabled by default.
 #[derive(Clone, Debug)]
-pub struct Features(Arc<Vec<&'static str>>); // sorted by length first, which spares most comparisons of text
+pub struct Features(Arc<Vec<(u64, &'static str)>>); // sorted by a hash, which spares comparisons of text
 
 impl PartialEq for Features {
     fn eq(&self, other: &Self) -> bool {
@@ -41,8 +41,14 @@ impl Features {
 
     /// Returns whether a feature is enabled. Unknown features are disabled.
     pub fn is_on(&self, gate: &str) -> bool {
-        self.0.binary_search_by(|own| own.len().cmp(&gate.len()).then_with(|| (*own).cmp(gate))).is_ok()
+        let hash = hash(gate);
+        let from_first = &self.0[self.0.partition_point(|own| own.0 < hash)..];
+        from_first.iter().take_while(|own| own.0 == hash).any(|own| own.1 == gate)
     }
+}
+
+fn hash(gate: &str) -> u64 {
+    gate.as_bytes().last_chunk().map_or(0, |end| u64::from_le_bytes(*end)) ^ gate.len() as u64
 }
 
 impl Default for Features {
@@ -53,8 +59,8 @@ impl Default for Features {
 
 impl FromIterator<&'static str> for Features {
     fn from_iter<I: IntoIterator<Item = &'static str>>(gates: I) -> Self {
-        let sorted: BTreeSet<_> = gates.into_iter().map(|gate| (gate.len(), gate)).collect();
-        Features(Arc::new(sorted.into_iter().map(|(_, gate)| gate).collect()))
+        let sorted: BTreeSet<_> = gates.into_iter().map(|gate| (hash(gate), gate)).collect();
+        Features(Arc::new(sorted.into_iter().collect()))
     }
 }
 

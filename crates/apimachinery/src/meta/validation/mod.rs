@@ -136,9 +136,10 @@ fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<Fie
     }
     let mut immutable =
         |name: &str, new: Value, old: Value| errors.extend(validate_immutable(new, old, path.field(name)));
-    immutable("name", new.name().into(), old.name().into());
-    immutable("namespace", new.namespace().into(), old.namespace().into());
-    immutable("uid", new.uid().into(), old.uid().into());
+    let texts = [("name", new.name(), old.name()), ("namespace", new.namespace(), old.namespace()), ("uid", new.uid(), old.uid())];
+    for (name, new, old) in texts.into_iter().filter(|(_, new, old)| new != old) {
+        immutable(name, new.into(), old.into());
+    }
     immutable("creationTimestamp", new.creation_timestamp().into(), old.creation_timestamp().into());
     match (new.deletion_timestamp(), old.deletion_timestamp()) {
         // The zero time is a change, although Go prints it as null.

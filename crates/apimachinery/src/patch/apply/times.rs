@@ -1,6 +1,5 @@
 //! Detects writes that change only `managedFields` timestamps.
 
-use super::managers::without_managers;
 use crate::Value;
 
 /// The result of comparing an object with its old state, and whether the fast or slow path decided it.
@@ -23,19 +22,19 @@ pub fn keep_times(old: &Value, new: &mut Value) -> Compared {
     };
     let pairs = || before.iter().zip(after.iter());
     let is_retimed = before.len() == after.len() && pairs().any(|(a, b)| a.get("time") != b.get("time"));
-    if !is_retimed || !pairs().all(|(a, b)| is_same_but_time(a, b)) {
+    if !is_retimed || !pairs().all(|(a, b)| is_same_but("time", a, b)) {
         return Compared::UnequalFast;
     }
-    if without_managers(old) != without_managers(new) {
+    let metadata = old.get("metadata").zip(new.get("metadata"));
+    if !is_same_but("metadata", old, new) || !metadata.is_some_and(|(a, b)| is_same_but("managedFields", a, b)) {
         return Compared::UnequalSlow;
     }
     new.set(&["metadata", "managedFields"], Value::Array(before.clone()));
     Compared::EqualSlow
 }
 
-/// Returns whether two `managedFields` entries are equal apart from their timestamps.
-fn is_same_but_time(a: &Value, b: &Value) -> bool {
-    let others = |entry: &Value| entry.as_object().map_or(0, |o| o.len() - usize::from(o.get("time").is_some()));
-    let mut members = a.as_object().into_iter().flat_map(|members| members.iter());
-    others(a) == others(b) && members.all(|(name, value)| *name == "time" || b.get(name) == Some(value))
+/// Returns whether two objects are equal apart from one member.
+fn is_same_but(member: &str, a: &Value, b: &Value) -> bool {
+    let [a, b] = [a, b].map(|value| value.as_object().into_iter().flatten().filter(|(name, _)| name != member));
+    a.eq(b)
 }

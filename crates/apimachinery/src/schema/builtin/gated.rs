@@ -73,6 +73,13 @@ impl Gated {
         self.places.iter().any(|place| place.is_use && has(object, &place.above, place))
     }
 
+    /// Returns whether an update has gated members, although the old object does not use the feature.
+    pub fn is_introduced(&self, new: &Value, old: &Value) -> bool {
+        // What the two share is either a use by the old one or absent from both, so it need not be parsed.
+        let is_shared = |place: &Place| place.is_use && shares(new, old, &place.above);
+        self.places.iter().any(|place| !is_shared(place) && has(new, &place.above, place)) && !self.is_used_in(old)
+    }
+
     /// Drops the gated members from an object. A status update skips those it leaves in place.
     pub fn drop_from(&self, object: &mut Value, of_status: bool) {
         for place in &self.places {
@@ -108,6 +115,12 @@ impl Place {
             .get(self.member)
             .is_some_and(|value| !value.is_null() && (self.except.is_none() || value.as_str() != self.except))
     }
+}
+
+/// Returns whether two objects have the very same value at the first step of a path.
+fn shares(new: &Value, old: &Value, above: &[Step]) -> bool {
+    let Some(Step::Member(name)) = above.first() else { return false };
+    new.get(name).zip(old.get(name)).is_some_and(|(new, old)| new.is_identical(old))
 }
 
 fn has(value: &Value, above: &[Step], place: &Place) -> bool {

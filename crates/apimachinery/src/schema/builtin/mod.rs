@@ -11,6 +11,7 @@ mod scheme;
 
 use std::{
     collections::HashMap,
+    ops::Range,
     sync::{LazyLock, OnceLock},
 };
 
@@ -39,6 +40,8 @@ struct Table {
     messages: Vec<Row>,
     kinds: Vec<BuiltinKind>,
     schemas: Vec<OnceLock<Schema>>,
+    /// The releases that have each definition.
+    releases: Vec<OnceLock<Range<u32>>>,
     message_cells: Vec<OnceLock<Message>>,
 }
 
@@ -91,7 +94,8 @@ impl Table {
         kinds.sort_unstable();
         let schemas = (0..definitions.len() + variants.len()).map(|_| OnceLock::new()).collect();
         let message_cells = messages.iter().map(|_| OnceLock::new()).collect();
-        Table { definitions, variants, messages, kinds, schemas, message_cells }
+        let releases = definitions.iter().map(|_| OnceLock::new()).collect();
+        Table { definitions, variants, messages, kinds, schemas, releases, message_cells }
     }
 }
 
@@ -224,7 +228,8 @@ pub fn in_all_releases(id: TypeId) -> TypeId {
 /// Returns a definition as the server's release has it, or `None` if that release lacks it.
 pub fn current(id: TypeId) -> Option<TypeId> {
     let release = compatibility::release();
-    parse::is_in(row(id).json, release).then(|| in_release(id, release))
+    let releases = TABLE.releases[usize::from(in_all_releases(id).0)].get_or_init(|| parse::releases(row(id).json));
+    releases.contains(&release).then(|| in_release(id, release))
 }
 
 /// Returns the schema of a kind in the server's release.

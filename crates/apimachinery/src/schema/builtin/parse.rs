@@ -78,13 +78,11 @@ fn list(v: &Value, key: &str) -> Vec<Value> {
     v.get(key).and_then(Value::as_array).unwrap_or_default().to_vec()
 }
 
-/// Returns whether a release has a definition. Its marks follow its fields, which are not parsed for this.
-pub(super) fn is_in(json: &str, release: u32) -> bool {
-    let marks = json.rsplit_once("}},").map_or(json, |(_, marks)| marks);
+/// Returns the releases that have a definition. Its marks follow its fields, which are not parsed for this.
+pub(super) fn releases(json: &str) -> std::ops::Range<u32> {
+    let marks = if json.ends_with("}}") { "" } else { json.rsplit_once("}},").map_or(json, |(_, marks)| marks) };
     let mark = |key: &str| marks.split_once(key)?.1.split([',', '}']).next()?.parse::<u32>().ok();
-    json.ends_with("}}")
-        || mark("\"since\":").is_none_or(|since| since <= release)
-            && mark("\"until\":").is_none_or(|until| release < until)
+    mark("\"since\":").unwrap_or(0)..mark("\"until\":").unwrap_or(u32::MAX)
 }
 
 /// Returns a field's facts in a release, if it has the field. For all releases together, a field that only some of them

@@ -3,7 +3,7 @@
 use apimachinery::{Value, array, meta::MetaMut, object};
 
 use super::{image, volumes};
-use crate::defaults::{each, each_written, fill, is_empty, number, part, pointer, round, text, within};
+use crate::defaults::{each, each_written, fill, is_empty, is_written, number, part, pointer, round, text, within};
 
 /// Applies defaults to a pod: those shared with templates and the pod-only ones.
 pub(crate) fn pod(pod: &mut Value) {
@@ -19,6 +19,18 @@ pub(crate) fn pod(pod: &mut Value) {
 pub(super) fn pod_with(pod: &mut Value, pod_level: fn(&mut Value)) {
     drop_forgotten_annotations(pod);
     let spec = part(pod, "spec");
+    if is_written(spec) {
+        spec_of_pod(spec, pod_level);
+    }
+    let status = part(pod, "status");
+    addresses(status, "podIP", "podIPs");
+    allocated(status);
+    for list in ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"] {
+        each_written(status, list, allocated);
+    }
+}
+
+fn spec_of_pod(spec: &mut Value, pod_level: fn(&mut Value)) {
     // Requests default to limits only on pods, so a template's limits can change independently of its requests.
     for list in ["containers", "initContainers"] {
         each_written(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
@@ -34,12 +46,6 @@ pub(super) fn pod_with(pod: &mut Value, pod_level: fn(&mut Value)) {
     // Templates get a warning instead.
     if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0) {
         spec.set(&["terminationGracePeriodSeconds"], 1);
-    }
-    let status = part(pod, "status");
-    addresses(status, "podIP", "podIPs");
-    allocated(status);
-    for list in ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"] {
-        each_written(status, list, allocated);
     }
 }
 
