@@ -1,6 +1,9 @@
 //! Applies static schema defaults to absent fields, with structural schema semantics.
 
-use super::{Field, Object, Schema, Shape, known::{is_known, remember}};
+use super::{
+    Field, Object, Schema, Shape,
+    known::{is_known, remember},
+};
 use crate::{
     Value,
     value::{Property::Defaulted, Size, TooLarge},

@@ -26,8 +26,8 @@ pub use clamp::clamp;
 pub use custom::{prune_converted, read_applied, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
 pub use decode::{
-    DecodeError, Origin, check_text, decode, decode_defaulted, decode_from, decode_text, is_zero_time, normalize_empty, normalize_read,
-    omit_empty, packed_base64,
+    DecodeError, Origin, check_text, decode, decode_defaulted, decode_from, decode_text, is_zero_time, normalize_empty,
+    normalize_read, omit_empty, packed_base64,
 };
 pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
 pub use embedded::{coerce_embedded, validate_embedded};

@@ -8,7 +8,10 @@ use std::{panic::AssertUnwindSafe, ptr, sync::Arc};
 use super::{Schema, Shape};
 use crate::{
     Map, Str, Value,
-    json::{self, JsonError, simd::{Structure, plain_end, structure}},
+    json::{
+        self, JsonError,
+        simd::{Structure, plain_end, structure},
+    },
     stacks::make_room,
     value::{MAX_DEFERRED_DEPTH, Source},
 };
@@ -28,7 +31,9 @@ const MAX_LEN: usize = 1 << 20;
 pub fn decode_stored(schema: &'static Schema, bytes: &[u8]) -> Result<Value, JsonError> {
     let Some(document) = Document::index(bytes) else { return json::decode(bytes) };
     let mut object = Map::from_sorted(Part::new(&Arc::new(document), 0, Some(schema.resolve())).parse());
-    if let Some(Value::Object(metadata)) = object.get_mut("metadata") && let Some(source) = metadata.source() {
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata")
+        && let Some(source) = metadata.source()
+    {
         *metadata = Map::from_sorted(source.parse());
     }
     Ok(Value::Object(object))

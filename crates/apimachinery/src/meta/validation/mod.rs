@@ -136,7 +136,11 @@ fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<Fie
     }
     let mut immutable =
         |name: &str, new: Value, old: Value| errors.extend(validate_immutable(new, old, path.field(name)));
-    let texts = [("name", new.name(), old.name()), ("namespace", new.namespace(), old.namespace()), ("uid", new.uid(), old.uid())];
+    let texts = [
+        ("name", new.name(), old.name()),
+        ("namespace", new.namespace(), old.namespace()),
+        ("uid", new.uid(), old.uid()),
+    ];
     for (name, new, old) in texts.into_iter().filter(|(_, new, old)| new != old) {
         immutable(name, new.into(), old.into());
     }

@@ -8,7 +8,7 @@ use super::{
     items::{item_key, item_keys},
     types::{Atom, ListAtom, MapAtom, Type},
     validate::scalar_problem,
- whole::whole_node,
+    whole::whole_node,
 };
 use crate::{Map, Str, Value, schema::ListType, stacks::make_room};
 

@@ -6,7 +6,12 @@
 use std::cmp::Ordering;
 
 use super::element::Element;
-use crate::{Map, Str, Value, json::JsonError, stacks::make_room, value::name::{is_same, order}};
+use crate::{
+    Map, Str, Value,
+    json::JsonError,
+    stacks::make_room,
+    value::name::{is_same, order},
+};
 
 const SELF: &str = ".";
 

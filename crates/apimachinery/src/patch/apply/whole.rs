@@ -58,7 +58,11 @@ impl Writer {
             _ => {}
         }
         // Only a node with children has the membership marker.
-        if self.values == values { self.out.truncate(start + 1) } else { self.values += 1 }
+        if self.values == values {
+            self.out.truncate(start + 1)
+        } else {
+            self.values += 1
+        }
         self.out.push(b'}');
         Ok(())
     }

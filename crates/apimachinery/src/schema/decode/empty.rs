@@ -2,8 +2,12 @@
 
 use crate::{
     Value,
-    schema::{Field, Schema, Shape, StringFormat, decode::json_schema, known::{is_known, remember}},
- value::Property::WithoutEmpty,
+    schema::{
+        Field, Schema, Shape, StringFormat,
+        decode::json_schema,
+        known::{is_known, remember},
+    },
+    value::Property::WithoutEmpty,
 };
 
 /// Removes empty list and map fields of a built-in type, or sets them to `null` where Go always writes the field.

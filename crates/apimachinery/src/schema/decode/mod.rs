@@ -15,7 +15,8 @@ pub use self::{
     source::{Origin, check_text},
 };
 use super::{
-    Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, default, known::remember, stored::is_normalized, types::position,
+    Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, default, known::remember,
+    stored::is_normalized, types::position,
 };
 use crate::{
     Map, Str, Value,
@@ -70,7 +71,11 @@ pub fn decode_from(schema: &Schema, value: Value, origin: Origin<'_>) -> Result<
 }
 
 /// Like [`decode_from`] followed by [`try_apply_defaults`](super::try_apply_defaults). A built-in type takes one pass.
-pub fn decode_defaulted(schema: &Schema, value: Value, origin: Origin<'_>) -> Result<(Value, Vec<String>), DecodeError> {
+pub fn decode_defaulted(
+    schema: &Schema,
+    value: Value,
+    origin: Origin<'_>,
+) -> Result<(Value, Vec<String>), DecodeError> {
     let adds_defaults = schema.as_object().is_some_and(|object| object.definition.is_some());
     let (mut value, unknown) = Decoder { adds_defaults, ..Decoder::new(origin) }.document(schema, value)?;
     if !adds_defaults {
@@ -97,7 +102,16 @@ struct Decoder<'t> {
 impl<'t> Decoder<'t> {
     fn new(origin: Origin<'t>) -> Self {
         let (size, notations) = (Size::default(), OnceCell::new());
-        Decoder { unknown: Vec::new(), wrong: None, depth: 0, adds_defaults: false, size, origin, notations, literal: None }
+        Decoder {
+            unknown: Vec::new(),
+            wrong: None,
+            depth: 0,
+            adds_defaults: false,
+            size,
+            origin,
+            notations,
+            literal: None,
+        }
     }
 
     fn document(mut self, schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
@@ -208,7 +222,7 @@ impl<'t> Decoder<'t> {
             if !stays_as_it_is(&field.schema, &entries[i].1) {
                 let place = place.child(Step::Field(&field.name, object));
                 let value = self.member(field, entries[i].1.take(), &place)?;
-let Some(value) = self.or_default(object, field, value) else { continue };
+                let Some(value) = self.or_default(object, field, value) else { continue };
                 entries[i].1 = value;
             }
             if kept < i {
