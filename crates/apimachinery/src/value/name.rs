@@ -8,11 +8,11 @@ use super::Str;
 pub(super) const FEW: usize = 16;
 
 /// Compares two names. One of the first bytes usually decides.
-#[inline]
+#[inline(always)]
 pub(crate) fn order(a: &str, b: &str) -> Ordering {
     match (a.as_bytes().first_chunk(), b.as_bytes().first_chunk()) {
         (Some(x), Some(y)) if x != y => u32::from_be_bytes(*x).cmp(&u32::from_be_bytes(*y)),
-        _ => a.cmp(b),
+        _ => a.as_bytes().first().cmp(&b.as_bytes().first()).then_with(|| a.cmp(b)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod codec;
 mod meta;
+mod passes;
 mod patch;
 mod schema;
 mod semantic_equality;

@@ -75,6 +75,14 @@ fn applied(lists: &[&[(&str, Value)]]) -> Vec<Value> {
     live.get("list").and_then(Value::as_array).expect("a list").to_vec()
 }
 
+/// Returns the node of all fields of a value without a schema.
+fn all_fields(value: &Value) -> Value {
+    let members = value.as_object().into_iter().flatten();
+    let nodes =
+        members.flat_map(|(name, value)| [(".".into(), Value::object()), (format!("f:{name}"), all_fields(value))]);
+    object(nodes.collect())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -113,6 +121,22 @@ proptest! {
         prop_assert_eq!(x.recursive_difference(&y).to_value(), fields(outside));
         let all: Vec<&[&str]> = a.iter().chain(&b).map(Vec::as_slice).collect();
         prop_assert_eq!(FieldSet::of_fields(&all), x.union(&y));
+    }
+
+    #[test]
+    fn a_create_owns_all_fields(inner in value(), depth in 0..80usize) {
+        let spec = (0..depth).fold(inner, |inner, _| object! { "a" => inner });
+        let schema = structural::parse(&object! { "type" => "object", "x-kubernetes-preserve-unknown-fields" => true });
+        let mut new = object! { "apiVersion" => "example.com/v1", "kind" => "Thing", "spec" => spec.clone() };
+        let (kind, now) = (&apimachinery::meta::kind_of(&new), "2026-01-01T00:00:00Z");
+        let write = Write { manager: "m", subresource: "", kind, now, reset: &ResetFields::None, versions: &OneVersion };
+        apply::track_update(None, &mut new, &schema, &write);
+        let entries = new.at(&["metadata", "managedFields"]).and_then(Value::as_array).expect("managers");
+        let (owned, expected) = (entries[0].at(&["fieldsV1", "f:spec"]).expect("a node"), all_fields(&spec));
+        prop_assert_eq!(json::encode_text(owned), json::encode_text(&expected));
+        prop_assert_eq!(Size::of(owned).map(|size| size.values), Size::of(&expected).map(|size| size.values));
+        prop_assert!(json::is_deeper_than(owned, json::depth(&expected) - 1));
+        prop_assert_eq!(owned, &expected);
     }
 
     #[test]

@@ -174,8 +174,14 @@ impl Walk {
                 continue;
             }
             let Some((ty, _)) = types.member(name) else { continue };
-            let inner = self.value(va, vb, ty);
-            found.push(&Key::Field(name), inner);
+            match (va, vb) {
+                // All members of a create.
+                (None, Some(new)) if let Some(node) = self.noting(whole_node(new, ty)) => {
+                    found.added.below.reserve_exact(b.len() + 2); // with the membership marker
+                    found.added.below.push((field_key(name), node));
+                }
+                _ => found.push(&Key::Field(name), self.value(va, vb, ty)),
+            }
         }
     }
 
