@@ -8,7 +8,7 @@ mod tables;
 use std::{fmt::Display, sync::Arc};
 
 use apimachinery::{
-    Map, Value,
+    Map, Str, Value,
     codec::{Media, cbor, json, protobuf, scan},
     meta::{status::Status, time},
     object,
@@ -49,6 +49,8 @@ pub struct View {
     audit: Recorder,
     /// The type name in upstream's messages, if different from the row's.
     shown_as: Option<&'static str>,
+    /// The namespace and name in the request's path.
+    named: (Str, Str),
 }
 
 /// The metadata of a list.
@@ -99,7 +101,8 @@ impl View {
         };
         let version = entry.registry.as_ref().and_then(|registry| VersionForm::of(&entry.row, registry));
         let audit = request.audit.clone();
-        Ok(View { entry: entry.clone(), printer, accepted, include, version, audit, shown_as: None })
+        let named = (request.info.namespace.clone(), request.info.name.clone());
+        Ok(View { entry: entry.clone(), printer, accepted, include, version, audit, shown_as: None, named })
     }
 
     /// Overrides the row's type name in upstream-compatible messages.

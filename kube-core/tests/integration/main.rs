@@ -10,6 +10,7 @@ mod pods;
 mod rbac;
 mod rows;
 mod served;
+mod summaries;
 #[path = "../../../crates/apimachinery/tests/integration/typed/mod.rs"]
 mod typed;
 mod writes;

@@ -11,16 +11,16 @@
 mod malformed;
 mod normalize;
 mod seal;
+mod summary;
 
 use std::{
-    borrow::Cow,
     cell::Cell,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use apimachinery::{
     Str, Value,
-    codec::{json, protobuf, scan, text},
+    codec::{json, protobuf, text},
     meta::GroupVersion,
     schema,
     schema::LazySchema,
@@ -36,6 +36,7 @@ use storage::{
 use self::{
     normalize::{Normalizer, read_untyped},
     seal::Seal,
+    summary::{InFlight, Summary},
 };
 use crate::resource::{Resource, SelectableField};
 
@@ -57,6 +58,7 @@ pub struct StoredForm {
     /// Whether the log says already that values are encrypted and the server has no keys.
     has_read_encrypted: AtomicBool,
     custom: Option<Custom>,
+    in_flight: InFlight,
 }
 
 /// The state needed to read stored custom resources.
@@ -93,6 +95,7 @@ impl StoredForm {
             has_read_unsealed: AtomicBool::new(false),
             has_read_encrypted: AtomicBool::new(false),
             custom: None,
+            in_flight: InFlight::default(),
         }
     }
 
@@ -166,15 +169,19 @@ impl StoredForm {
         }
         let Some(seal) = &self.seal else { return self.encode(object) };
         self.normalizer.default(object);
-        let mut json = json_after(&self.head, object, false);
+        let (json, metadata_end) = json_after(&self.head, object, false);
         if json.len() > LARGE
             && let Some(mut compacted) = self.normalizer.strategy.compacted(object)
         {
             compacted.remove_at(&["metadata", "resourceVersion"]);
             return json::encode(&compacted).into();
         }
+        self.sealed(seal, json, object, metadata_end)
+    }
+
+    fn sealed(&self, seal: &Seal, mut json: Vec<u8>, object: &Value, metadata_end: usize) -> Bytes {
         seal.append(&mut json);
-        json.into()
+        self.in_flight.put(json, Summary::of_tree(&self.fields, object, metadata_end))
     }
 
     /// Decodes served bytes for a write that changes a part of them. A built-in object is parsed only as far as it is
@@ -235,11 +242,11 @@ impl StoredForm {
             custom.bring_up_to_date(&mut read)?;
         }
         if read == object {
-            let mut json = json_after(self.head_of(&object), &object, false);
+            let (json, metadata_end) = json_after(self.head_of(&object), &object, false);
             let seal = self.custom.as_ref().and_then(|custom| custom.seal.as_ref());
             // The seal must not be what makes an object too large.
             if let Some(seal) = seal.filter(|_| json.len() + seal::LEN <= MAX_VALUE) {
-                seal.append(&mut json);
+                return Ok((self.sealed(seal, json, &object, metadata_end), object));
             }
             return Ok((json.into(), object));
         }
@@ -270,12 +277,16 @@ impl StoredForm {
     /// Splices the revision into bytes that this form has encoded.
     pub fn with_revision(&self, stored: &Bytes, revision: Revision) -> Result<Bytes, DecodeError> {
         Ok(match self.any_seal().is_some() && self.is_own(stored) {
+            true if let Some(decoded) = self.read_in_flight(stored, revision) => decoded.bytes,
             true => self.read_form(stored.trim_ascii_end(), revision)?.bytes,
             false => self.read(stored, revision)?.bytes,
         })
     }
 
     fn read(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
+        if let Some(decoded) = self.read_in_flight(stored, revision) {
+            return Ok(decoded);
+        }
         let verbatim = match self.any_seal() {
             _ if !self.is_own(stored) => None,
             Some(seal) => seal.open(stored),
@@ -287,10 +298,18 @@ impl StoredForm {
         }
     }
 
+    /// Reads a value that this form has just sealed.
+    fn read_in_flight(&self, stored: &[u8], revision: Revision) -> Option<Decoded> {
+        self.in_flight.take(stored).map(|summary| self.served(stored.trim_ascii_end(), summary, revision))
+    }
+
     fn read_form(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
-        let (metadata, fields) = metadata_and_fields(&self.fields, stored)?;
-        let end = metadata.range.end - 1; // before the closing brace
-        let empty = stored[metadata.range.start + 1..end].iter().all(u8::is_ascii_whitespace);
+        Ok(self.served(stored, Summary::of_json(&self.fields, stored)?, revision))
+    }
+
+    fn served(&self, stored: &[u8], summary: Summary, revision: Revision) -> Decoded {
+        let Summary { metadata_end: end, labels, fields } = summary;
+        let empty = stored[..end].trim_ascii_end().ends_with(b"{");
         let mut bytes = BytesMut::with_capacity(stored.len() + 42);
         let sent_head = self.sent_head(stored).map_or(&[][..], |head| head);
         bytes.put_slice(sent_head);
@@ -304,7 +323,7 @@ impl StoredForm {
         let version_at = start..bytes.len();
         bytes.put_u8(b'"');
         bytes.put_slice(&stored[end..]);
-        Ok(Decoded { bytes: bytes.freeze(), version_at, labels: labels(&metadata), fields })
+        Decoded { bytes: bytes.freeze(), version_at, labels, fields }
     }
 
     /// Normalizes bytes from another writer (protobuf, CBOR, a different member order or version, an embedded
@@ -375,11 +394,12 @@ impl Decode for StoredForm {
 
 /// Encodes an object without kind and apiVersion, after a prefix that holds them.
 pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> Bytes {
-    json_after(head, object, with_revision).into()
+    json_after(head, object, with_revision).0.into()
 }
 
-/// Returns the JSON with room for a seal and no more, because the store keeps the buffer.
-fn json_after(head: &[u8], object: &Value, with_revision: bool) -> Vec<u8> {
+/// Returns the JSON with room for a seal and no more, because the store keeps the buffer. Also returns the offset of
+/// the metadata's last byte.
+fn json_after(head: &[u8], object: &Value, with_revision: bool) -> (Vec<u8>, usize) {
     /// The capacity in bytes of each thread's buffer. Copying from it is much cheaper than measuring or growing.
     const KEPT: usize = 32 << 10;
     thread_local! {
@@ -387,19 +407,20 @@ fn json_after(head: &[u8], object: &Value, with_revision: bool) -> Vec<u8> {
     }
     let mut buffer = BUFFER.take();
     buffer.reserve_exact(KEPT);
-    write_after(&mut buffer, head, object, with_revision);
+    let metadata_end = write_after(&mut buffer, head, object, with_revision);
     if buffer.capacity() > KEPT {
         buffer.reserve_exact(seal::LEN);
         buffer.shrink_to(buffer.len() + seal::LEN);
-        return buffer;
+        return (buffer, metadata_end);
     }
     let mut json = Vec::with_capacity(buffer.len() + seal::LEN);
     json.append(&mut buffer);
     BUFFER.set(buffer);
-    json
+    (json, metadata_end)
 }
 
-fn write_after(out: &mut Vec<u8>, head: &[u8], object: &Value, with_revision: bool) {
+fn write_after(out: &mut Vec<u8>, head: &[u8], object: &Value, with_revision: bool) -> usize {
+    let mut metadata_end = 0;
     out.extend_from_slice(head);
     let members = object.as_object().into_iter().flatten();
     for (key, value) in members.filter(|(k, _)| k != "kind" && k != "apiVersion") {
@@ -415,10 +436,14 @@ fn write_after(out: &mut Vec<u8>, head: &[u8], object: &Value, with_revision: bo
             }
             value => json::encode_into(out, value),
         }
+        if key == "metadata" {
+            metadata_end = out.len() - 1;
+        }
         out.push(b',');
     }
     out.pop(); // the trailing comma after a member or the head
     out.push(b'}');
+    metadata_end
 }
 
 /// Builds the prefix `{"kind":"K","apiVersion":"V",`.
@@ -443,37 +468,5 @@ pub(super) fn custom_head(kind: &str, api_version: &str) -> Bytes {
 
 /// Extracts the labels and these fields' values from an object's JSON, for selectors.
 pub(super) fn selectable(fields: &[SelectableField], bytes: &[u8]) -> Result<(Labels, Fields), DecodeError> {
-    let (metadata, fields) = metadata_and_fields(fields, bytes)?;
-    Ok((labels(&metadata), fields))
-}
-
-fn metadata_and_fields<'a>(
-    fields: &[SelectableField],
-    bytes: &'a [u8],
-) -> Result<(scan::MetaRef<'a>, Fields), DecodeError> {
-    let mut paths: Vec<&[Str]> = Vec::with_capacity(fields.iter().map(|field| field.paths.len()).sum());
-    paths.extend(fields.iter().flat_map(|field| &field.paths).map(Vec::as_slice));
-    let (metadata, found) =
-        scan::metadata_and_fields(bytes, &paths).ok_or_else(|| DecodeError("no metadata".into()))?;
-    let mut found = found.into_iter();
-    let fields = fields.iter().map(|field| select(field, found.by_ref().take(field.paths.len()))).collect();
-    Ok((metadata, fields))
-}
-
-fn labels(metadata: &scan::MetaRef<'_>) -> Labels {
-    metadata.labels.iter().map(|(k, v)| (k, v)).collect()
-}
-
-/// Returns the first non-empty value among a selectable field's paths.
-fn select<'a>(field: &'a SelectableField, places: impl Iterator<Item = Option<&'a [u8]>>) -> Cow<'a, str> {
-    let text = |raw: &'a [u8]| {
-        scan::text(raw, &[]).unwrap_or_else(|| match json::decode(raw) {
-            Ok(Value::String(text)) => text.to_string().into(),
-            Ok(Value::Null) | Err(_) => Cow::default(),
-            Ok(_) => String::from_utf8_lossy(raw),
-        })
-    };
-    // Consume all of this field's values, since the next field's follow them.
-    let first = places.flatten().map(text).filter(|text| !text.is_empty()).reduce(|first, _| first);
-    first.unwrap_or(Cow::Borrowed(&field.default))
+    Summary::of_json(fields, bytes).map(|summary| (summary.labels, summary.fields))
 }

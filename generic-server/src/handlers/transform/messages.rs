@@ -58,8 +58,15 @@ impl View {
     /// Returns the cached object that has these very bytes, if its encoding in this view is shared.
     pub(super) fn shared_object(&self, lister: &Lister, json: &Bytes) -> Option<Arc<Object>> {
         self.shared_form()?;
-        let metadata = scan::metadata(json)?;
-        let key = lister.key(metadata.namespace.as_deref().unwrap_or_default(), metadata.name.as_deref()?);
+        let key = match &self.named {
+            (namespace, name) if !name.is_empty() => {
+                lister.key(if lister.row.namespaced { namespace.as_str() } else { "" }, name)
+            }
+            _ => {
+                let metadata = scan::metadata(json)?;
+                lister.key(metadata.namespace.as_deref().unwrap_or_default(), metadata.name.as_deref()?)
+            }
+        };
         let snapshot = lister.cache().synced().ok()?;
         snapshot.get(&key)?.object().filter(|object| object.json() == json).cloned()
     }
