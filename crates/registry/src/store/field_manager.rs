@@ -405,7 +405,6 @@ impl Change for Apply<'_> {
             let of = format!("{namespace}/{name}; {}", kind.to_owned());
             Status::unknown_error(format!("failed to convert to unversioned ({of}): {}", why.message))
         })?;
-        let mut problems = Vec::new();
         if row.built_in
             && let Ok(mut notation) = self.notation.lock()
         {
@@ -413,19 +412,13 @@ impl Change for Apply<'_> {
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
             && current.is_some_and(|current| !same_fields(current, &object));
-        let mut object = decode::conform_applied(row, kind, object, &mut problems)
+        // Unknown fields that the merge lets pass are dropped silently, under any field validation.
+        let mut object = decode::conform_applied(row, kind, object, &mut Vec::new())
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         if let Some(current) = current.filter(|_| is_rewritten) {
             schema::raw::forget_immutable_text(&mut object);
             // Decoding may have dropped the change, and then no later step sees one.
             warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
-        }
-        match self.options.field_validation {
-            FieldValidation::Strict if !problems.is_empty() => {
-                return Err(Status::bad_request(format!("strict decoding error: {}", problems.join(", "))));
-            }
-            FieldValidation::Warn => warnings.extend(problems),
-            _ => {}
         }
         Ok(Some(object))
     }
