@@ -59,7 +59,6 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
         outcome.add(fault);
     }
     if let Some(validation) = validation {
-        let invalid = |what: String| walk.fault(FieldErrorKind::Invalid, path, value.clone(), &what);
         // Upstream truncates the factor for an integer, and so refuses all of them under one below 1.
         let truncates = walk.semantics == Semantics::Upstream && matches!(value, Value::Int(_));
         let factor = validation.multiple_of.map(|factor| {
@@ -73,11 +72,15 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
                 message,
             });
         }
-        // A limit that does not fit the type is itself an error, and is then compared as a float.
+        // A limit that does not fit the type is itself an error, and the value is then compared and shown as a float.
         let mut limited = |limit: Option<f64>, prefix: &str, broken: &dyn Fn(f64, bool) -> Option<String>| {
             let Some(limit) = limit else { return };
             let misfit = range(&Value::Float(limit), prefix);
             let native = misfit.is_none() && matches!(value, Value::Int(_));
+            let invalid = |what: String| {
+                let shown = value.as_f64().filter(|_| !native).map_or_else(|| value.clone(), Value::Float);
+                walk.fault(FieldErrorKind::Invalid, path, shown, &what)
+            };
             let faults: [Option<Fault>; 2] = [misfit, broken(limit, native).map(invalid)];
             faults.into_iter().flatten().for_each(|f| outcome.add(f));
         };
