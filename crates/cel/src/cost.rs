@@ -190,7 +190,7 @@ impl Estimator<'_> {
     /// Returns the declared size at a path.
     fn declared(&self, path: &[Str]) -> Option<Cost> {
         let (variable, below) = path.split_first()?;
-        let decl = self.env.decl(variable)?.at(below)?;
+        let decl = self.env.decl(variable)?.at_with(below, !self.env.has_unsized_entries)?;
         Some(Cost { min: 0, max: decl.max_elements })
     }
 

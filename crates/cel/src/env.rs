@@ -24,6 +24,7 @@ pub struct Env {
     pub(crate) dialect: Dialect,
     /// Set while a write is validated.
     pub(crate) stored: Option<StoredExpressions>,
+    pub(crate) has_unsized_entries: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -103,6 +104,12 @@ impl Env {
     #[must_use]
     pub fn limiting_new(self, stored: Option<&StoredExpressions>) -> Self {
         Env { stored: stored.cloned(), ..self }
+    }
+
+    /// Estimates every map entry that is selected by name as unbounded, as upstream does outside device selectors.
+    #[must_use]
+    pub fn with_unsized_entries(self) -> Self {
+        Env { has_unsized_entries: true, ..self }
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<(usize, &Type)> {

@@ -18,9 +18,6 @@ pub struct StoredExpressions(Arc<HashSet<Str>>);
 impl StoredExpressions {
     /// Collects those of a policy, a webhook configuration or a CRD.
     pub fn of(object: &Value) -> Self {
-        if !is_any_held_back() {
-            return Self::default(); // new expressions lack nothing
-        }
         let (mut found, mut pending) = (HashSet::new(), vec![object]);
         while let Some(value) = pending.pop() {
             pending.extend(value.as_array().unwrap_or_default());
@@ -34,9 +31,14 @@ impl StoredExpressions {
         StoredExpressions(Arc::new(found))
     }
 
+    /// Returns whether the object had an expression.
+    pub fn contains(&self, text: &str) -> bool {
+        self.0.contains(text.trim())
+    }
+
     /// Returns whether an expression may use all that the server has.
     pub(crate) fn allows_all(&self, text: &str) -> bool {
-        !is_any_held_back() || self.0.contains(text.trim())
+        !is_any_held_back() || self.contains(text)
     }
 }
 

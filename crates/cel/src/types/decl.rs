@@ -297,6 +297,11 @@ impl Decl {
 
     /// Returns the declaration at a path of fields, `@items`, `@keys` and `@values`.
     pub fn at(&self, path: &[Str]) -> Option<&Decl> {
+        self.at_with(path, true)
+    }
+
+    /// Like [`Decl::at`]. Without `attributes`, no entry of a map is found by its name.
+    pub(crate) fn at_with(&self, path: &[Str], attributes: bool) -> Option<&Decl> {
         let mut here = self;
         for step in path {
             here = match (step.as_str(), &here.kind) {
@@ -304,7 +309,7 @@ impl Decl {
                 ("@values", DeclKind::Map(values)) => values,
                 ("@keys", DeclKind::Map(_)) => key_decl(),
                 // Device attributes have their size when they are selected by name, unlike other maps' values.
-                (_, DeclKind::Map(values)) if matches!(values.kind, DeclKind::IntOrString) => values,
+                (_, DeclKind::Map(values)) if attributes && matches!(values.kind, DeclKind::IntOrString) => values,
                 (name, _) => &here.field(name)?.decl,
             };
         }

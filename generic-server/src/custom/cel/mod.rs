@@ -93,6 +93,9 @@ impl Compiled {
         let env =
             if is_old_optional(rule) { env.variable_of("oldSelf", old) } else { env.variable_with("oldSelf", decl) };
         let text = |key: &str| rule.str_at(&[key]).unwrap_or_default();
+        // A stored rule may have been accepted with a lower estimate, and must not block changes to its schema.
+        let is_new = |key: &str| !text(key).is_empty() && stored.is_some_and(|stored| !stored.contains(text(key)));
+        let env = if is_new("rule") || is_new("messageExpression") { env.with_unsized_entries() } else { env };
         let compiled = compile(&env, text("rule"), &Type::Bool, "", "cel expression must evaluate to a bool");
         let message = text("messageExpression");
         let wanted = compiled.is_ok() && !message.trim().is_empty();
