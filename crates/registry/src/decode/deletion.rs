@@ -39,6 +39,17 @@ pub(super) fn of_sent(row: &Resource, document: &Value) -> Notation {
     Notation::of_metadata(sent.and_then(written).map(|time| (DELETION_TIME, time)))
 }
 
+/// Returns the error for an applied zero time, which only the releases that decode the metadata tell from none.
+pub(crate) fn zero_time_error(notation: &Notation, old: &Value) -> Option<FieldError> {
+    let time = Timestamp::parse(notation.metadata(DELETION_TIME)?.as_str()?, TimeForm::Seconds).ok()?;
+    let is_change = time == Timestamp::ZERO && old.at(&["metadata", DELETION_TIME]).is_none();
+    (is_change && has_change("DeclarativeObjectMeta")).then(|| changed(DELETION_TIME, Value::Null))
+}
+
+fn changed(key: &str, value: Value) -> FieldError {
+    FieldError::invalid(format!("metadata.{key}"), value, "field is immutable")
+}
+
 /// A noted member that cannot be decoded. The new object lacks it.
 pub(crate) struct MalformedDeletion<'a> {
     key: &'static str,
@@ -67,7 +78,8 @@ impl<'a> MalformedDeletion<'a> {
             (DELETION_TIME, other) => {
                 format!("json: cannot unmarshal {} into Go value of type string", json_type_name(other))
             }
-            (_, Value::Float(number)) if number.fract() == 0.0 => return None,
+            // Go converts a whole number beyond 64 bits to the least integer.
+            (_, Value::Float(number)) if number.fract() == 0.0 => return Some(changed(self.key, Value::Int(i64::MIN))),
             (_, Value::Float(_)) => "cannot convert float64 to int64".to_owned(),
             _ => "unrecognized type: int64".to_owned(),
         };

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     admission::Operation,
-    decode::deletion::{DELETION_TIME, MalformedDeletion},
+    decode::deletion::{DELETION_TIME, MalformedDeletion, zero_time_error},
     resource::{MetadataRevalidation, WriteContext},
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
@@ -226,6 +226,7 @@ impl Registry {
         let written = (aligned.is_some() || !notation.is_empty()).then_some((notation, old));
         let deletion = MalformedDeletion::of(notation, old).filter(|_| write.subresource.is_empty());
         let undecoded = deletion.as_ref().and_then(|deletion| deletion.field_error(&new));
+        let undecoded = undecoded.or_else(|| zero_time_error(notation, old).filter(|_| write.subresource.is_empty()));
         self.validate(write, verb, (&new, comparable), written, undecoded).await?;
         let mut whole = None;
         if let Some(step) = &self.complete {
