@@ -1,6 +1,9 @@
 //! Metrics, under upstream's names (`apiserver_flowcontrol_*`).
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use histograms::{
     Histogram, HistogramVec,
@@ -71,7 +74,9 @@ pub struct FlowMetrics {
     executing_seats: IntGauge,
     queue_length: Histogram,
     waited: [Histogram; 2],
-    execution: [Histogram; 2],
+    execution_family: HistogramVec,
+    /// For other requests and for watches. Each series starts with its first request, as upstream.
+    execution: [OnceLock<Histogram>; 2],
     estimated: Histogram,
     watchers: Histogram,
     _series: Owner,
@@ -233,7 +238,6 @@ impl Metrics {
         let labels = [level, schema];
         let owner = self.flows.add(&labels);
         let of_wait = |execute| self.wait.with_label_values(&[level, schema, execute]);
-        let of_type = |kind| self.execution.with_label_values(&[level, schema, kind]);
         Arc::new(FlowMetrics {
             level: level.to_owned(),
             schema: schema.to_owned(),
@@ -245,7 +249,8 @@ impl Metrics {
             executing_seats: self.executing_seats.with_label_values(&labels),
             queue_length: self.queue_length.with_label_values(&labels),
             waited: [of_wait("false"), of_wait("true")],
-            execution: [of_type("regular"), of_type("watch")],
+            execution_family: self.execution.clone(),
+            execution: Default::default(),
             estimated: self.estimated.with_label_values(&labels),
             watchers: self.watchers.with_label_values(&labels),
             _series: owner,
@@ -311,7 +316,9 @@ impl FlowMetrics {
     pub(crate) fn ended(&self, work: &Work, watch: bool, took: Duration) {
         self.executing.dec();
         self.executing_seats.sub(signed(work.max_seats()));
-        self.execution[usize::from(watch)].observe(took.as_secs_f64());
+        let kind = if watch { "watch" } else { "regular" };
+        let series = || self.execution_family.with_label_values(&[self.level.as_str(), self.schema.as_str(), kind]);
+        self.execution[usize::from(watch)].get_or_init(series).observe(took.as_secs_f64());
     }
 
     pub(crate) fn waited(&self, time: Duration, executes: bool) {

@@ -60,6 +60,16 @@ async fn a_request_waits_until_a_seat_is_free_and_a_full_queue_refuses() {
 }
 
 #[tokio::test]
+async fn execution_series_start_with_use() {
+    let (levels, registry) = levels(1, vec![config("a", QUEUE, 1)]);
+    let flow = levels.metrics().flow("a", "schema");
+    let (level, _) = levels.get("a").expect("configured");
+    drop(level.admit(request(&flow), LONG).await.expect("a seat is free"));
+    let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).expect("text");
+    assert_eq!(text.matches("request_execution_seconds_count").count(), 1, "{text}");
+}
+
+#[tokio::test]
 async fn whoever_waits_too_long_or_goes_away_leaves_the_queue() {
     let (levels, _) = levels(1, vec![config("a", QUEUE, 1)]);
     let flow = levels.metrics().flow("a", "schema");
