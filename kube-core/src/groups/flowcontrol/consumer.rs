@@ -1,7 +1,11 @@
 //! Reloads flow schemas and priority levels into flow control on every change, and records on each schema whether its
 //! level exists. Periodically adjusts seat borrowing between levels.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use ::flowcontrol::{EXEMPT, LevelConfig, Levels, LimitResponse, Queuing};
 use apimachinery::{
@@ -20,6 +24,9 @@ use tokio::time::MissedTickBehavior;
 use super::{bootstrap, producer::PRODUCER};
 
 const MANAGER: &str = "api-priority-and-fairness-config-consumer-v1";
+/// How often one schema's condition is written within [`WINDOW`], as upstream.
+const WRITES_PER_WINDOW: usize = 6;
+const WINDOW: Duration = Duration::from_secs(60);
 
 /// Builds the consumer task, which starts once the bootstrap objects exist.
 pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<FlowControl>) -> Task {
@@ -32,11 +39,13 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
             periods.set_missed_tick_behavior(MissedTickBehavior::Skip);
             periods.reset();
             let (mut known_schemas, mut known_levels, mut is_first) = (Derived::default(), Derived::default(), true);
+            let mut writes = RecentWrites::default();
             loop {
                 // One digest covers all changes so far, so a burst of them needs few.
                 let changed = [decode(&mut known_schemas, &schemas)?, decode(&mut known_levels, &levels)?];
-                if std::mem::take(&mut is_first) || changed.contains(&true) {
-                    digest(&schemas, (&known_schemas, &known_levels), &control).await?;
+                if std::mem::take(&mut is_first) || changed.contains(&true) || writes.has_delayed {
+                    writes.begin_digest(Instant::now());
+                    digest(&schemas, (&known_schemas, &known_levels), &control, &mut writes).await?;
                 }
                 cx.ready();
                 let changed = loop {
@@ -44,7 +53,12 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
                         () = cx.cancelled() => return Ok(()),
                         next = of_schemas.next() => break next.is_some(),
                         next = of_levels.next() => break next.is_some(),
-                        _ = periods.tick() => control.levels().rebalance(),
+                        _ = periods.tick() => {
+                            control.levels().rebalance();
+                            if writes.has_delayed {
+                                break true;
+                            }
+                        }
                     }
                 };
                 if !changed {
@@ -54,6 +68,35 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
         }
     };
     Task::new("priority-and-fairness-config-consumer", run).after(PRODUCER).best_effort()
+}
+
+/// Slows down a fight with another server that disagrees about a condition.
+#[derive(Default)]
+struct RecentWrites {
+    by_uid: HashMap<String, Vec<Instant>>,
+    /// Whether the last digest left a write for a later one.
+    has_delayed: bool,
+}
+
+impl RecentWrites {
+    fn begin_digest(&mut self, now: Instant) {
+        self.has_delayed = false;
+        self.by_uid.retain(|_, times| {
+            times.retain(|time| now.duration_since(*time) < WINDOW);
+            !times.is_empty()
+        });
+    }
+
+    /// Counts a write, or returns false if it has to wait.
+    fn admit(&mut self, uid: &str, now: Instant) -> bool {
+        let times = self.by_uid.entry(uid.to_owned()).or_default();
+        if times.len() == WRITES_PER_WINDOW {
+            self.has_delayed = true;
+            return false;
+        }
+        times.push(now);
+        true
+    }
 }
 
 /// Decodes the objects that have changed, and returns whether there were any.
@@ -66,6 +109,7 @@ async fn digest(
     schemas: &Arc<Registry>,
     (known_schemas, known_levels): (&Derived<Value>, &Derived<Value>),
     control: &FlowControl,
+    writes: &mut RecentWrites,
 ) -> TaskResult {
     // Requests that an unreadable schema would match fall to a later one, and at last to the catch-all.
     let all = |known: &Derived<Value>| -> Vec<Value> { known.values().flatten().cloned().collect() };
@@ -84,7 +128,7 @@ async fn digest(
     control.configure(found_levels.iter().filter_map(level_config), complete);
     for schema in &found {
         let level = level_of(schema);
-        note(schemas, schema, &level, uids.contains_key(&level)).await?;
+        note(schemas, schema, &level, uids.contains_key(&level), writes).await?;
     }
     Ok(())
 }
@@ -136,7 +180,13 @@ fn level_config(level: &Value) -> Option<LevelConfig> {
 }
 
 /// Writes the condition if it changed.
-async fn note(schemas: &Arc<Registry>, schema: &Value, level: &str, exists: bool) -> TaskResult {
+async fn note(
+    schemas: &Arc<Registry>,
+    schema: &Value,
+    level: &str,
+    exists: bool,
+    writes: &mut RecentWrites,
+) -> TaskResult {
     let (status, reason, end) = match exists {
         true => ("False", "Found", "and it exists"),
         false => ("True", "NotFound", "but there is no such object"),
@@ -146,6 +196,9 @@ async fn note(schemas: &Arc<Registry>, schema: &Value, level: &str, exists: bool
     let before = conditions.iter().find(|c| c.str_at(&["type"]) == Some("Dangling"));
     let same = |key: &str, want: &str| before.is_some_and(|c| c.str_at(&[key]) == Some(want));
     if same("status", status) && same("reason", reason) && same("message", &message) {
+        return Ok(());
+    }
+    if !writes.admit(schema.str_at(&["metadata", "uid"]).unwrap_or(""), Instant::now()) {
         return Ok(());
     }
     let since = before.filter(|_| same("status", status)).and_then(|c| c.str_at(&["lastTransitionTime"]));
@@ -165,5 +218,21 @@ async fn note(schemas: &Arc<Registry>, schema: &Value, level: &str, exists: bool
         Ok(_) => Ok(()),
         Err(status) if status.is_not_found() => Ok(()), // concurrently deleted
         Err(status) => Err(status.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_writes_are_delayed() {
+        let (mut writes, now) = (RecentWrites::default(), Instant::now());
+        assert!((0..WRITES_PER_WINDOW).all(|_| writes.admit("a", now)));
+        writes.begin_digest(now + WINDOW / 2);
+        assert!(writes.admit("b", now) && !writes.has_delayed);
+        assert!(!writes.admit("a", now) && writes.has_delayed);
+        writes.begin_digest(now + WINDOW);
+        assert!(writes.admit("a", now) && !writes.has_delayed);
     }
 }
