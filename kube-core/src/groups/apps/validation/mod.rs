@@ -125,7 +125,11 @@ pub(super) fn controller_revision(_cx: &Cx<'_>, revision: &Field<'_>, errors: &m
 /// Differs: upstream compares the data byte by byte, so it rejects data that a patch merely reserialized.
 pub(super) fn controller_revision_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     new.at("revision").non_negative(errors);
-    new.at("data").immutable(&old.at("data"), errors);
+    let (data, before) = (new.at("data"), old.at("data"));
+    // Unlike an empty map, an empty raw object differs from none.
+    if !data.same(&before) || data.value().as_object().is_some() != before.value().as_object().is_some() {
+        data.invalid("field is immutable", errors);
+    }
 }
 
 #[cfg(test)]
