@@ -225,9 +225,11 @@ fuzz:
 	bash .ci/fuzz
 
 # Runs only the scenarios that specify the server's guarantees. It follows an edit, so it builds incrementally.
+# ONLY selects those of integration-tests/scenarios with that text in their file's name or their title.
+scenarios: export KUBE_ONLY_SCENARIOS = $(ONLY)
 scenarios: export CARGO_INCREMENTAL = 1
 scenarios:
-	cargo test --workspace --test suite scenarios::
+	cargo test --workspace --test suite scenarios::$(if $(ONLY),every_scenario)
 
 # Runs the checks that need builds of their own, which CI leaves out.
 release-check: docs public-api outside-crate instructions

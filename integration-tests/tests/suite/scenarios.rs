@@ -28,12 +28,15 @@ pub(crate) fn target(port: u16) -> scenario::Server {
 
 #[test]
 fn every_scenario_goes_as_it_is_written() {
+    let (mut chosen, only) = (all(), std::env::var("KUBE_ONLY_SCENARIOS").unwrap_or_default());
+    chosen.retain(|(file, one)| format!("{file}.http: {}", one.title).contains(&only));
+    assert!(!chosen.is_empty(), "no scenario has {only:?} in its file's name or its title");
     let server = Server::start();
     let play = |(file, one): (String, Scenario)| {
         let why = one.play(&target(server.port()), &format!("{file}-{}", one.line)).err()?;
         Some(format!("{file}.http: {}: {why}", one.title))
     };
-    let failures: Vec<String> = all().into_iter().filter_map(play).collect();
+    let failures: Vec<String> = chosen.into_iter().filter_map(play).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
