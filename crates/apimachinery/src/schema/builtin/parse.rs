@@ -251,7 +251,8 @@ mod tests {
     fn marks_are_found_without_parsing() {
         for row in &super::super::TABLE.definitions {
             for release in BINARY..=NEWEST {
-                assert_eq!(is_in(row.json, release), as_of(&read(row.json), Some(release)).is_some(), "{}", row.name);
+                let exists = as_of(&read(row.json), Some(release)).is_some();
+                assert_eq!(releases(row.json).contains(&release), exists, "{}", row.name);
             }
         }
     }
