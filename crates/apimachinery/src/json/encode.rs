@@ -272,7 +272,7 @@ mod tests {
         for odd in (0..128).map(char::from).chain(['é', '\u{2028}', '\u{2030}']) {
             for (before, after) in (0..20).flat_map(|before| (0..20).map(move |after| (before, after))) {
                 let string = format!("{}{odd}{}", "a".repeat(before), "a".repeat(after));
-                let (mut fast, mut plain) = (Vec::new(), Vec::new());
+                let (mut fast, mut plain) = (Vec::with_capacity(64), vec![b'"']);
                 write_string(&mut fast, &string);
                 write_escaped(&mut plain, string.as_bytes());
                 assert_eq!(fast, plain, "{string:?}");
