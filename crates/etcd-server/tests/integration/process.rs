@@ -53,7 +53,9 @@ async fn it_ends_well_when_told_although_clients_watch() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_folder_has_one_server() {
     let folder = tempfile::tempdir().unwrap();
-    let _first = Process::own(folder.path()).await;
+    let first = Process::own(folder.path()).await;
+    // An open port does not show that it has locked the directory.
+    Client::connect([first.url()], None).await.unwrap().put("a", "v", None).await.unwrap();
     let data = format!("--data-dir={}", folder.path().join("data").display());
     let url = |flag: &str| format!("--{flag}=http://127.0.0.1:0");
     let second = run(&[&data, &url("listen-client-urls"), &url("advertise-client-urls")]);
