@@ -1,13 +1,11 @@
 """Runs a harness in network and process namespaces of its own."""
 
-import contextlib
 import os
 import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
-from pathlib import Path
 
 # Whatever a run starts ends with its process namespace, and can reach nothing but its own loopback interface.
 ISOLATE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
@@ -23,9 +21,7 @@ def run_isolated(module: str, options: list[str]) -> int:
 
         def pass_on(*_: object) -> None:
             # `unshare` ignores these signals.
-            with contextlib.suppress(OSError):
-                for pid in Path(f"/proc/{child.pid}/task/{child.pid}/children").read_text().split():
-                    os.kill(int(pid), signal.SIGINT)
+            subprocess.run(["pkill", "-INT", "-P", str(child.pid)], check=False)
 
         on_interruption(pass_on)
         return child.wait()
