@@ -21,18 +21,31 @@ pub(super) async fn run(target: &Target) -> Result<()> {
     let items = |item: &str| vec![item; 3_000_000 / (item.len() + 1)].join(",");
     let large = json!({"metadata": {"name": "NAME"}, "data": {"key": "x".repeat(1_000_000)}}).to_string();
     let pod = format!(r#"{{"metadata":{{"name":"NAME"}},"spec":{{"containers":[{}]}}}}"#, items("{}"));
-    let nested = items(&format!("{}{{}}{}", r#"{"":"#.repeat(50), "}".repeat(50)));
-    let nested =
-        format!(r#"{{"apiVersion":"example.com/v1","kind":"Free","metadata":{{"name":"NAME"}},"spec":[{nested}]}}"#);
+    let maps = |depth: usize| format!("{}{{}}{}", r#"{"":"#.repeat(depth), "}".repeat(depth));
+    let custom = |spec: String| {
+        format!(r#"{{"apiVersion":"example.com/v1","kind":"Free","metadata":{{"name":"NAME"}},"spec":{spec}}}"#)
+    };
+    let nested = custom(format!("[{}]", items(&maps(50))));
+    // Outside a list, each map also gets an entry in managedFields.
+    let members: Vec<String> = (0..3100).map(|key| format!(r#""{key}":{}"#, maps(200))).collect();
+    let tracked = custom(format!("{{{}}}", members.join(",")));
     let yaml = "apiVersion: example.com/v1\nkind: Free\nmetadata: {name: NAME}\nspec:\n".to_owned();
     let yaml = yaml + &"- a:\n".repeat(600_000);
     let apply = format!("{FREE}/NAME?fieldManager=bench");
-    let cases: [(_, &[usize], _, &str, _, _); 5] = [
+    let cases: [(_, &[usize], _, &str, _, _); 6] = [
         ("ConfigMap", &[1, 64], Method::POST, CONFIG_MAPS, "application/json", &large),
-        ("pod of empty containers", &[1], Method::POST, "/api/v1/namespaces/default/pods", "application/json", &pod),
+        (
+            "pod of empty containers",
+            &[1, 48],
+            Method::POST,
+            "/api/v1/namespaces/default/pods",
+            "application/json",
+            &pod,
+        ),
         ("custom resource in YAML", &[1, 16], Method::POST, FREE, "application/yaml", &yaml),
         ("custom resource of nested maps", &[1], Method::POST, FREE, "application/json", &nested),
         ("apply of nested maps", &[1, 16], Method::PATCH, &apply, "application/apply-patch+yaml", &nested),
+        ("apply of tracked maps", &[1, 16], Method::PATCH, &apply, "application/apply-patch+yaml", &tracked),
     ];
     for (what, numbers, method, path, media_type, body) in cases {
         for &at_once in numbers {
