@@ -13,6 +13,7 @@ mod collector;
 mod envtest;
 mod etcd;
 mod kubelet;
+mod logs;
 mod proxy;
 pub mod scenario;
 #[path = "../../crates/storage/tests/integration/scratch/mod.rs"]
@@ -29,6 +30,7 @@ pub use collector::{Collected, Collector, text};
 pub use envtest::{Assets, Environment};
 pub use etcd::Etcd;
 pub use kubelet::Kubelet;
+pub use logs::complete_lines;
 pub use proxy::Proxy;
 pub use server::{
     Server, binary, built, client_path, etcd_binary, free_port, kubectl_path, own_address, with_each_kubectl,

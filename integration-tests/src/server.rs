@@ -272,7 +272,7 @@ impl Server {
 
     /// Returns the server's log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.log_path()).unwrap_or_default()
+        crate::complete_lines(&self.log_path()).unwrap_or_default()
     }
 
     /// Sends a request as the administrator.

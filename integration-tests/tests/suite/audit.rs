@@ -1,7 +1,7 @@
 //! The audit log of a real server. In blocking mode, the default, an event is written before the response is sent.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Server, TokenKey, Watch, raw, send};
+use integration_tests::{Server, TokenKey, Watch, complete_lines, raw, send};
 use serde_json::{Value, json};
 
 const POLICY: &str = "
@@ -27,8 +27,8 @@ fn audited(more: &[&str]) -> Server {
 }
 
 /// Returns the events for this path.
-fn events(server: &Server, path: &str) -> Vec<Value> {
-    let log = std::fs::read_to_string(server.dir().join("audit.log")).expect("a log");
+pub(crate) fn events(server: &Server, path: &str) -> Vec<Value> {
+    let log = complete_lines(&server.dir().join("audit.log")).expect("a log");
     let events = log.lines().map(|line| serde_json::from_str::<Value>(line).expect("a line is a whole event"));
     events.filter(|event| event["requestURI"] == path).collect()
 }
@@ -156,6 +156,18 @@ fn a_strict_log_that_cannot_be_written_refuses_requests_and_says_so() {
     let reply = server.request("GET", "/version", None);
     let expect = "Internal Server Error: \"/version\": failed to store audit event\n";
     assert_eq!((reply.status, reply.text().as_str()), (500, expect));
+}
+
+#[test]
+fn events_are_read_at_every_point_of_a_write() {
+    let server = Server::prepare();
+    let event = json!({"requestURI": "/é"});
+    let line = format!("{event}\n");
+    let log = line.repeat(2);
+    for written in 0..=log.len() {
+        std::fs::write(server.dir().join("audit.log"), &log.as_bytes()[..written]).expect("written");
+        assert_eq!(events(&server, "/é"), vec![event.clone(); written / line.len()], "after {written} bytes");
+    }
 }
 
 #[test]

@@ -287,10 +287,8 @@ fn tunnels_are_recorded_when_they_are_gone() {
     with_pod(&server, kubelet.port());
     let path = exec(&["cat"], "stdin=true");
     let stages = || -> Vec<(Value, Value)> {
-        let log = std::fs::read_to_string(&log).expect("a log");
-        let events = log.lines().map(|line| serde_json::from_str::<Value>(line).expect("an event"));
-        let own = events.filter(|event| event["requestURI"] == path);
-        own.map(|event| (event["stage"].clone(), event["responseStatus"]["code"].clone())).collect()
+        let events = crate::audit::events(&server, &path);
+        events.iter().map(|event| (event["stage"].clone(), event["responseStatus"]["code"].clone())).collect()
     };
     let mut socket = WebSocket::open(server.port(), &path, V5).expect("a WebSocket");
     assert_eq!(socket.frame(), Some((2, vec![3])));
