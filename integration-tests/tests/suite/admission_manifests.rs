@@ -108,15 +108,11 @@ fn policies_of_files_count_for_everybody_and_are_followed() {
     let count = |status: &str| counted(status, "ValidatingAdmissionPolicy");
     assert_eq!((count("success"), count("failure")), (1, 0));
     write("apiVersion: admissionregistration.k8s.io/v1\nkind: ValidatingAdmissionPolicy\nspec: {oops: 1}\n");
-    while count("failure") == 0 {
-        std::thread::yield_now();
-    }
+    server.in_the_end("the reload fails", || count("failure") > 0);
     assert_eq!(server.request("POST", MAPS, Some(&named("bad"))).status, 422, "the old ones count");
     assert!(server.log().contains("strict decoding error: unknown field"), "{}", server.log());
     write(&policy("maps.static.k8s.io", ("", "configmaps"), "worse"));
-    while count("success") < 2 {
-        std::thread::yield_now();
-    }
+    server.in_the_end("the reload succeeds", || count("success") >= 2);
     assert_eq!(server.request("POST", MAPS, Some(&named("worse"))).status, 422);
     assert_eq!(server.request("POST", MAPS, Some(&named("bad"))).status, 201);
     assert_eq!(counted("success", "ValidatingAdmissionWebhook"), 1);

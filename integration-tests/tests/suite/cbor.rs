@@ -56,9 +56,7 @@ fn define_widgets(server: &Server) {
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     assert_eq!(server.request("POST", path, Some(&definition)).status, 201);
-    while server.request("GET", WIDGETS, None).status != 200 {
-        std::thread::yield_now();
-    }
+    server.in_the_end("widgets are served", || server.request("GET", WIDGETS, None).status == 200);
 }
 
 #[test]

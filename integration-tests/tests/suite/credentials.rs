@@ -139,9 +139,7 @@ fn kubectl_is_known_by_every_kind_of_credential() {
     );
 
     let token = cluster.issuer.key().sign(&claims(&cluster.issuer.url(), "cluster", "dora"));
-    while cluster.whoami_by_token(&token).is_err() {
-        std::thread::yield_now(); // until the provider's keys have been requested
-    }
+    cluster.server.in_the_end("the provider's keys are fetched", || cluster.whoami_by_token(&token).is_ok());
     assert_eq!(name_of(cluster.whoami_by_token(&token)), "oidc:dora");
 
     let secret = json!({
@@ -216,9 +214,7 @@ fn forged_tokens_are_nobodys() {
         let reply = server.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", Some(&review));
         reply.json()["status"].clone()
     };
-    while status(&provider.sign(&oidc)) != 200 {
-        std::thread::yield_now();
-    }
+    server.in_the_end("the provider's keys are fetched", || status(&provider.sign(&oidc)) == 200);
     assert_eq!(status(&key.sign_with(&json!({"alg": "ES256"}), &good)), 200);
     assert_eq!(review("admintoken\n")["authenticated"], true, "a reviewed token is trimmed");
 

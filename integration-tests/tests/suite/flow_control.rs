@@ -67,9 +67,7 @@ fn a_flow_without_seats_waits_and_is_refused_while_others_go_on() {
         let schema = server.request("GET", &format!("{GROUP}/flowschemas/bob"), None).json();
         schema["status"]["conditions"][0]["status"] == "False"
     };
-    while !digested() {
-        std::thread::yield_now();
-    }
+    server.in_the_end("the schema is processed", digested);
     let refused = get(&server, "bobtoken", namespaces);
     assert_eq!((refused.status, refused.text().as_str()), (429, "Too many requests, please try again later.\n"));
     let header = |name: &str| refused.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
@@ -87,7 +85,7 @@ fn a_flow_without_seats_waits_and_is_refused_while_others_go_on() {
     assert!(metrics.contains(rejected), "{metrics}");
 
     server.request("DELETE", &format!("{GROUP}/flowschemas/bob"), None);
-    while get(&server, "bobtoken", namespaces).status != 200 {}
+    server.in_the_end("bob is served again", || get(&server, "bobtoken", namespaces).status == 200);
 }
 
 #[test]

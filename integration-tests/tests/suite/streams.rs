@@ -65,9 +65,7 @@ fn counted(server: &Server, series: &str) -> u64 {
 
 /// Waits until a counter reaches `expect`. A stream is counted once it is gone, which its client notices earlier.
 fn comes_to(server: &Server, series: &str, expect: u64) {
-    while counted(server, series) < expect {
-        std::thread::yield_now();
-    }
+    server.in_the_end(series, || counted(server, series) >= expect);
     assert_eq!(counted(server, series), expect, "{series}");
 }
 
@@ -296,9 +294,7 @@ fn tunnels_are_recorded_when_they_are_gone() {
     assert_eq!(stages(), started);
     socket.send(b"\xff\x00");
     assert_eq!(socket.channels()[3], SUCCESS.as_bytes());
-    while stages().len() < 3 {
-        std::thread::yield_now();
-    }
+    server.in_the_end("the last stage is recorded", || stages().len() >= 3);
     assert_eq!(stages()[2], (json!("ResponseComplete"), json!(101)));
 }
 
