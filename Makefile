@@ -214,8 +214,8 @@ interop: deps
 # Replays the recordings of the Go server, if they are beside the checkout.
 recordings:
 ifneq ($(wildcard ../shared/conformance),)
-	CARGO_TARGET_DIR="$(TARGET)" bash .ci/conformance
-	CARGO_TARGET_DIR="$(TARGET)" bash .ci/profiles
+	bash .ci/conformance
+	bash .ci/profiles
 else
 	@echo "SKIPPED: the recordings of the Go server, which are not beside this checkout"
 endif
