@@ -4,7 +4,7 @@
 use std::{
     alloc::System,
     io::{BufRead, BufReader, Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     sync::Arc,
     time::Duration,
@@ -34,7 +34,7 @@ struct Client(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 impl Client {
     /// Starts a server that runs until the process ends, and waits until it is ready.
     fn start(dir: &Path) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+        let port = platform::reserve_port().expect("a port");
         std::fs::write(dir.join("tokens.csv"), "token,admin,admin,system:masters\n").expect("written");
         let arguments = [
             format!("--data-dir={}", dir.join("data").display()),

@@ -355,18 +355,9 @@ impl Drop for Server {
     }
 }
 
-/// Returns a currently unused port. It is none that was returned lately, whose server may not have bound it yet.
+/// Returns an unused port, which no test in this process or another is given in the next minute.
 pub fn free_port() -> u16 {
-    static RECENT: std::sync::Mutex<[u16; 256]> = std::sync::Mutex::new([0; 256]);
-    let mut recent = RECENT.lock().expect("no caller has panicked");
-    loop {
-        let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|l| l.local_addr()).expect("a port").port();
-        if !recent.contains(&port) {
-            recent.rotate_right(1);
-            recent[0] = port;
-            return port;
-        }
-    }
+    platform::reserve_port().expect("a port")
 }
 
 /// Returns this machine's non-loopback source address for outbound traffic. No packets are sent.

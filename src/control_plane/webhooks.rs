@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
@@ -62,7 +62,7 @@ impl WebhookServing {
 
     /// Chooses the port, and issues the certificate.
     pub(super) fn new(options: &WebhookOptions, data_dir: &Path) -> io::Result<Self> {
-        let port = if options.port == 0 { reserve_port()? } else { options.port };
+        let port = if options.port == 0 { platform::reserve_port()? } else { options.port };
         let directory = data_dir.join("webhooks");
         pki::ensure_local_server(&directory).map_err(io::Error::other)?;
         let read = |file: &str| fs::read_to_string(directory.join(file));
@@ -122,15 +122,4 @@ fn path_of(webhook: &Value) -> String {
     let url = webhook.str_at(&["clientConfig", "url"]).and_then(|url| url.parse::<http::Uri>().ok());
     let path = webhook.str_at(&["clientConfig", "service", "path"]).or(url.as_ref().map(http::Uri::path));
     path.unwrap_or_default().to_owned()
-}
-
-/// Returns a free port. A closed connection leaves it in TIME_WAIT, so for a minute the kernel gives it to no other
-/// test. A listener that names it gets it with SO_REUSEADDR, which std and tokio set.
-fn reserve_port() -> io::Result<u16> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let address = listener.local_addr()?;
-    let _client = TcpStream::connect(address)?;
-    // The side that closes first is the one that waits.
-    drop(listener.accept()?);
-    Ok(address.port())
 }

@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod linux;
+mod port;
 #[cfg(any(test, not(target_os = "linux")))]
 #[cfg_attr(target_os = "linux", allow(unreachable_pub, reason = "only its tests use it here"))]
 mod portable;
@@ -16,6 +17,7 @@ use linux as os;
 #[doc(hidden)]
 pub use os::JEMALLOC_OPTIONS;
 pub use os::{clone_file, uptime};
+pub use port::reserve_port;
 #[cfg(not(target_os = "linux"))]
 use portable as os;
 pub use process::process_collector;

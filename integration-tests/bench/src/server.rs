@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    net::TcpListener,
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
@@ -11,6 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::Authority;
+use platform::reserve_port;
 use rustix::process::Signal;
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore,
@@ -105,7 +105,7 @@ impl Server {
         roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes())?)?;
         let tls = ClientConfig::builder().with_root_certificates(roots);
 
-        let [port, etcd_port, peer_port] = free_ports::<3>()?;
+        let (port, etcd_port, peer_port) = (reserve_port()?, reserve_port()?, reserve_port()?);
         let mut arguments = FLAGS.map(|flag| flag.replace("DIR", &dir.to_string_lossy())).to_vec();
         arguments.push(format!("--secure-port={port}"));
         let mut etcd = None;
@@ -226,17 +226,6 @@ fn write_credentials(authority: &Authority, dir: &Path) -> Result<()> {
         ("sa.pub", signing.public_key_pem()),
     ];
     Ok(files.into_iter().try_for_each(|(name, pem)| fs::write(dir.join(name), pem))?)
-}
-
-/// Returns distinct ports that are free now.
-pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    let (mut ports, mut held) = ([0; N], Vec::new());
-    for port in &mut ports {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        *port = listener.local_addr()?.port();
-        held.push(listener);
-    }
-    Ok(ports)
 }
 
 fn spawn(target: &Target, arguments: &[String], dir: &Path) -> Result<Process> {

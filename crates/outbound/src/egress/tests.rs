@@ -380,8 +380,10 @@ async fn what_an_agent_cannot_reach_is_told_in_its_words() {
     konnectivity(&socket);
     let (egress, metrics) = egress(Proxy::Konnectivity(socket));
     let dial = egress.to(Network::Cluster).expect("a proxy");
-    // Nothing listens on a port that was just released.
-    let free = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address");
+    // A socket that is bound but does not listen refuses connections, and keeps other tests off its port.
+    let bound = tokio::net::TcpSocket::new_v4().expect("a socket");
+    bound.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let free = bound.local_addr().expect("an address");
     let Err(error) = dial(free.to_string()).await else { panic!("nobody is there") };
     assert_eq!(error.to_string(), "dial tcp: connection refused");
     assert_eq!(count(&metrics, "grpc", Some("proxy")), 1);

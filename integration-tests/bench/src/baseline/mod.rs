@@ -22,7 +22,7 @@ use crate::{
     options::Options,
     process::Process,
     report::{count, figure, median, table},
-    server::{Server, free_ports},
+    server::Server,
 };
 
 /// The paths that are compared in JSON.
@@ -41,7 +41,7 @@ impl Baseline {
     async fn start(like: &Server, response: &[u8], record: &[u8]) -> Result<Self> {
         fs::write(like.directory().join(server::RESPONSE), response)?;
         fs::write(like.directory().join(server::RECORD), record)?;
-        let [port] = free_ports::<1>()?;
+        let port = platform::reserve_port()?;
         let mut command = Command::new(std::env::current_exe()?);
         let mut process =
             Process::spawn(command.arg("serve-baseline").arg(like.directory()).arg(port.to_string()), None)?;

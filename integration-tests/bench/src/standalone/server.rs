@@ -22,7 +22,7 @@ use crate::{
     client::{Client, Request, TIMEOUT},
     load::Limit,
     process::Process,
-    server::{Target, free_ports},
+    server::Target,
 };
 
 pub(crate) struct Standalone {
@@ -53,7 +53,7 @@ impl Standalone {
     }
 
     async fn start_in(directory: TempDir, target: &Target, flags: &[&str]) -> Result<Self> {
-        let ([port], dir) = (free_ports()?, directory.path());
+        let (port, dir) = (platform::reserve_port()?, directory.path());
         let (program, leading) = target.command.split_first().context("no program")?;
         let mut command = Command::new(program);
         command.args(leading).args(["--bind-address=127.0.0.1", "--token-auth-file=tokens"]);

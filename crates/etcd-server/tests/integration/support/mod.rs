@@ -66,10 +66,6 @@ pub(crate) struct Process {
     dir: PathBuf,
 }
 
-pub(crate) fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 impl Process {
     /// Starts our binary.
     pub(crate) async fn own(dir: &Path) -> Process {
@@ -82,7 +78,7 @@ impl Process {
     }
 
     async fn start(binary: PathBuf, dir: &Path) -> Process {
-        let port = free_port();
+        let port = platform::reserve_port().unwrap();
         let mut process = Process { child: spawn(&binary, port, dir), binary, port, dir: dir.to_owned() };
         process.ready().await;
         process

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use platform::reserve_port;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
@@ -32,10 +33,6 @@ pub(crate) struct Certificates {
     pub(crate) ca: PathBuf,
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
-}
-
-fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 fn spawn(folder: &Path, arguments: &[String]) -> Child {
@@ -141,7 +138,7 @@ pub(crate) async fn cluster(size: usize) -> Vec<Server> {
 }
 
 fn start(scheme: &'static str, size: usize, more: &[String]) -> Vec<Server> {
-    let ports: Vec<(u16, u16)> = (0..size).map(|_| (free_port(), free_port())).collect();
+    let ports: Vec<(u16, u16)> = (0..size).map(|_| (reserve_port().unwrap(), reserve_port().unwrap())).collect();
     let members = ports.iter().enumerate().map(|(n, (_, peer))| format!("m{n}=http://127.0.0.1:{peer}"));
     let members = members.collect::<Vec<_>>().join(",");
     let start = |(n, (port, peer)): (usize, &(u16, u16))| {
