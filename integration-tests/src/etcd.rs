@@ -9,6 +9,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -93,9 +94,12 @@ impl Etcd {
 
     /// Suspends or resumes the process. While suspended, it keeps its connections but does not respond.
     pub fn freeze(&self, freeze: bool) {
-        let pid = self.child.as_ref().expect("it runs").id().to_string();
-        let signal = if freeze { "-STOP" } else { "-CONT" };
-        assert!(Command::new("kill").args([signal, &pid]).status().expect("kill runs").success());
+        let pid = Pid::from_child(self.child.as_ref().expect("it runs"));
+        kill_process(pid, if freeze { Signal::STOP } else { Signal::CONT }).expect("signalled");
+        if freeze {
+            // Until one thread is scheduled to take the signal, the others go on answering.
+            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT).expect("it stops");
+        }
     }
 
     /// Kills the process.

@@ -4,6 +4,7 @@
 //! Requires the `etcd` binary on PATH (Debian: etcd-server) or at the path in `ETCD`.
 
 mod lists;
+mod proxy;
 mod server;
 
 use std::{
@@ -15,7 +16,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use server::{Proxy, Server, certificates, cluster};
+use proxy::Proxy;
+use server::{Server, certificates, cluster};
 use storage::{
     Error, Event, Expect, Range, Revision, Sink, Store, Watch,
     conformance::{self, Recorder, create},
@@ -127,19 +129,19 @@ async fn a_watch_that_was_cut_off_until_its_history_was_compacted_ends() {
     let (recorder, _watch) = watch(&behind, behind.revision().await.unwrap()).await;
     create(&*direct, "/a/1", "").await;
     recorder.events(1).await;
-    proxy.cut(true);
+    proxy.disconnect().await;
     create(&*direct, "/a/2", "").await;
     let last = create(&*direct, "/a/3", "").await;
     direct.compact(last).await.unwrap();
-    proxy.cut(false);
+    proxy.resume();
     let seen = recorder.wait(|seen| seen.closed.is_some()).await;
     assert!(matches!(seen.closed, Some(Error::Compacted { oldest }) if oldest == last), "{seen:?}");
     assert_eq!(seen.events.len(), 1);
     // A briefly disconnected watch resumes.
     let (recorder, _watch) = watch(&behind, last).await;
-    proxy.cut(true);
+    proxy.disconnect().await;
     create(&*direct, "/a/4", "").await;
-    proxy.cut(false);
+    proxy.resume();
     assert_eq!(keys(&recorder, 1).await, ["/a/4"]);
     behind.close().await;
     direct.close().await;

@@ -1,21 +1,16 @@
-//! Real etcd servers for tests, and a proxy that can be disconnected.
+//! Real etcd servers for tests.
 
 use std::{
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
     time::Duration,
 };
 
 use platform::reserve_port;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
-    net::{TcpListener, TcpStream},
-    sync::Notify,
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
 };
 
 /// An etcd process and its data.
@@ -177,50 +172,5 @@ pub(crate) fn certificates(folder: &Path) -> Certificates {
         ca: write("ca.pem", authority_certificate.pem()),
         certificate: write("both.pem", certificate.pem()),
         key: write("key.pem", key.serialize_pem()),
-    }
-}
-
-/// A proxy that can be disconnected.
-pub(crate) struct Proxy {
-    port: u16,
-    cut: Arc<AtomicBool>,
-    changed: Arc<Notify>,
-}
-
-impl Proxy {
-    /// Starts a proxy to a local port.
-    pub(crate) async fn start(to: u16) -> Proxy {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let (cut, changed) = (Arc::<AtomicBool>::default(), Arc::<Notify>::default());
-        let proxy = Proxy { port, cut: cut.clone(), changed: changed.clone() };
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                if cut.load(Ordering::SeqCst) {
-                    continue;
-                }
-                let changed = changed.clone();
-                tokio::spawn(async move {
-                    let ended = changed.notified();
-                    let Ok(mut server) = TcpStream::connect(("127.0.0.1", to)).await else { return };
-                    tokio::select! {
-                        _ = copy_bidirectional(&mut client, &mut server) => {}
-                        () = ended => {}
-                    }
-                });
-            }
-        });
-        proxy
-    }
-
-    /// Returns the proxy's URL.
-    pub(crate) fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
-    }
-
-    /// Drops all connections and rejects new ones, or resumes accepting them.
-    pub(crate) fn cut(&self, cut: bool) {
-        self.cut.store(cut, Ordering::SeqCst);
-        self.changed.notify_waiters();
     }
 }
