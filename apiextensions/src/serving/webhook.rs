@@ -116,17 +116,11 @@ impl Webhook {
             let why = format!("conversion webhook for {what} returned {got} objects, expected {expected}");
             return Err(Refusal(Failure::Partial, why));
         }
-        let version = to.rsplit('/').next().unwrap_or(to);
-        let schema = self.strategy.schema(version).unwrap_or_default();
         let pairs = objects.iter().zip(converted);
         pairs
-            .map(|(original, answer)| {
-                let mut object = conversion_response::checked(original, answer, to)
-                    .map_err(|problem| Refusal(Failure::Invalid, problem.of(&what)))?;
-                schema::prune_converted(&schema, &mut object);
-                Ok(object)
-            })
-            .collect()
+            .map(|(original, answer)| conversion_response::checked(original, answer, to))
+            .collect::<Result<_, _>>()
+            .map_err(|problem| Refusal(Failure::Invalid, problem.of(&what)))
     }
 }
 
@@ -139,6 +133,16 @@ fn shown(objects: &[Value]) -> String {
 #[async_trait]
 impl RemoteConversion for Webhook {
     async fn convert(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+        let mut converted = self.convert_unpruned(objects, api_version).await?;
+        let version = api_version.rsplit('/').next().unwrap_or(api_version);
+        let schema = self.strategy.schema(version).unwrap_or_default();
+        for object in &mut converted {
+            schema::prune_converted(&schema, object);
+        }
+        Ok(converted)
+    }
+
+    async fn convert_unpruned(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
         let from = objects.first().and_then(|o| o.str_at(&["apiVersion"])).unwrap_or("");
         let from = Str::from(from.strip_prefix(self.group.as_str()).unwrap_or(from).trim_start_matches('/'));
         let begun = Instant::now();

@@ -1,5 +1,7 @@
 //! Determines what to evaluate for a write: the matching policies with their bindings, parameters and objects.
 
+mod versions;
+
 use std::sync::Arc;
 
 use apimachinery::{
@@ -8,16 +10,13 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 use auth::Authorizer;
-use generic_server::handlers::scale;
-use registry::{
-    Lister,
-    admission::{Attributes, WholeObjects},
-    resource::{Resource, SubresourceKind},
-};
+use registry::{Lister, admission::Attributes};
 
+pub(crate) use self::versions::Documents;
+use self::versions::{Converted, Source, is_scale};
 use crate::{
     activation::{Activation, Scene},
-    attributes::{Request, WriteAttributes, is_own_document},
+    attributes::{Request, WriteAttributes},
     authz_cache::CachingAuthorizer,
     conditions::Verdict,
     matching::{Labelled, Matched, brings_namespace, is_review},
@@ -54,15 +53,6 @@ pub(crate) struct Invocation<'h, W> {
     pub(crate) matched: Matched,
     /// Null if there is none.
     pub(crate) param: Value,
-}
-
-/// The objects of a write, in one version.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Documents {
-    /// Null if absent.
-    pub(crate) object: Value,
-    /// Null if absent.
-    pub(crate) old: Value,
 }
 
 /// The values visible to the expressions of one invocation.
@@ -105,33 +95,14 @@ pub(crate) struct MatchedWrite<'a> {
     /// A built-in kind's objects, if they came in the storage version instead, and have not been mutated since.
     /// Other versions are converted from these, since a detour through the request's may lose something.
     stored: Option<Documents>,
+    /// The objects in the other version that was matched last.
+    converted: Option<Converted>,
     /// The namespace, once looked up; null for a cluster-scoped write.
     namespace: Option<Result<Value, Status>>,
     asker: Option<Arc<CachingAuthorizer>>,
 }
 
 impl MatchedWrite<'_> {
-    /// Returns the whole objects, if versions may lack fields. A scale is the same in all.
-    fn whole(&self) -> Option<Arc<WholeObjects>> {
-        let a = self.subject.a;
-        a.whole_objects().filter(|_| !is_scale(a.row, a.subresource))
-    }
-
-    fn whole_in(&self, whole: &WholeObjects, api_version: &str) -> Result<Documents, Status> {
-        Ok(Documents { object: whole.new_in(api_version, &self.documents.object)?, old: whole.old_in(api_version)? })
-    }
-
-    /// Copies the plugins' changes into the registry's object. `before` is the object before mutation.
-    pub(crate) fn write_back(self, before: &Value, object: &mut Value) {
-        let (a, after) = (self.subject.a, self.documents.object);
-        if after != *before {
-            match is_scale(a.row, a.subresource) {
-                true => scale::rescale(a.row, &after, object),
-                false => *object = after,
-            }
-        }
-    }
-
     /// Returns the error from looking up the write's namespace.
     pub(crate) fn no_namespace(&self) -> Status {
         let status = self.namespace.as_ref().and_then(|namespace| namespace.as_ref().err());
@@ -172,13 +143,13 @@ impl Engine {
         let a = subject.a;
         let old = a.old.unwrap_or(&Value::Null);
         let documents = Documents {
-            object: self.document(a.row, a.subresource, object).await?,
-            old: self.document(a.row, a.subresource, old).await?,
+            object: self.document(a, a.row, object, Source::Registry).await?,
+            old: self.document(a, a.row, old, Source::Registry).await?,
         };
         let (given, shown) = if object.is_null() { (old, &documents.old) } else { (object, &documents.object) };
         let is_converted = given.get("apiVersion") != shown.get("apiVersion") && !is_scale(a.row, a.subresource);
         let stored = (a.row.built_in && is_converted).then(|| Documents { object: object.clone(), old: old.clone() });
-        Ok(MatchedWrite { subject, documents, stored, namespace: None, asker: None })
+        Ok(MatchedWrite { subject, documents, stored, converted: None, namespace: None, asker: None })
     }
 
     /// Returns the evaluation steps for `hooks`, in order.
@@ -254,7 +225,7 @@ impl Engine {
         if matches.asks_namespaces() && !brings_namespace(&found.subject) {
             self.look_up_namespace(found).await;
         }
-        let Documents { object, old } = &found.documents;
+        let (object, old) = (found.latest(), &found.documents.old);
         let namespace = match &found.namespace {
             _ if brings_namespace(&found.subject) => Ok(Meta::of(object).labels()),
             None => Ok(None),
@@ -274,68 +245,6 @@ impl Engine {
             return matches.matched(&found.subject, &Labelled { object, old, namespace }, &self.tables);
         }
         Ok(matched)
-    }
-
-    /// Returns the objects in the matched version.
-    ///
-    /// # Errors
-    /// A conversion webhook fails.
-    pub(crate) async fn documents(&self, found: &MatchedWrite<'_>, matched: &Matched) -> Result<Documents, Status> {
-        let sub = found.subject.a.subresource;
-        let (row, mut documents): (&Resource, _) = match (&matched.entry, found.whole()) {
-            (None, _) => (found.subject.a.row, found.documents.clone()),
-            (Some(entry), Some(whole)) => (&entry.row, found.whole_in(&whole, &entry.row.api_version())?),
-            (Some(entry), None) => {
-                let Documents { object, old } = found.stored.as_ref().unwrap_or(&found.documents);
-                let object = self.document(&entry.row, sub, object).await?;
-                (&entry.row, Documents { object, old: self.document(&entry.row, sub, old).await? })
-            }
-        };
-        if row.built_in && documents.object.str_at(&["kind"]) == Some(&row.kind) {
-            registry::decode::as_encoded(row, &mut documents.object);
-        }
-        Ok(documents)
-    }
-
-    /// Converts a mutated object from the matched version to the request's.
-    ///
-    /// # Errors
-    /// A conversion webhook fails.
-    pub(crate) async fn in_request(
-        &self,
-        found: &mut MatchedWrite<'_>,
-        matched: &Matched,
-        object: Value,
-    ) -> Result<Value, Status> {
-        found.stored = None;
-        match (&matched.entry, found.whole()) {
-            (None, _) => Ok(object),
-            (Some(_), Some(whole)) => whole.mutate(&found.documents.object, &object),
-            (Some(_), None) => self.document(found.subject.a.row, found.subject.a.subresource, &object).await,
-        }
-    }
-
-    /// Converts an object to its form in a row's subresource. The registry admits built-in kinds in their storage
-    /// version, and for a scale has only the scaled object.
-    async fn document(&self, row: &Resource, subresource: &str, document: &Value) -> Result<Value, Status> {
-        if document.is_null() || document.str_at(&["kind"]) != Some(&row.kind) {
-            let mut document = document.clone();
-            // Such a document is the same in every version.
-            let posted = row.subresource(subresource).filter(|posted| is_own_document(row, &posted.response_kind));
-            if posted.is_some() && !document.is_null() {
-                document.set(&["apiVersion"], row.api_version());
-            }
-            return Ok(document);
-        }
-        let registry = match document.str_at(&["apiVersion"]) == Some(&row.api_version()) {
-            true => None,
-            false => self.tables.resource(row.gvr()).and_then(|e| e.registry.clone()),
-        };
-        let document = match registry {
-            Some(registry) => registry.value_as(row, document.clone()).await?,
-            None => document.clone(),
-        };
-        Ok(if is_scale(row, subresource) { scale::scale_of(row, &document) } else { document })
     }
 
     async fn look_up_namespace(&self, found: &mut MatchedWrite<'_>) {
@@ -376,9 +285,4 @@ impl Engine {
     pub(crate) fn asker(&self, found: &mut MatchedWrite<'_>) -> Arc<CachingAuthorizer> {
         found.asker.get_or_insert_with(|| CachingAuthorizer::new(found.subject.a.user, &self.authorizer)).clone()
     }
-}
-
-/// Returns whether a subresource serves scales.
-pub(crate) fn is_scale(row: &Resource, subresource: &str) -> bool {
-    row.subresource(subresource).is_some_and(|s| matches!(s.kind, SubresourceKind::Scale { .. }))
 }

@@ -11,7 +11,7 @@ use apimachinery::{
         status::Status,
     },
     patch::{PatchError, apply::apply_plain, json_patch},
-    schema::{Notation, Origin, Schema, Shape, builtin},
+    schema::{Notation, Origin, Schema, Shape, builtin, read_metadata, try_apply_defaults},
 };
 use cel::{NotJson, Value as CelValue, json_of};
 use registry::{admission::Reinvocation, decode, resource::Resource};
@@ -49,7 +49,7 @@ pub(crate) fn patched(
     let mut problems = Vec::new();
     let internal = |status: Status| Failure::Status(Box::new(status));
     let conformed = conformed(row, kind, patched, Origin::Unknown, rounds, &mut problems).map_err(internal)?;
-    // Built-in types are decoded strictly; unknown fields of custom resources are pruned.
+    // Only built-in types are decoded strictly.
     if (row.built_in || kind.kind != row.kind) && !problems.is_empty() {
         return Err(internal(Status::internal_error(format!("strict decoding error: {}", problems.join(", ")))));
     }
@@ -57,6 +57,9 @@ pub(crate) fn patched(
 }
 
 /// Conforms a mutated object to its type and defaults it. Unknown fields are dropped and reported.
+///
+/// A custom resource is only defaulted, as upstream: its unknown fields may belong to the request's version, and its
+/// nulls are for validation to judge.
 pub(crate) fn conformed(
     row: &Resource,
     kind: &GroupVersionKind,
@@ -75,6 +78,11 @@ pub(crate) fn conformed(
     // In client input an empty list is a request to the field manager, which has already run.
     if patched.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         patched.remove_at(&["metadata", "managedFields"]);
+    }
+    if row.is_of_crd() && kind.kind == row.kind {
+        read_metadata(&mut patched).map_err(Status::internal_error)?;
+        try_apply_defaults(&row.schema, &mut patched).map_err(Status::internal_error)?;
+        return Ok(patched);
     }
     if row.built_in && kind.kind == row.kind {
         rounds.note_patched(Notation::of(&row.schema, &patched));

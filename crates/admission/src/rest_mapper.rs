@@ -1,10 +1,13 @@
 //! Looks up resources across all servers in the chain.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::meta::{GvkRef, GvrRef, Status};
 use arc_swap::ArcSwap;
-use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm};
+use generic_server::{
+    openapi::RowParts,
+    table::{Lookup, ResourceTable, TableEntry, confirm},
+};
 
 /// The resource tables of all servers, which change at runtime.
 #[derive(Clone)]
@@ -39,14 +42,24 @@ impl RestMapper {
     }
 
     /// Returns the entries in other versions or groups that serve a resource's objects through the same subresource.
+    /// A CRD's versions count even if they are not served, so that retiring one does not switch off its webhooks.
     pub(crate) fn equivalents(&self, resource: GvrRef<'_>, subresource: &str) -> Vec<Arc<TableEntry>> {
         let Some(entry) = self.resource(resource) else { return Vec::new() };
         let row = &entry.row;
         let Some(registry) = &entry.registry else { return Vec::new() };
         let others =
             registry.versions().iter().filter(|other| (&other.group, &other.version) != (&row.group, &row.version));
-        let served = others.filter_map(|other| self.resource(GvrRef::new(&other.group, &other.version, &other.plural)));
-        served.filter(|e| subresource.is_empty() || e.row.subresource(subresource).is_some()).collect()
+        let entries = others.filter_map(|other| match self.resource(other.gvr()) {
+            None if other.is_of_crd() => Some(Arc::new(TableEntry {
+                row: other.clone(),
+                registry: Some(registry.clone()),
+                endpoints: HashMap::new(),
+                after_write: None,
+                openapi: RowParts::default(),
+            })),
+            served => served,
+        });
+        entries.filter(|e| subresource.is_empty() || e.row.subresource(subresource).is_some()).collect()
     }
 }
 

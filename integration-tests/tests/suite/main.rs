@@ -2,6 +2,7 @@
 
 mod activity;
 mod admission_manifests;
+mod admission_versions;
 mod admitted_objects;
 mod aggregation;
 mod audit;

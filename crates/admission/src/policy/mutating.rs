@@ -129,35 +129,44 @@ impl Mutating {
         a.rounds.begin(PLUGIN, object);
         let mut refusals = Refusals::default();
         let before = found.documents.object.clone();
+        let mut is_applied = false;
         for step in steps {
             match step {
                 EvaluationStep::Misconfigured(policy, binding, why) => {
                     let what = if binding.is_some() { "binding" } else { "policy" };
                     refusals.add(policy, binding, &format!("failed to configure {what}: {why}"), "");
                 }
-                EvaluationStep::Evaluate(invocation) => self.invoke(&mut found, &invocation, &mut refusals).await?,
+                EvaluationStep::Evaluate(invocation) => {
+                    is_applied |= self.invoke(&mut found, &invocation, &mut refusals).await?;
+                }
             }
         }
         refusals.into_result(a, object)?;
-        found.write_back(&before, object);
+        // Unlike a webhook, a policy is reinvoked after its own mutation too, as upstream.
+        if is_applied {
+            a.rounds.changed(PLUGIN);
+        }
+        let unconverted =
+            |status: Status| Status::internal_error(format!("failed to convert object: {}", status.message));
+        self.engine.write_back(found, &before, object).await.map_err(unconverted)?;
         a.rounds.end(PLUGIN, object);
         Ok(())
     }
 
-    /// Applies the mutations of one policy.
+    /// Applies the mutations of one policy. Returns whether any succeeded.
     async fn invoke(
         &self,
         found: &mut MatchedWrite<'_>,
         invocation: &Invocation<'_, Mutations>,
         refusals: &mut Refusals,
-    ) -> Result<(), Status> {
+    ) -> Result<bool, Status> {
         let Invocation { policy, binding, matched, param } = invocation;
         let rounds = &found.subject.a.rounds;
         let mut documents = match self.engine.documents(found, matched).await {
             Ok(documents) => documents,
             Err(status) => {
                 refusals.add(policy, None, &format!("failed to configure policy: {}", status.message), "");
-                return Ok(());
+                return Ok(false);
             }
         };
         let namespace = self.engine.namespace_object(found).await?;
@@ -165,19 +174,19 @@ impl Mutating {
         let seen = BoundContext { documents: &documents, namespace: &namespace, asker: &asker };
         match asker.with_answers(|| seen.judge(found, invocation)).await {
             Verdict::Matches => {}
-            Verdict::Differs => return Ok(()),
+            Verdict::Differs => return Ok(false),
             Verdict::Fails(why) => {
                 refusals.add(policy, Some(binding), &why, "Invalid");
-                return Ok(());
+                return Ok(false);
             }
         }
         let param = [param.str_at(&["metadata", "namespace"]), param.str_at(&["metadata", "name"])];
         let key = format!("{}/{}/{}/{}", policy.name, binding.name, param[0].unwrap_or(""), param[1].unwrap_or(""));
         if !rounds.may_call(PLUGIN, &key) {
-            return Ok(());
+            return Ok(false);
         }
         let row = matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
-        let mut changed = false;
+        let (mut is_applied, mut changed) = (false, false);
         for mutation in &policy.work.mutations {
             if documents.object.is_null() {
                 continue;
@@ -189,6 +198,7 @@ impl Mutating {
             match result {
                 Ok(object) => {
                     observe(None);
+                    is_applied = true;
                     changed |= !row.is_same(&object, &documents.object);
                     documents.object = object;
                 }
@@ -204,11 +214,11 @@ impl Mutating {
         }
         if changed {
             rounds.changed(PLUGIN);
-            found.documents.object = self.engine.in_request(found, matched, documents.object).await?;
+            found.adopt(matched, documents.object)?;
         }
         if policy.work.again {
             rounds.called(PLUGIN, key);
         }
-        Ok(())
+        Ok(is_applied)
     }
 }

@@ -55,7 +55,7 @@ impl Mutating {
         for (index, hook) in hooks.iter().enumerate() {
             self.invoke(index, hook, &mut found, warnings).await?;
         }
-        found.write_back(&before, object);
+        self.0.engine.write_back(found, &before, object).await?;
         a.rounds.end(PLUGIN, object);
         Ok(())
     }
@@ -67,6 +67,10 @@ impl Mutating {
         found: &mut MatchedWrite<'_>,
         warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
+        // Only its conditions would need the object in the version of a webhook that is not called again.
+        if hook.conditions.is_empty() && !found.subject.a.rounds.may_call(PLUGIN, &hook.key) {
+            return Ok(());
+        }
         let Some(target) = self.0.target(hook, found).await? else { return Ok(()) };
         if self.0.engine.is_offline {
             warnings.push(target.not_called("mutating"));
@@ -83,9 +87,7 @@ impl Mutating {
         let place = (usize::from(rounds.is_second()), index);
         let changed = answer.and_then(|answer| changed(&target, found, &answer, place, warnings));
         let ignored = self.0.observe(&target, found, &changed, begun);
-        // Another notation of a quantity is kept, but is no reason to call other webhooks again.
-        let row = target.matched.entry.as_ref().map_or(a.row, |entry| &entry.row);
-        let is_changed = matches!(&changed, Ok(Some(object)) if !row.is_same(object, &target.documents.object));
+        let is_changed = matches!(&changed, Ok(Some(patched)) if patched.is_changed);
         annotations::mutated(place, a, hook, is_changed);
         if ignored {
             annotations::failed_open("mutation", place, a, &hook.name);
@@ -97,15 +99,20 @@ impl Mutating {
             rounds.called(PLUGIN, hook.key.clone());
         }
         match changed {
-            Ok(Some(object)) => {
-                found.documents.object = self.0.engine.in_request(found, &target.matched, object).await?;
-                Ok(())
-            }
+            Ok(Some(patched)) => found.adopt(&target.matched, patched.object),
             Ok(None) => Ok(()),
             Err(_) if ignored => Ok(()),
             Err(failure) => Err(failure.into_status(&hook.name)),
         }
     }
+}
+
+/// The result of a webhook's patch.
+struct Patched {
+    object: Value,
+    /// Whether the patch is a reason to call other webhooks again. Another notation of a quantity is none, and neither
+    /// are the defaults of the webhook's version.
+    is_changed: bool,
 }
 
 /// Returns the mutated object, if the response has a patch. Even one that changes nothing replaces the client's object
@@ -116,7 +123,7 @@ fn changed(
     answer: &Answer,
     place: (usize, usize),
     warnings: &mut Vec<String>,
-) -> Result<Option<Value>, Failure> {
+) -> Result<Option<Patched>, Failure> {
     if answer.patch.is_empty() {
         return Ok(None);
     }
@@ -142,7 +149,7 @@ fn changed(
         (Some(Converter::Rule(conversion)), "") => conversion.mutation_warning(object, &patched),
         _ => None,
     };
-    // Unknown fields are dropped, as they are from client input.
+    let is_edited = patched != *object;
     let patched = conformed(
         row,
         &target.matched.kind,
@@ -154,5 +161,7 @@ fn changed(
     .map_err(broken)?;
     warnings.extend(warning.map(str::to_owned));
     annotations::patched(place, found.subject.a, target.hook, &patch);
-    Ok(Some(patched))
+    let is_custom = row.is_of_crd() && target.matched.kind.kind == row.kind;
+    let is_changed = is_edited && (is_custom || !row.is_same(&patched, object));
+    Ok(Some(Patched { object: patched, is_changed }))
 }

@@ -58,6 +58,11 @@ pub trait RemoteConversion: Send + Sync {
     /// caller bounds their number. Each result has the right kind and version, is the same object and fits the schema's
     /// shape; anything else is an error.
     async fn convert(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status>;
+
+    /// Like [`RemoteConversion::convert`], but the results keep what the schema of `api_version` does not declare.
+    async fn convert_unpruned(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+        self.convert(objects, api_version).await
+    }
 }
 
 /// The converter for a row's objects.

@@ -193,15 +193,27 @@ impl Lister {
         }
     }
 
-    /// Converts a request's object to a row's version.
-    pub(crate) async fn value_of_request(&self, row: &Resource, object: Value) -> Result<Value, Status> {
+    /// Converts the object of a write in progress to a row's version, for admission and field management.
+    ///
+    /// A custom resource keeps the fields that this version lacks, because it is going to be converted back. It is pruned
+    /// only on its way into and out of the store.
+    ///
+    /// # Errors
+    /// A conversion webhook fails.
+    #[boxed::future]
+    pub async fn value_of_request(&self, row: &Resource, object: Value) -> Result<Value, Status> {
+        let api_version = row.api_version();
+        if object.str_at(&["apiVersion"]) == Some(&api_version) {
+            return Ok(object);
+        }
         match &row.conversion {
-            Some(converter) => self.convert(converter, &row.api_version(), object).await,
-            None => Ok(object),
+            Some(Converter::Remote(remote)) => only(remote.convert_unpruned(vec![object], &api_version).await?),
+            Some(Converter::Rule(rule)) if row.is_of_crd() => Ok(rule.from_sibling(object)),
+            _ => self.value_as(row, object).await,
         }
     }
 
-    /// Converts an object from any version of the resource to a row's version.
+    /// Converts an object from any version of the resource to what readers of a row's version see.
     ///
     /// # Errors
     /// A conversion webhook fails.
@@ -210,8 +222,11 @@ impl Lister {
         if is_in(row) {
             return Ok(object);
         }
-        if let Some(remote @ Converter::Remote(_)) = &row.conversion {
-            return self.convert(remote, &row.api_version(), object).await;
+        // A detour through the storage version would cost a custom resource the fields that only the other two have.
+        if let Some(converter) = &row.conversion
+            && (row.is_of_crd() || matches!(converter, Converter::Remote(_)))
+        {
+            return self.convert(converter, &row.api_version(), object).await;
         }
         let stored = match self.versions().iter().find(|row| is_in(row)) {
             Some(from) => self.in_stored_version(from, object).await?,
@@ -267,10 +282,7 @@ impl Lister {
         }
         match converter {
             Converter::Rule(rule) => Ok(rule.from_storage(object)),
-            Converter::Remote(remote) => {
-                let converted = remote.convert(vec![object], api_version).await?;
-                converted.into_iter().next().ok_or_else(|| Status::internal_error("nothing converted"))
-            }
+            Converter::Remote(remote) => only(remote.convert(vec![object], api_version).await?),
         }
     }
 
@@ -326,6 +338,11 @@ impl Lister {
         });
         kept.collect()
     }
+}
+
+/// Returns the result of converting one object.
+pub(super) fn only<T>(converted: Vec<T>) -> Result<T, Status> {
+    converted.into_iter().next().ok_or_else(|| Status::internal_error("nothing converted"))
 }
 
 /// Objects converted together, bounded in count and size.

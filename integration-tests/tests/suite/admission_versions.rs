@@ -1,0 +1,141 @@
+//! Webhooks and policies that name another version of a custom resource than the request does.
+
+use std::sync::{Arc, Mutex};
+
+use integration_tests::{Answer, Reply, Server, Webhook};
+use serde_json::{Value, json};
+
+use crate::kube_rs;
+
+const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
+const VAULTS: &str = "/apis/shop.test/v2/vaults";
+
+fn client_config(webhook: &Webhook) -> Value {
+    json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()})
+}
+
+/// Starts a server with vaults in v2, which is stored, in v1, and in v0, which is not served.
+fn server(converter: Option<&Webhook>) -> Server {
+    let text = json!({"type": "string"});
+    let version = |name: &str, fields: Value| {
+        let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}});
+        json!({"name": name, "served": name != "v0", "storage": name == "v2", "schema": {"openAPIV3Schema": schema}})
+    };
+    let old = json!({"size": text, "tier": {"type": "string", "default": "basic"}});
+    let new = json!({"size": text, "site": text, "onDelete": {"type": "string", "default": "Erase"}});
+    let conversion = converter.map(|webhook| {
+        let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": client_config(webhook)});
+        json!({"strategy": "Webhook", "webhook": webhook})
+    });
+    let spec = json!({
+        "group": "shop.test", "scope": "Cluster", "names": {"plural": "vaults", "kind": "Vault"},
+        "versions": [version("v0", old.clone()), version("v1", old), version("v2", new)], "conversion": conversion,
+    });
+    let server = Server::start();
+    let definition = json!({"metadata": {"name": "vaults.shop.test"}, "spec": spec});
+    server.made("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    server
+}
+
+fn renaming_converter() -> Webhook {
+    Webhook::start(&["127.0.0.1"], |review| {
+        Answer::Json(kube_rs::convert(&review, |mut object, to| {
+            object["apiVersion"] = to.into();
+            object
+        }))
+    })
+}
+
+fn rules(version: &str) -> Value {
+    let operations = ["CREATE", "UPDATE"];
+    json!([{"operations": operations, "apiGroups": ["shop.test"], "apiVersions": [version], "resources": ["vaults"]}])
+}
+
+fn register(server: &Server, kind: &str, name: &str, version: &str, webhook: &Webhook) {
+    let hook = json!({
+        "name": "hook.shop.test", "admissionReviewVersions": ["v1"], "sideEffects": "None",
+        "clientConfig": client_config(webhook), "rules": rules(version),
+    });
+    let configuration = json!({"metadata": {"name": name}, "webhooks": [hook]});
+    server.made(&format!("{ADMISSION}/{kind}webhookconfigurations"), configuration);
+}
+
+fn adding(path: &'static str, value: Value) -> Webhook {
+    let patch = json!([{"op": "add", "path": path, "value": value}]);
+    Webhook::start(&["127.0.0.1"], move |review| Answer::Json(kube_rs::patch(&review, patch.clone())))
+}
+
+fn spec(size: &str) -> Value {
+    json!({"size": size, "site": "north", "onDelete": "Keep"})
+}
+
+fn create(server: &Server) -> Reply {
+    let vault = json!({"apiVersion": "shop.test/v2", "kind": "Vault", "metadata": {"name": "a"}, "spec": spec("s")});
+    server.request("POST", VAULTS, Some(&vault))
+}
+
+#[test]
+fn older_webhook_keeps_newer_fields() {
+    let (converter, webhook) = (renaming_converter(), adding("/spec/size", json!("xl")));
+    for (converter, version) in [(None, "v1"), (None, "v0"), (Some(&converter), "v1"), (Some(&converter), "v0")] {
+        let server = server(converter);
+        register(&server, "mutating", "a", version, &webhook);
+        assert_eq!(create(&server).json()["spec"], spec("xl"), "{version}");
+        let path = format!("{VAULTS}/a");
+        assert_eq!(server.request("PATCH", &path, Some(&json!({"spec": {"size": "m"}}))).status, 200);
+        assert_eq!(server.request("GET", &path, None).json()["spec"], spec("xl"), "{version}");
+    }
+}
+
+#[test]
+fn older_policy_keeps_newer_fields() {
+    for (reinvocation, size) in [("Never", "xs"), ("IfNeeded", "xxs")] {
+        let server = server(None);
+        let expression = r#"[JSONPatch{op: "add", path: "/spec/size", value: "x" + object.spec.size}]"#;
+        let policy = json!({
+            "matchConstraints": {"resourceRules": rules("v1")}, "reinvocationPolicy": reinvocation,
+            "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}],
+        });
+        for (plural, spec) in [("policies", policy), ("policybindings", json!({"policyName": "a"}))] {
+            let object = json!({"metadata": {"name": "a"}, "spec": spec});
+            server.made(&format!("{ADMISSION}/mutatingadmission{plural}"), object);
+        }
+        assert_eq!(create(&server).json()["spec"], spec(size));
+    }
+}
+
+#[test]
+fn validating_webhook_sees_unpruned_object() {
+    let seen = Arc::new(Mutex::new(Value::Null));
+    let webhook = Webhook::start(&["127.0.0.1"], {
+        let seen = seen.clone();
+        move |review| {
+            *seen.lock().expect("not poisoned") = review["request"]["object"].clone();
+            Answer::Json(kube_rs::deny(&review, "no"))
+        }
+    });
+    let server = server(None);
+    register(&server, "validating", "a", "v0", &webhook);
+    assert_eq!(create(&server).status, 400);
+    let seen = seen.lock().expect("not poisoned");
+    assert_eq!((&seen["apiVersion"], &seen["spec"]), (&json!("shop.test/v0"), &spec("s")));
+}
+
+#[test]
+fn webhooks_of_one_version_share_conversion() {
+    let (converter, webhook) = (renaming_converter(), adding("/spec/size", json!("xl")));
+    let server = server(Some(&converter));
+    for name in ["a", "b", "c"] {
+        register(&server, "mutating", name, "v1", &webhook);
+    }
+    assert_eq!(create(&server).json()["spec"], spec("xl"));
+    assert_eq!((webhook.calls(), converter.calls()), (3, 2));
+}
+
+#[test]
+fn webhook_null_is_invalid() {
+    let (server, webhook) = (server(None), adding("/spec/site", Value::Null));
+    register(&server, "mutating", "a", "v2", &webhook);
+    let refused = create(&server);
+    assert_eq!((refused.status, &refused.json()["details"]["causes"][0]["field"]), (422, &json!("spec.site")));
+}
