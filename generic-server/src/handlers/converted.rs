@@ -1,5 +1,6 @@
-//! Evaluates selectors for versions that need webhook conversion. The webhook may change labels and fields, so all
-//! candidates must be converted before matching; if one conversion fails, the result cannot be determined.
+//! Evaluates selectors for versions that need webhook conversion. The webhook may change labels and fields, so a
+//! candidate is converted before matching, unless an earlier conversion rules it out. If one conversion fails, the result
+//! cannot be determined.
 //!
 //! A library server's own conversions fail for good on an object that a version cannot hold. Its stored metadata then
 //! decides whether the request is concerned.
@@ -10,7 +11,7 @@ use apimachinery::meta::status::Status;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use registry::{Lister, VersionForm, resource::Resource};
-use storage::cache::{CacheEntry, EventType, FoundBy, Object, ReadAt, Snapshot, WatchEvent};
+use storage::cache::{CacheEntry, EventType, Filter as _, FoundBy, Object, ReadAt, Snapshot, WatchEvent};
 
 use super::{
     list::{Page, go_on_after},
@@ -43,12 +44,16 @@ pub(super) async fn select(
         let most = unreadable.len().min(lister.most_unreadable());
         return Err(lister.unreadable_items(&unreadable[..most]));
     }
-    let candidates: Vec<Arc<Object>> = entries.into_iter().filter_map(CacheEntry::object).cloned().collect();
+    let search = (FoundBy::Walk, entries.len());
+    let last = entries.last().map(|entry| entry.key());
+    let known = known_match(lister, version, &options.selection);
+    let all = entries.into_iter().filter_map(CacheEntry::object);
+    let candidates: Vec<Arc<Object>> =
+        all.filter(|object| names.matches(object) && known(object) != Some(false)).cloned().collect();
     // A list at any resourceVersion is not paginated.
     let limit = if options.resource_version == "0" { 0 } else { options.limit };
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
-    let search = (FoundBy::Walk, candidates.len());
     let mut objects: Vec<Arc<Object>> = Vec::new();
     let mut converted = match converts_locally(row) {
         // One at a time, so that a failure is that of one object.
@@ -61,16 +66,27 @@ pub(super) async fn select(
         }
     };
     for object in candidates {
-        if limit > 0 && objects.len() == limit {
-            meta.continuation = go_on_after(&objects[limit - 1], &prefix, snapshot, at);
-            break;
-        }
         let Some(json) = converted.next().await else { break };
         if is_selected(lister, row, &options.selection, &object, json)? {
             objects.push(object);
         }
+        if limit > 0 && objects.len() == limit {
+            if Some(objects[limit - 1].key()) != last {
+                meta.continuation = go_on_after(&objects[limit - 1], &prefix, snapshot, at);
+            }
+            break;
+        }
     }
     Ok(Page { objects, meta, search })
+}
+
+/// Returns a test of whether an object matches, which gives `None` if it must be converted first.
+pub(super) fn known_match<'a>(
+    lister: &'a Lister,
+    version: &'a VersionForm,
+    selection: &'a Selection,
+) -> impl Fn(&Object) -> Option<bool> {
+    lister.selector_in(version, move |object, labels, fields| selection.matches_with(object, labels, fields))
 }
 
 /// Applies a watch's selector to an event filtered only by names. Returns none if the object matches neither now nor
@@ -86,9 +102,13 @@ pub(super) async fn seen(
         let json = view.fetch(lister, object).await;
         is_selected(lister, view.row(), selection, object, json)
     };
-    let now = is_shown(object).await?;
+    let known = |object: &Object| known_match(lister, view.webhook_version()?, selection)(object);
+    let now = known(object) != Some(false) && is_shown(object).await?;
     let before = match (kind, event.previous()) {
-        (EventType::Modified, Some(previous)) => is_shown(previous).await?,
+        (EventType::Modified, Some(previous)) => match known(previous) {
+            Some(was_shown) => was_shown,
+            None => is_shown(previous).await?,
+        },
         _ => now,
     };
     Ok(event.entering_or_leaving(before, now))

@@ -7,7 +7,7 @@ use std::{
 
 use apimachinery::meta::status::Status;
 use audit::Layer;
-use registry::{Registry, read_error, resource::Resource};
+use registry::{Registry, VersionForm, read_error, resource::Resource};
 use server_local::ServerLocal;
 use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
 
@@ -91,7 +91,10 @@ pub(super) async fn read_page(
         Err(error) => return Err(read_error(&error)),
     };
     traces::event("Ready", |_| {});
-    let page = match view.remote_version().filter(|_| options.selection.looks_into_objects()) {
+    let needs_conversion = |version: &&VersionForm| {
+        options.selection.looks_into_objects() && !(version.is_webhook() && registry.stores_only(version))
+    };
+    let page = match view.remote_version().filter(needs_conversion) {
         Some(version) => {
             converted::select(registry.lister(), view.row(), version, namespace, options, &snapshot, at).await
         }

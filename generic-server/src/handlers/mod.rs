@@ -18,6 +18,7 @@ mod list_options;
 mod patch;
 mod permission;
 mod point_in_time;
+mod read_ahead;
 pub mod scale;
 mod scale_fields;
 mod scale_view;

@@ -24,7 +24,7 @@ use registry::{
     decode::package_of,
     resource::{Printer, Resource},
 };
-use storage::cache::{FormId, Object};
+use storage::cache::{FormId, Object, ReadAt};
 
 use self::tables::Include;
 use crate::{
@@ -147,6 +147,11 @@ impl View {
         self.version.as_ref().filter(|version| version.is_remote())
     }
 
+    /// Returns the requested version if a CRD's webhook converts to it.
+    pub(super) fn webhook_version(&self) -> Option<&VersionForm> {
+        self.version.as_ref().filter(|version| version.is_webhook())
+    }
+
     /// Returns the request's row.
     pub(super) fn row(&self) -> &Resource {
         &self.entry.row
@@ -160,7 +165,7 @@ impl View {
         }
     }
 
-    /// Converts in bulk objects that are about to be fetched individually, as far as cache space allows.
+    /// Converts in bulk objects that are about to be fetched individually.
     pub async fn prepare(&self, lister: &Arc<Lister>, objects: Vec<Arc<Object>>) {
         // A failure here recurs when the object is fetched, and is reported to the client then.
         let _ = self.convert_all(lister, &objects).await;
@@ -180,16 +185,39 @@ impl View {
 
     /// Responds with one cached object.
     pub async fn object(&self, code: StatusCode, lister: &Lister, object: &Arc<Object>) -> Result<Response, Status> {
-        self.audit.timed(Layer::Transform, std::pin::pin!(self.shown(code, lister, object))).await
+        self.object_at(code, lister, object, ReadAt::Latest).await
     }
 
-    async fn shown(&self, code: StatusCode, lister: &Lister, object: &Arc<Object>) -> Result<Response, Status> {
-        let bytes = self.fetch(lister, object).await?;
+    /// Like [`View::object`]. A webhook's earlier conversion serves only a read that upstream answers from its cache.
+    pub(super) async fn object_at(
+        &self,
+        code: StatusCode,
+        lister: &Lister,
+        object: &Arc<Object>,
+        at: ReadAt,
+    ) -> Result<Response, Status> {
+        self.audit.timed(Layer::Transform, std::pin::pin!(self.shown(code, lister, object, at))).await
+    }
+
+    async fn shown(
+        &self,
+        code: StatusCode,
+        lister: &Lister,
+        object: &Arc<Object>,
+        at: ReadAt,
+    ) -> Result<Response, Status> {
+        let bytes = match self.webhook_version() {
+            Some(version) if at == ReadAt::Latest => Box::pin(lister.reconvert(version, object)).await?,
+            _ => self.fetch(lister, object).await?,
+        };
         let form = self.form_id().filter(|_| !matches!(self.accepted.form, Form::MetadataList { .. }));
         let shown = match form {
             _ if self.is_raw() => bytes.clone(),
-            Some(form) => lister.cache().form(object, form, |object| self.encode_cached(object, &bytes, true))?,
-            None => return self.one(code, &bytes),
+            // A kept encoding would outlive the conversion that it was made from.
+            Some(form) if self.webhook_version().is_none() => {
+                lister.cache().form(object, form, |object| self.encode_cached(object, &bytes, true))?
+            }
+            _ => return self.one(code, &bytes),
         };
         Ok(self.recorded(self.respond(code, self.whole(shown)), &bytes))
     }

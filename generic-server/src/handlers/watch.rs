@@ -24,6 +24,7 @@ use super::{
     collection::{self, Feed},
     converted,
     list_options::{ListOptions, Selection},
+    read_ahead::ReadAhead,
     span,
     transform::View,
     websocket,
@@ -90,7 +91,9 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     };
     let (entry, lister) = (target.entry.clone(), target.registry.lister().clone());
     let frames = Frames { view, entry, lister, selection, columns: true, failed: false };
-    frames.prepare(start, &watch.scope).await;
+    if matches!((start, &watch.scope), (Start::Initial(_), Scope::All)) {
+        frames.view.expect_bulk(&frames.lister);
+    }
     let span = span::of_cache("cacher.Watch", &target.request, || target.registry.group_resource());
     let opened = collection.watch((&target, &frames.view), &options.selection, (start, watch));
     let feed = span.within(pin!(opened)).await?;
@@ -159,7 +162,7 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
         Some(lifecycle) => Box::pin(lifecycle.stream_end()),
         None => Box::pin(std::future::pending()),
     };
-    let state = (watcher, frames, server_ends, counted);
+    let state = (ReadAhead::new(watcher), frames, server_ends, counted);
     // An event cannot be rendered as a list of partial objects, so the first one ends the watch, as upstream.
     let shows = !matches!(state.1.view.accepted().form, Form::MetadataList { .. });
     Body::stream(stream::unfold(state, move |(mut watcher, mut frames, mut server_ends, mut counted)| async move {
@@ -192,6 +195,9 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
                 // The watcher is too slow or disconnected from the store; the client resumes or lists again.
                 next => next.ok().filter(|_| shows)?,
             };
+            if frames.view.webhook_version().is_some() {
+                Box::pin(watcher.convert_with(&event, &frames.lister, &frames.view, frames.selection.as_deref())).await;
+            }
             let ends_list = matches!(event, WatchEvent::Bookmark { initial_events_end: true, .. });
             match frames.selected(event).await {
                 Ok(Some(frame)) => break (frame, ends_list),
@@ -236,25 +242,6 @@ struct Frames {
 }
 
 impl Frames {
-    /// Converts the watch's initial objects in bulk rather than per event.
-    async fn prepare(&self, start: Start, scope: &Scope) {
-        if matches!((start, scope), (Start::Initial(_), Scope::All)) {
-            self.view.expect_bulk(&self.lister);
-        }
-        if !self.view.is_remote() || !matches!(start, Start::Initial(_)) {
-            return;
-        }
-        let lister = &self.lister;
-        let prefix = match scope {
-            Scope::Object { namespace, name } => lister.key(namespace.as_deref().unwrap_or(""), name),
-            Scope::Namespace(namespace) => lister.namespace_prefix(namespace),
-            Scope::All | Scope::Field { .. } => lister.prefix().to_owned(),
-        };
-        let Ok(snapshot) = lister.cache().synced() else { return };
-        let objects: Vec<_> = snapshot.range(&prefix, None).filter_map(|e| e.object().cloned()).collect();
-        self.view.prepare(lister, objects).await;
-    }
-
     /// Encodes an event for the client if it matches the selection.
     async fn selected(&mut self, event: WatchEvent) -> Result<Option<Bytes>, Status> {
         // The client keeps the last state that it saw. It would act on a deletion.

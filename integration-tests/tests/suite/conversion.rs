@@ -173,7 +173,7 @@ fn a_list_is_converted_in_batches_and_a_watch_once_for_all() {
     assert_eq!((&list["apiVersion"], &list["kind"]), (&json!("hook.test/v2"), &json!("GadgetList")));
     assert_eq!(setting.webhook.calls(), 2, "300 objects are two batches");
     setting.get("v2", "");
-    setting.get("v2", "g7");
+    setting.get("v2", "g7?resourceVersion=0");
     assert_eq!(setting.webhook.calls(), 2, "what was converted is kept");
 
     let version = list["metadata"]["resourceVersion"].as_str().expect("a version").to_owned();
@@ -191,6 +191,40 @@ fn a_list_is_converted_in_batches_and_a_watch_once_for_all() {
         assert_eq!(initial.next_event().expect("an event")["type"], "ADDED");
     }
     assert_eq!(setting.webhook.calls(), 3);
+}
+
+#[test]
+fn get_asks_mended_webhook() {
+    let is_mended = Arc::new(AtomicBool::new(false));
+    let setting = Setting::new({
+        let is_mended = is_mended.clone();
+        move |request| {
+            if is_mended.load(Ordering::SeqCst) { convert(&request) } else { with(&request, |o| o["spec"] = json!({})) }
+        }
+    });
+    assert_eq!(setting.create("v1", "a", "size", 3).status, 201);
+    assert_eq!(setting.get("v2", "a").json()["spec"], json!({}));
+    is_mended.store(true, Ordering::SeqCst);
+    assert_eq!(setting.get("v2", "a").json()["spec"], json!({"count": 3}));
+    assert_eq!(setting.get("v2", "").json()["items"][0]["spec"], json!({"count": 3}));
+}
+
+#[test]
+fn watch_converts_backlog_in_batches() {
+    for start in ["initial state", "history"] {
+        let setting = Setting::new(|request| convert(&request));
+        let empty = setting.get("v1", "").json();
+        let from = if start == "history" { empty["metadata"]["resourceVersion"].as_str().expect("text") } else { "" };
+        for i in 0..60 {
+            assert_eq!(setting.create("v1", &format!("g{i:02}"), "size", i).status, 201);
+        }
+        let path = Setting::path("v2", &format!("?watch=1&resourceVersion={from}"));
+        let mut watch = Watch::open(setting.server.port(), &path).expect("a watch");
+        for i in 0..60 {
+            assert_eq!(watch.next_event().expect("an event")["object"]["spec"]["count"], i);
+        }
+        assert_eq!(setting.webhook.calls(), 1, "{start}");
+    }
 }
 
 #[test]
@@ -370,7 +404,7 @@ fn a_webhook_that_hangs_or_is_not_there_slows_nothing_else() {
         let since = std::time::Instant::now();
         assert_eq!(setting.get("v1", "b").status, 200);
         assert_eq!(setting.server.request("GET", "/api/v1/namespaces/default", None).status, 200);
-        assert_eq!(setting.get("v2", "a").status, 200, "what is known needs no webhook");
+        assert_eq!(setting.get("v2", "a?resourceVersion=0").status, 200, "what is known needs no webhook");
         assert!(since.elapsed().as_secs() < 5, "nobody waited with those who wait: {:?}", since.elapsed());
     }
     for waiting in waiting {

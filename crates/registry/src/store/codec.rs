@@ -77,6 +77,8 @@ struct CustomVersion {
     sent: Bytes,
     api_version: Str,
     schema: LazySchema,
+    /// Whether any object has been read in this version.
+    is_read: AtomicBool,
 }
 
 impl StoredForm {
@@ -110,7 +112,7 @@ impl StoredForm {
         let version = |row: &Resource| {
             let api_version = row.api_version();
             let (head, sent) = (head(&row.kind, &api_version), custom_head(&row.kind, &api_version));
-            CustomVersion { head, sent, api_version, schema: row.schema.clone() }
+            CustomVersion { head, sent, api_version, schema: row.schema.clone(), is_read: AtomicBool::new(false) }
         };
         let (versions, seal) = (versions.iter().map(version).collect(), schemas.map(Seal::of_schemas));
         let custom = Custom { versions, seal, has_altered: AtomicBool::new(false) };
@@ -125,6 +127,12 @@ impl StoredForm {
     /// Returns whether any custom resource read so far was changed to fit its schema.
     pub(super) fn has_altered(&self) -> bool {
         self.custom.as_ref().is_some_and(|custom| custom.has_altered.load(Relaxed))
+    }
+
+    /// Returns whether these are custom resources, and none has been read in another version.
+    pub(super) fn has_read_only(&self, api_version: &str) -> bool {
+        let is_other = |version: &CustomVersion| version.api_version != api_version && version.is_read.load(Relaxed);
+        self.custom.as_ref().is_some_and(|custom| !custom.versions.iter().any(is_other))
     }
 
     /// Returns a custom resource's prefix in responses, if it differs from the stored one.
@@ -383,6 +391,11 @@ impl Decode for StoredForm {
         let (decoded, is_replaced) = text::noting_replacement(|| self.read(value, revision));
         if is_replaced {
             tracing::warn!(key, "stored object has text that is not valid UTF-8, serving it with U+FFFD");
+        }
+        if let (Some(custom), Ok(decoded)) = (&self.custom, &decoded)
+            && let Some(version) = custom.versions.iter().find(|version| decoded.bytes.starts_with(&version.sent))
+        {
+            version.is_read.store(true, Relaxed);
         }
         decoded
     }

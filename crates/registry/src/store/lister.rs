@@ -31,7 +31,7 @@ use super::{
     Backing, RegistrySettings, StoredForm,
     backend::{Backend, Stored, Subject, Visitor},
     external::{Adapter, External, Verbatim},
-    versions::ConversionLocks,
+    versions::ConversionCalls,
 };
 use crate::resource::Resource;
 
@@ -50,7 +50,7 @@ pub struct Lister {
     pub(super) prefix: Str,
     /// The rows of all versions, if there are several.
     versions: Vec<Resource>,
-    pub(super) conversion_locks: ConversionLocks,
+    pub(super) conversion_calls: ConversionCalls,
     /// See [`Lister::is_outdated`].
     is_outdated: AtomicBool,
     /// Where the objects are.
@@ -58,7 +58,7 @@ pub struct Lister {
 }
 
 thread_safe::prove! {
-    Lister { row, store, cache, form, settings, prefix, versions, conversion_locks, is_outdated, backend }
+    Lister { row, store, cache, form, settings, prefix, versions, conversion_calls, is_outdated, backend }
 }
 
 impl Lister {
@@ -111,7 +111,7 @@ impl Lister {
             form: Arc::new(form),
             settings: backing.settings.clone(),
             versions: if versions.len() > 1 { versions } else { Vec::new() },
-            conversion_locks: ConversionLocks::default(),
+            conversion_calls: ConversionCalls::default(),
             is_outdated: AtomicBool::new(false),
             backend: Arc::new(Stored),
         })
@@ -138,7 +138,7 @@ impl Lister {
             settings,
             prefix: prefix.into(),
             versions: if versions.len() > 1 { versions.to_vec() } else { Vec::new() },
-            conversion_locks: ConversionLocks::default(),
+            conversion_calls: ConversionCalls::default(),
             is_outdated: AtomicBool::new(false),
             backend: Arc::new(Adapter(external)),
         })
@@ -154,7 +154,7 @@ impl Lister {
             settings: self.settings.clone(),
             prefix: self.prefix.clone(),
             versions: self.versions.clone(),
-            conversion_locks: ConversionLocks::default(),
+            conversion_calls: ConversionCalls::default(),
             is_outdated: AtomicBool::new(false),
             backend: Arc::new(Adapter(external)),
         }

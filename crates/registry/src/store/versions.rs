@@ -1,38 +1,21 @@
 //! Converts objects to versions other than their storage version.
-//!
-//! Conversion results are cached with the object, so it is converted once for all readers and watchers.
 
-use std::{iter::Peekable, sync::Arc, vec};
+mod reads;
+#[cfg(test)]
+mod tests;
 
-use apimachinery::{Str, Value, codec::scan, json, meta::status::Status};
+use apimachinery::{Str, Value, json, meta::status::Status};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream, stream::BoxStream};
-use storage::cache::{Fields, FormId, Labels, Object};
-use tokio::sync::Semaphore;
+use storage::cache::{Fields, FormId, Labels};
 
+pub(super) use self::reads::ConversionCalls;
 use super::{Lister, codec, metadata};
-use crate::resource::{Conversion, Converter, RemoteConversion, Resource};
+use crate::resource::{Converter, Resource};
 
 /// The number of form IDs per version.
 const FORMS: u32 = 32;
-/// The maximum objects and bytes per conversion batch.
-const BATCH_OBJECTS: usize = 200;
-const BATCH_BYTES: usize = 2 << 20;
-/// The number of concurrent batches per list.
-const BATCHES: usize = 2;
 /// The path of the resourceVersion, which stored objects omit.
 const RESOURCE_VERSION: [&str; 2] = ["metadata", "resourceVersion"];
-/// The number of locks. Callers waiting for the same object share one.
-const LOCKS: usize = 16;
-
-/// Single-flight locks: one caller converts an object to a version, and the others reuse the result.
-pub(super) struct ConversionLocks([Semaphore; LOCKS]);
-
-impl Default for ConversionLocks {
-    fn default() -> Self {
-        ConversionLocks(std::array::from_fn(|_| Semaphore::new(1)))
-    }
-}
 
 /// The representation of objects in a row's version, used when not all of them are stored in that version.
 #[derive(Clone)]
@@ -43,6 +26,7 @@ pub struct VersionForm {
     /// A 1-based index that distinguishes this version's forms from those of others.
     number: u32,
     converter: Converter,
+    is_webhook: bool,
 }
 
 impl VersionForm {
@@ -52,7 +36,8 @@ impl VersionForm {
         let at = lister.versions().iter().position(|r| r.version == row.version && r.group == row.group);
         let api_version = row.api_version();
         let head = if row.built_in { codec::head } else { codec::custom_head }(&row.kind, &api_version);
-        Some(VersionForm { api_version, head, number: at.map_or(0, |i| i as u32) + 1, converter })
+        let is_webhook = row.is_of_crd() && matches!(converter, Converter::Remote(_));
+        Some(VersionForm { api_version, head, number: at.map_or(0, |i| i as u32) + 1, converter, is_webhook })
     }
 
     /// Returns the ID of one of this version's few forms; 0 is JSON.
@@ -63,6 +48,11 @@ impl VersionForm {
     /// Returns whether conversion is remote.
     pub fn is_remote(&self) -> bool {
         matches!(self.converter, Converter::Remote(_))
+    }
+
+    /// Returns whether a CRD's webhook converts, so that an unchanged object may give another result next time.
+    pub fn is_webhook(&self) -> bool {
+        self.is_webhook
     }
 
     /// Returns the length of the common prefix of objects in this version.
@@ -81,96 +71,6 @@ impl VersionForm {
 }
 
 impl Lister {
-    /// Returns an object's JSON in a version: as stored, from a cached conversion, or newly converted.
-    pub async fn in_version(&self, version: &VersionForm, object: &Arc<Object>) -> Result<Bytes, Status> {
-        if let Some(bytes) = self.known_in(version, object) {
-            return Ok(bytes);
-        }
-        let remote = match &version.converter {
-            Converter::Rule(rule) => return self.keep_in(version, object, self.by_rule(version, &**rule, object)?),
-            Converter::Remote(remote) => remote,
-        };
-        let door = &self.conversion_locks.0[object.revision() as usize % LOCKS];
-        let _turn = door.acquire().await.map_err(Status::internal_error)?;
-        if let Some(bytes) = self.known_in(version, object) {
-            return Ok(bytes);
-        }
-        self.ask_one(version, &**remote, object).await
-    }
-
-    /// Like [`Lister::in_version`], but a webhook is called even if it has converted the object before.
-    pub(super) async fn reconvert(&self, version: &VersionForm, object: &Arc<Object>) -> Result<Bytes, Status> {
-        match &version.converter {
-            Converter::Remote(remote) if !version.is_in(&object.json()) => {
-                self.ask_one(version, &**remote, object).await
-            }
-            _ => self.in_version(version, object).await,
-        }
-    }
-
-    #[boxed::future]
-    async fn ask_one(
-        &self,
-        version: &VersionForm,
-        remote: &dyn RemoteConversion,
-        object: &Arc<Object>,
-    ) -> Result<Bytes, Status> {
-        let batch = [(0, object.clone())];
-        let converted = self.ask(version, remote, &batch).await?;
-        converted.into_iter().next().map(|(_, bytes)| bytes).ok_or_else(|| Status::internal_error("nothing converted"))
-    }
-
-    /// Returns an object's JSON in a locally converted version. `keep` caches the result with the object.
-    pub fn by_rule_in_version(&self, version: &VersionForm, object: &Arc<Object>, keep: bool) -> Result<Bytes, Status> {
-        match (self.known_in(version, object), &version.converter) {
-            (Some(bytes), _) => Ok(bytes),
-            (None, Converter::Rule(rule)) => {
-                let bytes = self.by_rule(version, &**rule, object)?;
-                if keep { self.keep_in(version, object, bytes) } else { Ok(bytes) }
-            }
-            (None, Converter::Remote(_)) => Err(Status::internal_error("no rule converts the object")),
-        }
-    }
-
-    /// Streams the objects' JSON in a version, in order and in batches. Only the next few batches are converted ahead
-    /// of the consumer.
-    pub fn stream_in_version(
-        self: &Arc<Self>,
-        version: VersionForm,
-        objects: Vec<Arc<Object>>,
-    ) -> BoxStream<'static, Result<Vec<Bytes>, Status>> {
-        let (lister, version) = (self.clone(), Arc::new(version));
-        let mut objects = objects.into_iter().peekable();
-        let batches = {
-            let (lister, version) = (lister.clone(), version.clone());
-            std::iter::from_fn(move || Batch::take(&mut objects, |object| lister.known_in(&version, object)))
-        };
-        let convert = move |batch| {
-            let (lister, version) = (lister.clone(), version.clone());
-            async move { lister.batch_in_version(&version, batch).await }
-        };
-        stream::iter(batches).map(convert).buffered(BATCHES).boxed()
-    }
-
-    #[boxed::future]
-    async fn batch_in_version(&self, version: &VersionForm, batch: Batch) -> Result<Vec<Bytes>, Status> {
-        let Batch { mut found, missing } = batch;
-        if missing.is_empty() {
-            return Ok(found);
-        }
-        let converted = match &version.converter {
-            Converter::Remote(remote) => self.ask(version, &**remote, &missing).await?,
-            Converter::Rule(rule) => {
-                let convert = |(i, object): (usize, Arc<Object>)| Ok((i, self.by_rule(version, &**rule, &object)?));
-                missing.into_iter().map(convert).collect::<Result<_, Status>>()?
-            }
-        };
-        for (i, bytes) in converted {
-            found[i] = bytes;
-        }
-        Ok(found)
-    }
-
     /// Extracts the labels and selectable fields of an object in this version of the resource.
     pub fn selectable(&self, row: &Resource, bytes: &[u8]) -> Result<(Labels, Fields), Status> {
         codec::selectable(&row.selectable_fields, bytes).map_err(|e| Status::internal_error(e.0))
@@ -300,79 +200,9 @@ impl Lister {
         }
         Ok(converted)
     }
-
-    fn known_in(&self, version: &VersionForm, object: &Arc<Object>) -> Option<Bytes> {
-        Some(object.json())
-            .filter(|json| version.is_in(json))
-            .or_else(|| self.cache().kept_form(object, version.form(0)))
-    }
-
-    fn keep_in(&self, version: &VersionForm, object: &Arc<Object>, bytes: Bytes) -> Result<Bytes, Status> {
-        self.cache().form(object, version.form(0), |_| Ok(bytes))
-    }
-
-    fn by_rule(&self, version: &VersionForm, rule: &dyn Conversion, object: &Object) -> Result<Bytes, Status> {
-        Ok(version.encode(&rule.from_storage(self.decode(&object.json())?)))
-    }
-
-    /// Converts a batch remotely and caches the results.
-    async fn ask(
-        &self,
-        version: &VersionForm,
-        remote: &dyn RemoteConversion,
-        batch: &[(usize, Arc<Object>)],
-    ) -> Result<Vec<(usize, Bytes)>, Status> {
-        let bare = |(_, object): &(usize, Arc<Object>)| {
-            let mut value = self.decode(&object.json())?;
-            value.remove_at(&RESOURCE_VERSION);
-            Ok(value)
-        };
-        let values = batch.iter().map(bare).collect::<Result<Vec<_>, Status>>()?;
-        let converted = remote.convert(values, &version.api_version).await?;
-        let kept = batch.iter().zip(converted).map(|((i, object), mut value)| {
-            // An external object's need not be a number, or be there at all.
-            if let Some(version) = scan::text(&object.json(), &RESOURCE_VERSION) {
-                value.set(&RESOURCE_VERSION, &*version);
-            }
-            Ok((*i, self.keep_in(version, object, version.encode(&value))?))
-        });
-        kept.collect()
-    }
 }
 
 /// Returns the result of converting one object.
-pub(super) fn only<T>(converted: Vec<T>) -> Result<T, Status> {
+fn only<T>(converted: Vec<T>) -> Result<T, Status> {
     converted.into_iter().next().ok_or_else(|| Status::internal_error("nothing converted"))
-}
-
-/// Objects converted together, bounded in count and size.
-struct Batch {
-    /// Each object's JSON, or empty if not yet known.
-    found: Vec<Bytes>,
-    /// The objects still to convert, with their positions.
-    missing: Vec<(usize, Arc<Object>)>,
-}
-
-impl Batch {
-    /// Takes the next batch; `None` at the end.
-    fn take(
-        objects: &mut Peekable<vec::IntoIter<Arc<Object>>>,
-        known: impl Fn(&Arc<Object>) -> Option<Bytes>,
-    ) -> Option<Batch> {
-        objects.peek()?;
-        let mut batch = Batch { found: Vec::new(), missing: Vec::new() };
-        let mut room = BATCH_BYTES;
-        let fits = |object: &Arc<Object>, batch: &Batch, room: usize| {
-            batch.found.is_empty() || batch.missing.len() < BATCH_OBJECTS && object.json_len() <= room
-        };
-        while let Some(object) = objects.next_if(|object| fits(object, &batch, room)) {
-            room = room.saturating_sub(object.json_len());
-            let bytes = known(&object);
-            if bytes.is_none() {
-                batch.missing.push((batch.found.len(), object));
-            }
-            batch.found.push(bytes.unwrap_or_default());
-        }
-        Some(batch)
-    }
 }

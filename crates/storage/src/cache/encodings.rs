@@ -1,4 +1,4 @@
-//! Caches alternate encodings of an object (another version, protobuf, a Table row) alongside it, within a memory
+//! Caches alternate encodings of an object (protobuf, its metadata alone) alongside it, within a memory
 //! budget.
 
 use std::{
@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{object::Object, reader::Cache, sync::Mutex};
+use super::{converted::Conversions, object::Object, reader::Cache, sync::Mutex};
 
 /// An encoding identifier. The server assigns one to each combination of version, media type, and transformation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -28,6 +28,7 @@ struct Made {
     forms: Mutex<Vec<(FormId, Bytes)>>,
     /// The JSON that [`Object::bytes`] has lent. Few objects have it.
     lent: OnceLock<Box<Bytes>>,
+    conversions: OnceLock<Box<Conversions>>,
 }
 
 impl Forms {
@@ -38,6 +39,14 @@ impl Forms {
     /// Returns the JSON, and keeps it for the object's lifetime.
     pub(super) fn lent(&self, json: impl FnOnce() -> Bytes) -> &Bytes {
         self.0.get_or_init(Default::default).lent.get_or_init(|| Box::new(json()))
+    }
+
+    pub(super) fn conversions(&self) -> Option<&Conversions> {
+        Some(self.0.get()?.conversions.get()?)
+    }
+
+    pub(super) fn conversions_or_new(&self) -> &Conversions {
+        self.0.get_or_init(Default::default).conversions.get_or_init(Default::default)
     }
 
     /// Caches `bytes`. If another caller won the race, returns its bytes so that all share one copy.

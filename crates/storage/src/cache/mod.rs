@@ -15,6 +15,7 @@ mod budget;
 mod change;
 mod comparison;
 mod compression;
+mod converted;
 mod delta;
 mod encodings;
 mod follow;
@@ -44,6 +45,7 @@ mod tests;
 use std::time::Duration;
 
 pub use change::{Change, EventType, Everything, Filter, WatchEvent};
+pub use converted::Converted;
 pub use encodings::FormId;
 pub use follow::{Followed, Follower};
 pub use index::Term;

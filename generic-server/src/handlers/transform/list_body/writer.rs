@@ -79,7 +79,11 @@ impl Writer {
         match item {
             Item::Json(json) | Item::Message(json) => Ok(json.clone()),
             Item::Cached(object) => match &self.view.version {
-                Some(version) => self.lister.by_rule_in_version(version, object, self.keep),
+                Some(version) => {
+                    // A CRD's versions are all in everyday use, and what is kept for them is a few bytes of delta.
+                    let keep = self.keep || !self.view.entry.row.built_in;
+                    self.lister.by_rule_in_version(version, object, keep)
+                }
                 None => Ok(object.json()),
             },
         }
