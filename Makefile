@@ -2,7 +2,7 @@
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-patches bench-scale bench-standalone bench-in-process allocations outside-crate
-.PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate instructions
+.PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate bench-versions instructions
 .PHONY: ownership ownership-short survival
 
 COMMA = ,
@@ -252,7 +252,7 @@ bench:
 # Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds.
-bench-cluster bench-patches bench-scale bench-standalone bench-simulation bench-validate: bench-%: deps
+bench-cluster bench-patches bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \

@@ -295,6 +295,11 @@ impl Body {
         Ok(bytes.into())
     }
 
+    /// Takes the bytes that [`Self::has_more`] has found.
+    pub(crate) fn take_arrived(&mut self) -> Bytes {
+        std::mem::take(&mut self.chunk)
+    }
+
     pub(crate) async fn skip(&mut self, mut length: usize) -> Result<()> {
         while length > 0 {
             length -= self.some(length).await?.len();

@@ -21,6 +21,7 @@ mod server;
 mod simulation;
 mod standalone;
 mod validation;
+mod versions;
 mod watch;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -50,6 +51,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
             "run" => profile::run(&options).await,
             "cluster" => cluster_parts(&options, &report).await,
             "patches" => patches::run(&options, &report).await,
+            "versions" => versions::run(&options, &report).await,
             "scale" => scale::run(&options, &report).await,
             "standalone" => standalone::run(&options, &report).await,
             "simulation" => simulation::run(&options, &report).await,
