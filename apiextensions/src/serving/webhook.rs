@@ -142,7 +142,14 @@ impl RemoteConversion for Webhook {
         Ok(converted)
     }
 
-    async fn convert_unpruned(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+    async fn convert_unpruned(&self, mut objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+        // An apply can prune an object down to its kind and apiVersion, which leaves a webhook nothing to convert.
+        if let [Value::Object(empty)] = &mut objects[..]
+            && empty.iter().all(|(name, _)| matches!(name.as_str(), "kind" | "apiVersion"))
+        {
+            empty.insert("apiVersion", api_version);
+            return Ok(objects);
+        }
         let from = objects.first().and_then(|o| o.str_at(&["apiVersion"])).unwrap_or("");
         let from = Str::from(from.strip_prefix(self.group.as_str()).unwrap_or(from).trim_start_matches('/'));
         let begun = Instant::now();

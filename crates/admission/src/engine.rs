@@ -143,7 +143,10 @@ impl Engine {
         let a = subject.a;
         let old = a.old.unwrap_or(&Value::Null);
         let documents = Documents {
-            object: self.document(a, a.row, object, Source::Registry).await?,
+            object: match a.rounds.scale() {
+                Some(scale) => scale,
+                None => self.document(a, a.row, object, Source::Registry).await?,
+            },
             old: self.document(a, a.row, old, Source::Registry).await?,
         };
         let (given, shown) = if object.is_null() { (old, &documents.old) } else { (object, &documents.object) };

@@ -1,5 +1,7 @@
 //! The scale subresource: an object's desired replica count, in a format common to all kinds.
 
+use std::sync::{Mutex, PoisonError};
+
 use apimachinery::{
     Str, Value,
     go_text::quote,
@@ -201,6 +203,7 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
         name: &info.name,
         change,
         fields,
+        scale: Mutex::default(),
     };
     let written = target.registry.update(&mut write, &info.name, &change).await?;
     let object = target.registry.decode(&written.bytes)?;
@@ -248,6 +251,8 @@ struct SetReplicas<'a> {
     name: &'a str,
     change: NewScale,
     fields: ScaleFields<'a>,
+    /// The new Scale of the last attempt.
+    scale: Mutex<Option<Value>>,
 }
 
 #[async_trait]
@@ -289,7 +294,15 @@ impl Change for SetReplicas<'_> {
         let mut object = current.clone();
         self.paths.rescale(&scale, &mut object);
         self.fields.carry_back(&scale, current, &mut object);
+        if self.row.namespaced {
+            scale.set(&["metadata", "namespace"], self.namespace);
+        }
+        *self.scale.lock().unwrap_or_else(PoisonError::into_inner) = Some(scale);
         Ok(Some(object))
+    }
+
+    fn scale(&self) -> Option<Value> {
+        self.scale.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn requested_version(&self) -> Option<&str> {

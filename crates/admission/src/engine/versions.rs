@@ -128,6 +128,7 @@ impl Engine {
         }
         if is_scale(a.row, a.subresource) {
             scale::rescale(a.row, &after, object);
+            a.rounds.note_scale(after);
         } else {
             *object = after;
         }

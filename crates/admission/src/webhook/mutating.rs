@@ -6,14 +6,14 @@ use apimachinery::{
     Value,
     codec::json,
     go_text::quote,
-    meta::status::Status,
+    meta::{GroupVersionKind, status::Status},
     patch::{json_patch, text},
-    schema::{Origin, raw},
+    schema::{self, Origin, builtin, raw},
 };
 use boxed::async_trait;
 use registry::{
     admission::{Admission, Attributes, Steps},
-    resource::Converter,
+    resource::{Converter, Resource},
 };
 
 use crate::{
@@ -110,8 +110,6 @@ impl Mutating {
 /// The result of a webhook's patch.
 struct Patched {
     object: Value,
-    /// Whether the patch is a reason to call other webhooks again. Another notation of a quantity is none, and neither
-    /// are the defaults of the webhook's version.
     is_changed: bool,
 }
 
@@ -149,7 +147,7 @@ fn changed(
         (Some(Converter::Rule(conversion)), "") => conversion.mutation_warning(object, &patched),
         _ => None,
     };
-    let is_edited = patched != *object;
+    let is_changed = is_change(row, &target.matched.kind, object, &patched);
     let patched = conformed(
         row,
         &target.matched.kind,
@@ -161,7 +159,16 @@ fn changed(
     .map_err(broken)?;
     warnings.extend(warning.map(str::to_owned));
     annotations::patched(place, found.subject.a, target.hook, &patch);
-    let is_custom = row.is_of_crd() && target.matched.kind.kind == row.kind;
-    let is_changed = is_edited && (is_custom || !row.is_same(&patched, object));
     Ok(Some(Patched { object: patched, is_changed }))
+}
+
+/// Returns whether a patch is a reason to call other webhooks again. Upstream decides that after decoding and before
+/// defaulting, so removing a defaulted field is one, and another notation of a quantity is none.
+fn is_change(row: &Resource, kind: &GroupVersionKind, before: &Value, patched: &Value) -> bool {
+    let Some(shape) = builtin::current_schema(kind.as_ref()).filter(|_| row.built_in || kind.kind != row.kind) else {
+        return patched != before;
+    };
+    let Ok((mut decoded, _)) = schema::decode(shape, patched.clone()) else { return true };
+    schema::omit_empty(shape, &mut decoded);
+    !row.is_same(&decoded, before)
 }

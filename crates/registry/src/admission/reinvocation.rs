@@ -23,6 +23,7 @@ struct Rounds {
     whole: Option<Arc<WholeObjects>>,
     requested_version: Option<Str>,
     notation: Option<Notation>,
+    scale: Option<Value>,
     held: Vec<Box<dyn std::any::Any + Send>>,
 }
 
@@ -123,6 +124,18 @@ impl Reinvocation {
     #[doc(hidden)]
     pub fn note_patched(&self, notation: Notation) {
         self.rounds().notation = Some(notation);
+    }
+
+    /// Records the Scale that mutating admission sees: the client's, with all mutations so far.
+    #[doc(hidden)]
+    pub fn note_scale(&self, scale: Value) {
+        self.rounds().scale = Some(scale);
+    }
+
+    /// Returns the Scale that was last recorded.
+    #[doc(hidden)]
+    pub fn scale(&self) -> Option<Value> {
+        self.rounds().scale.clone()
     }
 
     /// Takes the notation of the last patch, if there was one.

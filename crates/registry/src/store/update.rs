@@ -48,6 +48,11 @@ pub trait Change: Send + Sync {
         Notation::default()
     }
 
+    /// Returns the Scale from which [`Change::apply`] has made its last result, for a write through that subresource.
+    fn scale(&self) -> Option<Value> {
+        None
+    }
+
     /// Checks that a missing object may be created, once it is known to be valid.
     async fn may_create(&self) -> Result<(), Status> {
         Ok(())
@@ -171,6 +176,9 @@ impl Registry {
             let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
             let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
             attributes.note_requested_version(change.requested_version());
+            if let Some(scale) = change.scale() {
+                attributes.rounds.note_scale(scale);
+            }
             (self.admit(&attributes, &mut new, write.warnings).await?, attributes.rounds.take_notation())
         };
         let is_mutated = patched.is_some();
