@@ -46,6 +46,7 @@ const OWN: &[Flag] = &[
     Flag::new("container", Text, "", "The container. Unset: the pod's default container, or its first. Also -c."),
     Flag::new("local-port", Strings, "", "PORT=LOCAL_PORT, if the program listens on another port than the container would."),
     Flag::new("mount", Bool, "", "Show the program the volumes at their real paths, in a user namespace. Only on Linux."),
+    Flag::new("host-volume", Strings, "", "A volume at whose path the program may read and change this machine's own files."),
 ];
 
 /// Ends the command with the program's status.
@@ -72,6 +73,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let mut options = RunAs::new(&flags.operands[0].to_string_lossy(), &flags.text("namespace"), &flags.operands[1..]);
     options.container = flags.is_given("container").then(|| flags.text("container"));
     (options.mount, options.interactive) = (flags.bool("mount"), io::stdin().is_terminal());
+    options.host_volumes.extend(flags.list("host-volume"));
     for pair in flags.list("local-port") {
         let port = |text: &str| text.parse().ok().map(NonZeroU16::get);
         let ports = pair.split_once('=').and_then(|(from, to)| port(from).zip(port(to)));

@@ -1,6 +1,9 @@
 //! What to run, and in whose place.
 
-use std::{collections::BTreeMap, ffi::OsString};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
+};
 
 /// A local program, and the workload whose place it takes.
 #[derive(Clone, Debug)]
@@ -18,6 +21,8 @@ pub struct RunAs {
     pub ports: BTreeMap<u16, u16>,
     /// Whether the program sees the volumes at their real paths, which needs Linux's user namespaces.
     pub mount: bool,
+    /// The names of the volumes at whose paths the program may read and change this machine's own files.
+    pub host_volumes: BTreeSet<String>,
     /// Whether the program shares the caller's standard input and process group, as a debugger must.
     pub interactive: bool,
 }
@@ -32,6 +37,7 @@ impl RunAs {
             container: None,
             ports: BTreeMap::new(),
             mount: false,
+            host_volumes: BTreeSet::new(),
             interactive: false,
         }
     }

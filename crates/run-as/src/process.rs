@@ -1,8 +1,15 @@
 //! The program while it stands in for one pod, and its files.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Stdio, time::Duration};
+use std::{
+    fs,
+    io::{self, Write as _},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use apimachinery::Value;
 use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
 use tempfile::TempDir;
@@ -12,7 +19,13 @@ use tokio::{
 };
 
 use crate::{
-    api::Api, descendants::with_descendants, environment, mounts, options::RunAs, probe::Prober, volumes::Mount,
+    api::Api,
+    descendants::with_descendants,
+    environment::{self, Variables},
+    mounts::View,
+    options::RunAs,
+    probe::Prober,
+    volumes::{Mount, confined},
     workload::Container,
 };
 
@@ -42,22 +55,38 @@ impl Process {
         let [root, kubeconfig, skeleton] = ["root", "kubeconfig", "skeleton"].map(|name| directory.path().join(name));
         fs::create_dir_all(root.join("tmp"))?;
         api.write_kubeconfig(&kubeconfig, &container.token(api, None).await?)?;
-        let variables = environment::variables(api, &container).await?;
+        let mut variables = environment::variables(api, &container).await?;
         let mut mounts = Mount::all_of(&container, &variables);
         for mount in &mut mounts {
             mount.sync(api, &container, &root).await?;
         }
-        let mut words =
-            if options.mount { mounts::wrapper(&mounts, &root, &skeleton).context("--mount")? } else { Vec::new() };
+        for name in &options.host_volumes {
+            ensure!(
+                mounts.iter().any(|mount| mount.name() == name),
+                "--host-volume: the container has no volume {name:?}"
+            );
+        }
+        // `seen` is the program's path to the directory.
+        let (seen, mut words) = if options.mount {
+            let mut view = View::new(&mounts, &root, options).context("--mount")?;
+            (view.keep(directory.path(), "/.run-as/pod"), view.wrapper(&skeleton).context("--mount")?)
+        } else {
+            for mount in mounts.iter().filter(|mount| !options.host_volumes.contains(mount.name())) {
+                lead_away(mount, &root, &mut variables);
+            }
+            (directory.path().to_owned(), Vec::new())
+        };
+        let pod_root = seen.join("root");
         for word in &options.command {
             words.push(
-                word.to_str().map_or(word.clone(), |word| word.replace("$(POD_ROOT)", &root.to_string_lossy()).into()),
+                word.to_str()
+                    .map_or(word.clone(), |word| word.replace("$(POD_ROOT)", &pod_root.to_string_lossy()).into()),
             );
         }
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).envs(variables).env("KUBECONFIG", kubeconfig).env("POD_ROOT", &root);
+        command.args(&words[1..]).envs(variables).env("KUBECONFIG", seen.join("kubeconfig")).env("POD_ROOT", &pod_root);
         // controller-runtime looks for its webhooks' certificate below the temporary directory.
-        command.env("TMPDIR", root.join("tmp")).env_remove(IN_CLUSTER[0]).env_remove(IN_CLUSTER[1]);
+        command.env("TMPDIR", pod_root.join("tmp")).env_remove(IN_CLUSTER[0]).env_remove(IN_CLUSTER[1]);
         if options.mount {
             command.env(IN_CLUSTER[0], api.server.host().unwrap_or_default().trim_matches(['[', ']']));
             command.env(IN_CLUSTER[1], api.server.port_u16().unwrap_or(443).to_string());
@@ -112,6 +141,24 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
     }
+}
+
+/// Without `--mount`, a volume's real path is the machine's. If something is there, no variable may lead to it.
+fn lead_away(mount: &Mount, root: &Path, variables: &mut Variables) {
+    let (name, path) = (mount.name(), mount.real_path());
+    if !path.exists() {
+        return;
+    }
+    for value in variables.values_mut().filter(|value| value.starts_with('/') && !Path::new(value).starts_with(root)) {
+        let inside = confined(value);
+        if inside.starts_with(&mount.path) {
+            let slash = if value.ends_with('/') { "/" } else { "" };
+            *value = format!("{}{slash}", root.join(inside).display());
+        }
+    }
+    let warning =
+        format!("Warning: without --mount, {path:?} has this machine's own files, and not the volume {name}\n");
+    let _ = io::stderr().write_all(warning.as_bytes());
 }
 
 fn pid(child: &Child) -> Option<Pid> {

@@ -29,27 +29,50 @@ pub(crate) struct Mount {
     pub(crate) path: PathBuf,
     volume: Value,
     sub_path: PathBuf,
+    /// Whether it is a block device, for which an empty file stands.
+    is_device: bool,
     files: Files,
     /// The number of times that it has been written.
     version: u64,
 }
 
 /// Returns a path that cannot leave the directory which it is joined to.
-fn confined(path: &str) -> PathBuf {
-    Path::new(path).components().filter(|part| matches!(part, Component::Normal(_))).collect()
+pub(crate) fn confined(path: &str) -> PathBuf {
+    let mut inside = PathBuf::new();
+    for part in Path::new(path).components() {
+        if let Component::Normal(name) = part {
+            inside.push(name);
+        } else if part == Component::ParentDir {
+            inside.pop();
+        }
+    }
+    inside
 }
 
 impl Mount {
     /// Returns a container's mounts, each before those that contain it.
     pub(crate) fn all_of(Container { pod, spec }: &Container, variables: &Variables) -> Vec<Self> {
-        let mounts = items(spec, &["volumeMounts"]).iter().filter_map(|mount| {
+        let mounts = items(spec, &["volumeMounts"]).iter().chain(items(spec, &["volumeDevices"])).filter_map(|mount| {
             let volume =
                 items(pod, &["spec", "volumes"]).iter().find(|volume| volume.get("name") == mount.get("name"))?;
             let sub_path = confined(&(expand(text(mount, &["subPathExpr"]), variables) + text(mount, &["subPath"])));
-            let path = confined(text(mount, &["mountPath"]));
-            Some((path.clone(), Mount { path, volume: volume.clone(), sub_path, files: Files::new(), version: 0 }))
+            let device = mount.str_at(&["devicePath"]);
+            let (path, is_device) = (confined(device.unwrap_or(text(mount, &["mountPath"]))), device.is_some());
+            Some((
+                path.clone(),
+                Mount { path, volume: volume.clone(), sub_path, is_device, files: Files::new(), version: 0 },
+            ))
         });
         mounts.collect::<BTreeMap<_, _>>().into_values().rev().collect()
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        text(&self.volume, &["name"])
+    }
+
+    /// Returns where the container has it.
+    pub(crate) fn real_path(&self) -> PathBuf {
+        Path::new("/").join(&self.path)
     }
 
     pub(crate) fn is_from_api(&self) -> bool {
@@ -62,7 +85,7 @@ impl Mount {
         if is_fixed && self.version > 0 {
             return Ok(());
         }
-        let what = format!("the volume {}", text(&self.volume, &["name"]));
+        let what = format!("the volume {}", self.name());
         let (files, place) = (self.read(api, container).await.context(what.clone())?, root.join(&self.path));
         if files != self.files || self.version == 0 {
             if is_fixed { write(&place, &files, &self.sub_path) } else { self.swap(&place, &files) }.context(what)?;
@@ -73,6 +96,9 @@ impl Mount {
 
     async fn read(&self, api: &Api, container: &Container) -> Result<Files> {
         let (volume, mut files) = (&self.volume, Files::new());
+        if self.is_device {
+            files.insert(PathBuf::new(), (Vec::new(), 0o600));
+        }
         let Some(settings) = FROM_API.iter().find_map(|kind| volume.get(kind)) else { return Ok(files) };
         let mut add = |item: &Value, path: &str, content: Vec<u8>| {
             let mode =

@@ -140,3 +140,60 @@ fn descendants_end_gracefully() {
         assert!(program.wait().expect("ended").success());
     }
 }
+
+/// Runs a script in the place of the Deployment, with `temporary` as its working and its temporary directory. Returns
+/// standard output and standard error.
+fn run_script(server: &Server, temporary: &str, flags: &[&str], script: &str) -> [String; 2] {
+    let mut command = Command::new(binary());
+    command.args(["run-as", "deploy/op"]).args(flags).args(["--", "sh", "-ec", script]);
+    command.env("KUBECONFIG", server.data().join("admin.kubeconfig")).env("TMPDIR", temporary);
+    let output = command.current_dir(temporary).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[test]
+fn volumes_hide_the_machines_files() {
+    let (server, top) = (&server(&FLAGS), tempfile::tempdir().expect("a directory"));
+    let at = |name: &str| format!("{}/{name}", top.path().display());
+    let covered = ["empty", "empty/nested", "host", "nfs", "part", "map", "dots", "run", "tmp"];
+    for name in covered.into_iter().chain(["free"]) {
+        fs::create_dir(at(name)).and_then(|()| fs::write(at(&format!("{name}/own")), "own")).expect("written");
+    }
+    fs::write(at("file"), "own").and_then(|()| std::os::unix::fs::symlink("run", at("link"))).expect("written");
+    server.made(MAPS, json!({"metadata": {"name": "map"}, "data": {"key": "given"}}));
+    let volumes = json!([{"name": "empty", "emptyDir": {}}, {"name": "host", "hostPath": {"path": at("host")}},
+        {"name": "nfs", "nfs": {"server": "localhost", "path": "/"}}, {"name": "map", "configMap": {"name": "map"}}]);
+    let mounts = [
+        ("empty", "empty", ""),
+        ("map", "empty/nested", ""),
+        ("host", "host", ""),
+        ("nfs", "nfs", ""),
+        ("empty", "part", "a/b"),
+        ("map", "map", ""),
+        ("map", "file", "key"),
+        ("empty", "free/../dots", ""),
+        ("empty", "run", ""),
+        ("map", "link/inner", ""),
+        ("empty", "tmp", ""),
+    ]
+    .map(|(name, path, part)| json!({"name": name, "mountPath": at(path), "subPath": part}));
+    let env = json!([{"name": "TOP", "value": at("")}, {"name": "DATA", "value": at("host")}]);
+    let container = json!({"name": "c", "image": "i", "env": env, "volumeMounts": mounts});
+    let _webhook = install(server, json!({"containers": [container], "volumes": volumes}));
+
+    let script = format!(
+        r#"test -e own; test -s "$KUBECONFIG"; touch "$TMPDIR/a"; test ! -s "$POD_ROOT/../skeleton/$TOP/free/own"
+        cd "$TOP"; ls -A tmp; find {} -name own; cat file empty/nested/key link/inner/key; touch empty/new"#,
+        covered.join(" ")
+    );
+    for temporary in ["free", "tmp"] {
+        assert_eq!(run_script(server, &at(temporary), &["--mount"], &script)[0], "givengivengiven");
+    }
+    assert!(!top.path().join("empty/new").exists() && !top.path().join("run/inner").exists());
+    let [listed, warnings] = run_script(server, &at("free"), &[], r#"ls "$DATA""#);
+    assert!(listed.is_empty() && warnings.contains("not the volume host"), "{listed} {warnings}");
+    for mode in ["--mount", "--mount=false"] {
+        assert_eq!(run_script(server, &at("free"), &[mode, "--host-volume=host"], r#"ls "$DATA""#)[0], "own\n");
+    }
+}
