@@ -2,6 +2,7 @@
 
 pub(super) mod kubeconform;
 mod settings;
+mod settings_file;
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -43,10 +44,8 @@ fn run(flags: &Parsed) -> Result<()> {
     if flags.bool("export") {
         return json_thread(|| export(flags));
     }
-    let (flags, file) = settings::with_file(flags)?;
+    let settings_file::Merged { flags, plan, notes } = settings_file::merge(flags)?;
     let format: Format = flags.text("output").parse().map_err(|why| anyhow!("--output: {why}"))?;
-    let mut plan = settings::plan(&flags)?;
-    plan.settings = file;
     plan.catalogue.verify().context("--schema-location")?;
     ensure!(
         plan.renders || !flags.operands.is_empty() || !io::stdin().is_terminal(),
@@ -54,6 +53,7 @@ fn run(flags: &Parsed) -> Result<()> {
     );
     json_thread(|| {
         let mut reader = Reader::new(&flags.list("ignore-filename-pattern"))?;
+        notes.into_iter().for_each(|note| reader.note(note));
         let flags = settings::with_cluster_flags(&flags, &plan, &mut reader);
         let outcomes = judge(&flags, plan, &mut reader)?;
         let (reader, outcomes, verbose) = (&reader, &outcomes[..], flags.bool("verbose"));

@@ -11,8 +11,10 @@ use apimachinery::{
     Value,
     meta::{Meta, kind_of},
 };
+use sandbox::Sandbox;
 
 use crate::{
+    boundary::Boundary,
     catalogue::Catalogue,
     document::{Deliveries, Delivery, Document},
     engine::{self, Cluster, Inputs, Library, Options, Surroundings},
@@ -20,8 +22,8 @@ use crate::{
     git,
     input::{InputError, Reader},
     outcome::{Finding, Identity, Origin, Outcome, Severity, Verdict},
-    output::Progress,
-    render::{self, Bundle, Request},
+    output::{Progress, counted},
+    render::{self, Bundle, Renderer, Request},
     revise::Reviser,
     settings::{ListedUnit, Settings},
     threads,
@@ -53,6 +55,10 @@ pub struct Plan {
     /// The minor version that was asked for, if the run stands in for kubeconform. The input may then be empty, and
     /// describe an object twice.
     pub kubeconform: Option<u32>,
+    /// What the input may lead to outside its repository.
+    pub allowed: Vec<PathBuf>,
+    /// Whether renderers keep the user's environment and rights. The paths that they are given are still checked.
+    pub trusts_renderers: bool,
 }
 
 /// A control plane that is being started.
@@ -74,6 +80,10 @@ pub fn check<'a>(
     reader: &mut Reader,
     start: &(dyn Fn() -> Starting<'a> + Sync),
 ) -> Result<Vec<Outcome>, CheckError> {
+    reader.allowed = Boundary::default().with(&plan.allowed).with(&plan.paths).with(&plan.settings.tree);
+    if plan.renders && !plan.trusts_renderers && !Sandbox::is_enforced() {
+        reader.note("this system has no Landlock, so only the checks of their input confine the renderers".to_owned());
+    }
     let variables = plan.variables.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
     let mut gathering =
         Gathering { plan, options, reader, variables, deliveries: Deliveries::new(), problems: Vec::new() };
@@ -127,16 +137,22 @@ pub fn check<'a>(
     // Every cluster reports an invalid object of the context.
     outcomes.sort_by_key(|outcome| outcome.origin);
     outcomes.dedup_by_key(|outcome| outcome.origin);
-    for (index, exception) in
-        exceptions.iter().enumerate().filter(|(_, exception)| !exception.has_matched.load(Relaxed))
-    {
-        reader.note(format!(
-            "{}: exceptions[{index}] matches nothing: {}",
-            reader.shown(&plan.settings.file),
-            exception.reason
-        ));
-    }
+    note_exceptions(&plan.settings, reader);
     Ok(outcomes)
+}
+
+fn note_exceptions(settings: &Settings, reader: &mut Reader) {
+    let mut all = HashSet::new();
+    for (index, exception) in settings.exceptions.iter().enumerate() {
+        let removed = exception.take_removed();
+        let effect = match removed.len() {
+            0 => format!("matches nothing: {}", exception.reason),
+            count => format!("removed {}", counted(count, "finding")),
+        };
+        reader.note(format!("{}: exceptions[{index}] {effect}", reader.shown(&settings.file)));
+        all.extend(removed);
+    }
+    reader.excepted = all.len();
 }
 
 /// Collects the CRDs of all bundles, and the schemas of the kinds that have none.
@@ -159,7 +175,9 @@ fn library(
     kinds.retain(|kind| {
         library.lacks(kind) && !engine::is_listed(&options.skipped, kind) && !engine::is_listed(&options.rejected, kind)
     });
-    library.schemas = plan.catalogue.load(kinds)?;
+    // Piped input comes from the repository of the working directory.
+    let piped = plan.paths.iter().filter(|path| path.as_os_str() == "-").filter_map(|_| git::root(Path::new(".")));
+    library.schemas = plan.catalogue.load(&reader.allowed.around(&plan.paths).with(piped), kinds)?;
     if plan.renders {
         let all = bundles.iter().flat_map(|bundle| &bundle.documents);
         library.compare(all.map(|document| (&document.value, reader.name(document.origin))));
@@ -239,7 +257,10 @@ impl Gathering<'_> {
         units: &[ListedUnit],
     ) -> Result<(Vec<Bundle>, Vec<Outcome>), CheckError> {
         let (namespace, version, variables) = (&self.options.namespace, &self.plan.version, &self.variables);
-        let request = Request { directory: &canonical(directory)?, origin, units, namespace, version, variables };
+        let boundary = self.reader.allowed.around(&[directory]).with(units.iter().flat_map(|unit| &unit.values));
+        let renderer = Renderer { boundary: &boundary, is_confined: !self.plan.trusts_renderers };
+        let request =
+            Request { directory: &canonical(directory)?, origin, units, namespace, version, variables, renderer };
         let (mut bundles, problems) = render::render(self.reader, &request, &mut self.deliveries)?;
         bundles.iter_mut().for_each(|bundle| bundle.key = format!("{} {}", origin.display(), bundle.key));
         Ok((bundles, problems))
@@ -304,7 +325,10 @@ impl Gathering<'_> {
 
     /// Reads what corresponds to an operand below `root` in the earlier tree `other`.
     fn counterpart(&mut self, operand: &Path, root: &Path, other: &Path) -> Result<Vec<Bundle>, CheckError> {
-        let moved = |path: &PathBuf| other.join(path.strip_prefix(root).ok()?).canonicalize().ok();
+        let boundary = self.reader.allowed.around(&[other]);
+        let moved = |path: &PathBuf| {
+            other.join(path.strip_prefix(root).ok()?).canonicalize().ok().filter(|moved| boundary.contains(moved))
+        };
         let listed = &self.plan.settings.units;
         let units = listed.iter().filter_map(|unit| {
             Some(ListedUnit {

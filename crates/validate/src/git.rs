@@ -15,6 +15,12 @@ pub(crate) fn root(path: &Path) -> Option<PathBuf> {
     path.canonicalize().ok()?.ancestors().find(|directory| directory.join(".git").exists()).map(Path::to_owned)
 }
 
+/// Returns whether a path ends in `.git`, also on a file system that ignores case.
+pub(crate) fn is_metadata(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.eq_ignore_ascii_case(".git"))
+}
+
+/// It must run at the root. Any other directory could be made to look like a repository, with its own configuration.
 fn git(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new("git");
     command.current_dir(root).args(["-c", "core.fsmonitor=false", "-c", "core.splitIndex=false"]).args(arguments);
@@ -29,6 +35,32 @@ pub(crate) fn ignored(directory: &Path) -> HashSet<PathBuf> {
     let paths = listed.split(|byte| *byte == 0).map(|name| root.join(OsStr::from_bytes(name)));
     let paths = paths.filter(|path| *path != directory);
     paths.filter_map(|path| path.strip_prefix(&directory).ok().map(Path::to_owned)).collect()
+}
+
+/// Returns the root of the repository that has an entry of a directory, and the way from there.
+fn locate(directory: &Path, name: &OsStr) -> Option<(PathBuf, PathBuf)> {
+    let root = root(directory)?;
+    let inside = Path::new(".").join(directory.canonicalize().ok()?.strip_prefix(&root).ok()?).join(name);
+    Some((root, inside))
+}
+
+/// Returns whether an entry of a directory is ignored and not tracked.
+pub(crate) fn is_ignored(directory: &Path, name: &OsStr) -> bool {
+    let Some((root, inside)) = locate(directory, name) else { return false };
+    let all = ignored(&root);
+    inside.ancestors().any(|part| part.strip_prefix(".").is_ok_and(|part| all.contains(part)))
+}
+
+/// Returns the content that a file of a directory had in a revision, or `None` if it was not there.
+pub(crate) fn show(directory: &Path, name: &OsStr, revision: &str) -> Result<Option<Vec<u8>>, String> {
+    let (root, inside) = locate(directory, name).ok_or("it is not in a repository")?;
+    let mut list = git(&root, &["--literal-pathspecs", "ls-tree", "--", revision]);
+    list.arg(inside);
+    match String::from_utf8_lossy(&program::output(list)?).split_whitespace().collect::<Vec<_>>()[..] {
+        [] => Ok(None),
+        ["100644" | "100755", _, id, ..] => program::output(git(&root, &["cat-file", "blob", id])).map(Some),
+        _ => Err("it is not a regular file".to_owned()),
+    }
 }
 
 /// Returns the [`repository_name`] of each remote.

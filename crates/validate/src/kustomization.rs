@@ -9,9 +9,12 @@ use std::{
 use apimachinery::{
     Value,
     codec::{text, yaml},
+    json,
 };
 
-const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+use crate::boundary::Boundary;
+
+pub(crate) const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 /// The most bytes that are read of a tool's own file.
 const MAX_FILE: u64 = 16 << 20;
@@ -30,7 +33,9 @@ pub(crate) enum Role {
 }
 
 /// The fields that hold paths. Lists on the way are entered.
-const FIELDS: [(&[&str], Role); 21] = [
+pub(crate) type Fields = &'static [(&'static [&'static str], Role)];
+
+pub(crate) const FIELDS: Fields = &[
     (&["resources"], Role::Resource),
     (&["bases"], Role::Resource),
     (&["components"], Role::Resource),
@@ -54,6 +59,22 @@ const FIELDS: [(&[&str], Role); 21] = [
     (&["helmCharts", "additionalValuesFiles"], Role::Data),
 ];
 
+/// Those in the configurations of built-in plugins.
+pub(crate) const PLUGIN_FIELDS: Fields = &[
+    (&["path"], Role::Data),
+    (&["paths"], Role::Patch),
+    (&["files"], Role::Keyed),
+    (&["envs"], Role::Data),
+    (&["env"], Role::Data),
+    (&["replacements", "path"], Role::Data),
+    (&["targetFilePath"], Role::Data),
+];
+
+/// Returns the spelling that all names share which Go takes for one field.
+pub(crate) fn folded(name: &str) -> String {
+    name.to_lowercase().replace('\u{17f}', "s")
+}
+
 pub(crate) fn is_named(path: &Path) -> bool {
     NAMES.iter().any(|name| path.ends_with(name))
 }
@@ -74,47 +95,57 @@ pub(crate) fn read_text(path: &Path) -> Result<String, String> {
 }
 
 /// Reads the first document of a tool's file.
-pub(crate) fn read(path: &Path) -> Result<Value, String> {
+pub(crate) fn read(boundary: &Boundary, path: &Path) -> Result<Value, String> {
+    boundary.check(path).map_err(|error| error.to_string())?;
     yaml::decode_fully(read_text(path)?.as_bytes()).map(|decoded| decoded.value).map_err(|error| error.to_string())
 }
 
 /// Returns whether kustomize would fetch a path.
 pub(crate) fn is_remote(path: &str) -> bool {
     let first = path.split('/').next().unwrap_or_default().to_lowercase();
-    !path.contains('\n') && (first.contains(':') || first.contains('@') && path.contains('/') || first == "github.com")
+    ["http:", "https:"].contains(&first.as_str())
+        || !path.contains('\n')
+            && (first.contains(':') || first.contains('@') && path.contains('/') || first == "github.com")
 }
 
 /// Replaces each path or inline text by what `edit` returns, and removes it for `None`.
-pub(crate) fn edit_paths(kustomization: &mut Value, edit: &mut dyn FnMut(Role, &str) -> Option<String>) {
-    for (field, role) in FIELDS {
-        descend(kustomization, field, &mut |text| match text.split_once('=') {
-            Some((key, path)) if role == Role::Keyed && !is_remote(key) => Some(format!("{key}={}", edit(role, path)?)),
-            _ => edit(role, text),
+pub(crate) fn edit_paths(content: &mut Value, fields: Fields, edit: &mut dyn FnMut(Role, &str) -> Option<String>) {
+    for &(field, role) in fields {
+        descend(content, field, &mut |text| {
+            if role != Role::Keyed {
+                return edit(role, text);
+            }
+            // The key is always written, so that a `=` in a directory's name cannot begin another path.
+            let (key, path) = text.split_once('=').unwrap_or((text.rsplit('/').next().unwrap_or_default(), text));
+            Some(format!("{key}={}", edit(role, path)?))
         });
     }
 }
 
 /// Returns whether the value stays.
 fn descend(value: &mut Value, field: &[&str], edit: &mut dyn FnMut(&str) -> Option<String>) -> bool {
-    if let Some(text) = value.as_str() {
-        *value = edit(text).into();
-        return !value.is_null();
-    }
+    let mut stays = true;
     if let Some(items) = value.as_array_mut() {
         items.retain_mut(|item| descend(item, field, edit));
-    } else if let Some((members, (first, rest))) = value.as_object_mut().zip(field.split_first()) {
-        // Go reads field names in any case.
-        let mut named = members.iter_mut().filter(|(name, _)| name.eq_ignore_ascii_case(first));
-        return named.all(|(_, member)| descend(member, rest, edit));
+    } else if let Some(members) = value.as_object_mut() {
+        let Some((first, rest)) = field.split_first() else { return true };
+        for (_, member) in members.iter_mut().filter(|(name, _)| folded(name).eq_ignore_ascii_case(first)) {
+            stays &= descend(member, rest, edit);
+        }
+    } else if !value.is_null() && value.as_str() != Some("") {
+        // To a plugin, a number is a file's name.
+        *value = edit(&value.as_str().map_or_else(|| json::encode_text(value), str::to_owned)).into();
+        stays = !value.is_null();
     }
-    true
+    stays
 }
 
-/// Returns the canonical paths of the files and directories that a kustomization file names.
-pub(crate) fn local_paths(file: &Path) -> Vec<(Role, PathBuf)> {
+/// Returns the canonical paths of the files and directories within the boundary that a kustomization file names.
+pub(crate) fn local_paths(boundary: &Boundary, file: &Path) -> Vec<(Role, PathBuf)> {
     let mut paths = Vec::new();
-    edit_paths(&mut read(file).unwrap_or_default(), &mut |role, path| {
-        paths.extend(file.with_file_name(path).canonicalize().ok().map(|path| (role, path)));
+    edit_paths(&mut read(boundary, file).unwrap_or_default(), FIELDS, &mut |role, path| {
+        let found = file.with_file_name(path).canonicalize().ok().filter(|found| boundary.contains(found));
+        paths.extend(found.map(|path| (role, path)));
         Some(String::new())
     });
     paths

@@ -1,5 +1,6 @@
 //! Finds what a cluster would say to manifests, by applying them to a control plane in memory.
 
+mod boundary;
 mod catalogue;
 mod check;
 mod cluster_flags;
@@ -19,6 +20,7 @@ mod settings;
 mod threads;
 mod variables;
 
+pub use boundary::check_links;
 pub use catalogue::Catalogue;
 pub use check::{Plan, Starting, check};
 pub use cluster_flags::{ClusterFlag, cluster_flags};
@@ -26,4 +28,4 @@ pub use document::{ApplyMode, Document};
 pub use error::CheckError;
 pub use export::export;
 pub use outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Totals, Verdict};
-pub use settings::Settings;
+pub use settings::{Settings, SettingsSource};

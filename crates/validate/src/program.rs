@@ -2,30 +2,62 @@
 
 use std::{
     env, io,
+    path::PathBuf,
     process::{Command, Stdio},
     time::Duration,
 };
 
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use sandbox::{ProcessGroup, Sandbox};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _},
+    runtime::Handle,
+};
 
 const MAX_TIME: Duration = Duration::from_secs(300);
 const MAX_OUTPUT: u64 = 128 << 20;
 
-/// Returns whether `PATH` has a program.
-pub(crate) fn exists(name: &str) -> bool {
-    env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|directory| directory.join(name).is_file())
+/// Finds a program on `PATH`.
+pub(crate) fn find(name: &str) -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .map(|directory| directory.join(name))
+        .find(|path| path.is_file())
 }
 
-/// Returns what a program prints, or why it has failed.
-pub(crate) fn output(mut command: Command) -> Result<Vec<u8>, String> {
+/// Returns what a program prints, or why it has failed. It may use the terminal, as kubectl does for a login.
+pub(crate) fn output(command: Command) -> Result<Vec<u8>, String> {
+    run(command, None, None)
+}
+
+/// Like [`output`], and ends the program's children with it.
+pub(crate) fn output_in_group(mut command: Command, sandbox: Option<&Sandbox>) -> Result<Vec<u8>, String> {
+    let group = ProcessGroup::around(&mut command);
+    run(command, Some(group), sandbox)
+}
+
+fn run(mut command: Command, group: Option<ProcessGroup>, sandbox: Option<&Sandbox>) -> Result<Vec<u8>, String> {
     let name = command.get_program().display().to_string();
     // Whoever calls git, it fetches nothing.
     command.env("GIT_ALLOW_PROTOCOL", "none").env("GIT_LFS_SKIP_SMUDGE", "1");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let run = async {
-        let mut child = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
+        let runtime = Handle::current();
+        let spawn = move || {
+            let _context = runtime.enter();
+            tokio::process::Command::from(command).kill_on_drop(true).spawn()
+        };
+        let mut child = match sandbox {
+            Some(sandbox) => sandbox.enter(spawn)?,
+            None => spawn()?,
+        };
+        let group = group.map(|group| group.joined_by(child.id()));
         let (out, errors) = (child.stdout.take(), child.stderr.take());
-        let all = futures_util::future::try_join3(read(out), read(errors), child.wait());
+        let wait = async {
+            let status = child.wait().await;
+            // Its children would keep the pipes open.
+            drop(group);
+            status
+        };
+        let all = futures_util::future::try_join3(read(out), read(errors), wait);
         tokio::time::timeout(MAX_TIME, all).await?
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -71,7 +71,7 @@ impl Reviser<'_> {
             }
         }
         findings.retain(|finding| {
-            self.exceptions.iter().filter(|exception| exception.accepts(object, finding)).count() == 0
+            self.exceptions.iter().filter(|exception| exception.accepts(origin, object, finding)).count() == 0
         });
         drop_lone_sequel(findings);
     }

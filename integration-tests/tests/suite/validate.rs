@@ -7,6 +7,7 @@ mod programs;
 mod repositories;
 mod schemas;
 mod tree;
+mod untrusted;
 
 use std::{
     fs,

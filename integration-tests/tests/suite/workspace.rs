@@ -12,7 +12,7 @@ use serde_json::Value;
 /// The crate layers, bottom up. Each crate depends only on lower layers.
 const LAYERS: [&[&str]; 20] = [
     &["workspace-hack"],
-    &["boxed", "platform", "server-local", "thread-safe", "tonic-prost-build"],
+    &["boxed", "platform", "sandbox", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flags", "flowcontrol", "traces", "x509"],
     &["audit", "cel", "storage", "streaming"],

@@ -38,6 +38,7 @@ pub(in crate::commands) const COMMAND: Command = Command {
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
+    Flag::new("allow-read", StringArray, "", "A file or directory outside the repository that its links and paths may lead to. Repeat the flag for several."),
     Flag::new("cache", Text, "", "An existing directory that keeps downloaded schemas."),
     Flag::new("debug", Bool, "", "Write notes about the run to standard error."),
     Flag::new("exit-on-error", Bool, "", "Skip the documents after the first invalid one."),

@@ -19,7 +19,7 @@ use configuration::{
 use flags::Parser;
 use registry::features::{DEFAULT, Minor, NEWEST, OLDEST};
 use validate::{
-    ApplyMode, ClusterFlag, Plan, Settings,
+    ApplyMode, Catalogue, ClusterFlag, Plan, check_links,
     engine::{self, Options},
     input::Reader,
 };
@@ -34,6 +34,9 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("substitute", StringArray, "", "The value of a variable of Flux, as NAME=VALUE. Repeat the flag for several."),
     Flag::new("apply-mode", Text, "", "How the documents are sent: client-side, server-side or helm3. Unset: as the tool that owns each."),
     Flag::new("config", Text, "", "The settings file; none if empty. Unset: .kube-apiserver-validate.yaml at the repository's root."),
+    Flag::new("config-revision", Text, "", "The git revision that the settings file is read from, such as a pull request's base. Unset: the work tree."),
+    Flag::new("allow-read", StringArray, "", "A file or directory outside the repository that its links and paths may lead to. Repeat the flag for several."),
+    Flag::new("confine-renderers", Bool, "true", "Run kustomize and helm with a clean environment and, where Linux has Landlock, without other files or a network. A version manager's wrapper may need false."),
     Flag::new("export", Bool, "", "Instead of validating, write what governs manifests in the cluster of kubectl's current context, for --with. No Secret is read."),
     Flag::new("with", StringArray, "", "What the cluster already has, such as CRDs, policies and namespaces, which is not judged. A file, a directory, the output of kubectl get -o yaml, or a snapshot. Repeat the flag for several."),
     Flag::new("against", StringArray, "", "The manifests that were applied before, as a file, a directory or a git revision. The documents are then checked as updates. Repeat the flag for several."),
@@ -106,34 +109,20 @@ pub(in crate::commands) fn parse(arguments: impl Iterator<Item = OsString>) -> P
     Parser::new("kube-apiserver", FLAGS).with(OWN).operands(usize::MAX).single_dash().parse(arguments.map(spelled_out))
 }
 
-/// Reads the settings file, and returns the flags with those of its own that the command line does not give.
-pub(super) fn with_file(flags: &Parsed) -> Result<(Parsed, Settings)> {
-    let first = flags.operands.first().filter(|path| *path != "-").map_or(Path::new("."), Path::new);
-    let file = match flags.text("config") {
-        _ if !flags.is_given("config") => Settings::find(first),
-        path => (!path.is_empty()).then(|| path.into()),
-    };
-    let settings = file.map(|file| Settings::read(&file)).transpose()?.unwrap_or_default();
-    let (file, mut words) = (settings.file.display(), Vec::new());
-    for (flag, value) in settings.flags() {
-        ensure!(
-            !["config", "export", "help", "print"].contains(&flag),
-            "{file}: --{flag} is only for the command line"
-        );
-        let path = settings.file.with_file_name(&value);
-        let is_path = match flag {
-            "with" | "cache" | "admission-control-config-file" => true,
-            "schema-location" => value != "default" && !value.contains("://"),
-            "against" => path.exists(),
-            // The same repository also has its single files and pipes checked.
-            "render" if flags.operands.iter().any(|path| !Path::new(path).is_dir()) => continue,
-            _ => false,
-        };
-        words.push(format!("--{flag}={}", if is_path { path.display().to_string() } else { value }).into());
+/// Returns the paths of `--allow-read`. Fails if a repository's link leads an operand or a flag's path anywhere else.
+pub(super) fn allowed(flags: &Parsed) -> Result<Vec<PathBuf>> {
+    let allowed: Vec<_> = flags.list("allow-read").into_iter().map(PathBuf::from).collect();
+    for path in &allowed {
+        ensure!(path.exists(), "--allow-read: {} does not exist", path.display());
+        check_links(path, &[])?;
     }
-    let own = parse(words.into_iter()).valid().map_err(|error| anyhow!("{file}: {error}"))?;
-    let own = own.arguments().filter(|(flag, _)| !flags.is_given(flag) || *flag == "substitute");
-    Ok((flags.with_arguments(own.chain(flags.arguments())), settings))
+    let named = flags.arguments().filter_map(|(flag, value)| match flag {
+        "with" | "against" | "cache" | "admission-control-config-file" => Some(Path::new(value)),
+        "schema-location" => Catalogue::local_part(value),
+        _ => None,
+    });
+    flags.operands.iter().map(Path::new).chain(named).try_for_each(|path| check_links(path, &allowed))?;
+    Ok(allowed)
 }
 
 /// Adds the gates and API versions that a rendered repository enables, unless their flag is given.
@@ -158,6 +147,8 @@ pub(super) fn with_cluster_flags(given: &Parsed, plan: &Plan, reader: &mut Reade
 pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
     let mut plan = Plan::default();
     plan.renders = flags.bool("render");
+    plan.allowed = allowed(flags)?;
+    plan.trusts_renderers = !flags.bool("confine-renderers");
     plan.paths = flags.operands.iter().map(PathBuf::from).collect();
     if plan.paths.is_empty() {
         plan.paths.push(if plan.renders { "." } else { "-" }.into());

@@ -23,6 +23,7 @@ use http_body_util::{BodyExt as _, Limited};
 use outbound::{Backoff, ClientError, HttpsClient, Trust};
 
 use super::{Catalogue, parse, read};
+use crate::boundary::Boundary;
 
 const MAX_SCHEMA: usize = 16 << 20;
 const MAX_REDIRECTS: usize = 10;
@@ -30,15 +31,16 @@ const RETRIES: Backoff = Backoff { initial: Duration::from_millis(500), factor: 
 
 pub(super) struct Downloader<'a> {
     catalogue: &'a Catalogue,
+    pub(super) boundary: &'a Boundary,
     secure: OnceCell<Result<HttpsClient, ClientError>>,
     /// Whether a request has failed, so that others need not wait for the same.
     has_failed: Cell<bool>,
 }
 
 impl<'a> Downloader<'a> {
-    pub(super) fn new(catalogue: &'a Catalogue) -> Self {
+    pub(super) fn new(catalogue: &'a Catalogue, boundary: &'a Boundary) -> Self {
         outbound::read_environment();
-        Downloader { catalogue, secure: OnceCell::new(), has_failed: Cell::new(false) }
+        Downloader { catalogue, boundary, secure: OnceCell::new(), has_failed: Cell::new(false) }
     }
 
     pub(super) fn has_cached(&self, url: &str) -> bool {
@@ -50,7 +52,8 @@ impl<'a> Downloader<'a> {
         let name = entry_name(url);
         let (cache, marker) = (self.catalogue.cache.as_deref(), format!(".{name}.missing"));
         // A damaged entry is downloaded again.
-        if let Some(Ok(Some(schema))) = cache.map(|cache| read(&cache.join(&name))) {
+        let readable = cache.filter(|cache| !self.boundary.is_crossed(cache, &cache.join(&name)));
+        if let Some(Ok(Some(schema))) = readable.map(|cache| read(&cache.join(&name))) {
             return Ok(Some(schema));
         }
         let was_missing = cache.is_some_and(|cache| cache.join(&marker).exists());
@@ -72,6 +75,9 @@ impl<'a> Downloader<'a> {
         };
         let body = RETRIES.retry(attempt, |error: &(bool, String)| error.0).await.map_err(|(_, why)| why)?;
         let schema = body.as_deref().map(parse).transpose()?;
+        if self.catalogue.is_cache_read_only {
+            return Ok(schema);
+        }
         match (cache, body) {
             (Some(cache), Some(body)) => {
                 keep(cache, &name, &body).map_err(|why| format!("cannot write to --cache: {why}"))?

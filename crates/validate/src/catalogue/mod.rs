@@ -15,7 +15,12 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 pub(crate) use self::convert::{OPTIONAL_KEYWORDS, definition};
 use self::{download::Downloader, references::References};
-use crate::{error::CheckError, kustomization::read_text, threads};
+use crate::{
+    boundary::{Boundary, LEADS_OUTSIDE},
+    error::CheckError,
+    kustomization::read_text,
+    threads,
+};
 
 /// The layouts below a location that names no file: kubeconform's, and that of the public catalogue of CRDs.
 const LAYOUTS: [&str; 2] = [
@@ -35,6 +40,8 @@ pub struct Catalogue {
     pub locations: Vec<String>,
     /// The directory that keeps downloads.
     pub cache: Option<PathBuf>,
+    /// Whether nothing is added to that directory.
+    pub is_cache_read_only: bool,
     /// The Kubernetes version as the user wrote it, or nothing.
     pub version: String,
     /// Whether `StrictSuffix` is `-strict`.
@@ -60,8 +67,23 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Returns the schemas that there are for these kinds.
-    pub(crate) fn load(&self, mut kinds: BTreeSet<GroupVersionKind>) -> Result<Schemas, CheckError> {
+    /// Returns the path that a location has before its first variable, or `None` if it is not on this machine.
+    pub fn local_part(location: &str) -> Option<&Path> {
+        if location == "default" || is_url(location) {
+            return None;
+        }
+        Some(match location.split_once("{{") {
+            Some((start, _)) => file_path(start.trim_end_matches(|character| character != '/')),
+            None => file_path(location),
+        })
+    }
+
+    /// Returns the schemas that there are for these kinds. A catalogue within the boundary cannot lead out of it.
+    pub(crate) fn load(
+        &self,
+        boundary: &Boundary,
+        mut kinds: BTreeSet<GroupVersionKind>,
+    ) -> Result<Schemas, CheckError> {
         // A document must not lead to other files or hosts.
         let is_word =
             |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
@@ -70,7 +92,7 @@ impl Catalogue {
             return Ok(Schemas::new());
         }
         threads::block_on(async {
-            let (downloader, mut schemas) = (Downloader::new(self), Schemas::new());
+            let (downloader, mut schemas) = (Downloader::new(self, boundary), Schemas::new());
             let searches = stream::iter(&kinds).map(|kind| self.find(&downloader, kind));
             let found: Vec<_> = searches.buffered(CONCURRENT_DOWNLOADS).try_collect().await?;
             let mut references = References::default();
@@ -101,7 +123,7 @@ impl Catalogue {
                 .collect::<Result<Vec<_>, _>>()?;
             places.sort_by_key(|place| !downloader.has_cached(place));
             for place in places {
-                if let Some(schema) = fetch(downloader, &place).await? {
+                if let Some(schema) = fetch(downloader, Self::local_part(location), &place).await? {
                     return Ok(Some((place, schema)));
                 }
             }
@@ -133,10 +155,18 @@ impl Catalogue {
     }
 }
 
-async fn fetch(downloader: &Downloader<'_>, place: &str) -> Result<Option<Value>, CheckError> {
-    let found =
-        if is_url(place) { downloader.get(place).await } else { read(Path::new(place.trim_start_matches("file://"))) };
+/// Gets a schema. `from` is the path that has led to it, or `None` for a URL.
+async fn fetch(downloader: &Downloader<'_>, from: Option<&Path>, place: &str) -> Result<Option<Value>, CheckError> {
+    let found = match from {
+        None => downloader.get(place).await,
+        Some(from) if downloader.boundary.is_crossed(from, file_path(place)) => Err(format!("it {LEADS_OUTSIDE}")),
+        Some(_) => read(file_path(place)),
+    };
     found.map_err(|why| CheckError(redact_urls(&format!("cannot use the schema {place} ({why})"))))
+}
+
+fn file_path(place: &str) -> &Path {
+    Path::new(place.trim_start_matches("file://"))
 }
 
 fn is_url(place: &str) -> bool {

@@ -1,15 +1,12 @@
 //! Brings the files that a schema refers to into the schema itself.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    path::Path,
-};
+use std::collections::{BTreeSet, HashMap};
 
 use apimachinery::{Value, meta::go_url::GoUrl};
 
 use super::{
     download::{Downloader, is_same_server},
-    fetch, is_url,
+    fetch, file_path, is_url,
 };
 use crate::error::CheckError;
 
@@ -32,9 +29,10 @@ impl References {
     ) -> Result<Value, CheckError> {
         let (mut due, mut seen) = (BTreeSet::new(), BTreeSet::new());
         redirect(&mut schema, place, "#", &mut due);
+        let from = (!is_url(place)).then(|| file_path(place));
         while let Some(place) = due.pop_first().filter(|_| seen.len() < MAX_FILES) {
             if !self.0.contains_key(&place) {
-                let (mut file, mut further) = (fetch(downloader, &place).await?, BTreeSet::new());
+                let (mut file, mut further) = (fetch(downloader, from, &place).await?, BTreeSet::new());
                 if let Some(file) = &mut file {
                     redirect(file, &place, &pointer(&place), &mut further);
                 }
@@ -81,6 +79,6 @@ fn resolve(place: &str, reference: &str) -> Option<String> {
         let target = base.join(&GoUrl::parse(reference).ok()?).replacen("://", &format!("://{user}"), 1);
         return is_same_server(place, &target).then_some(target);
     }
-    let target = Path::new(place.trim_start_matches("file://")).with_file_name(reference).canonicalize().ok()?;
+    let target = file_path(place).with_file_name(reference).canonicalize().ok()?;
     target.is_file().then(|| target.display().to_string())
 }

@@ -42,6 +42,7 @@ use self::{
     walk::{Candidate, Kind},
 };
 use crate::{
+    boundary::{Boundary, LEADS_OUTSIDE},
     document::Document,
     outcome::{Identity, Origin, Outcome, Verdict},
 };
@@ -67,6 +68,10 @@ pub struct Reader {
     /// Directories, and what reports write in their place.
     aliases: Vec<(PathBuf, String)>,
     notes: Vec<String>,
+    /// Where links may lead, besides the paths that are read and their repositories.
+    pub(crate) allowed: Boundary,
+    /// The number of findings that exceptions have removed.
+    pub(crate) excepted: usize,
 }
 
 /// The documents of some paths, in their order.
@@ -133,19 +138,21 @@ impl Reader {
         Ok(Reader { ignored: ignored.iter().map(compile).collect::<Result<_, _>>()?, ..Reader::default() })
     }
 
-    /// Reads files, directories and, for `-`, standard input. A file that is reached twice is read once.
+    /// Reads files, directories and, for `-`, standard input. A file that is reached twice is read once. A link in a
+    /// directory is refused if it leads out of these paths and their repositories.
     ///
     /// # Errors
     /// A path does not exist, or the input is over a limit.
     pub fn read(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
-        self.read_candidates(walk::candidates(paths, &self.ignored)?)
+        self.read_candidates(walk::candidates(&self.allowed.around(paths), paths, &self.ignored)?)
     }
 
     /// Like [`read`](Self::read), without the patches of kustomizations and what git ignores.
     pub(crate) fn read_manifests(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
-        let mut candidates = walk::candidates(paths, &self.ignored)?;
+        let boundary = self.allowed.around(paths);
+        let mut candidates = walk::candidates(&boundary, paths, &self.ignored)?;
         walk::skip_untracked(paths, &mut candidates);
-        walk::skip_patches(&mut candidates);
+        walk::skip_patches(&boundary, &mut candidates);
         self.read_candidates(candidates)
     }
 
@@ -153,8 +160,9 @@ impl Reader {
     pub(crate) fn read_existing(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
         let (found, missing): (Vec<_>, Vec<_>) =
             paths.iter().cloned().partition(|path| path.as_os_str() == "-" || path.try_exists().unwrap_or(true));
-        let mut candidates = walk::candidates(&found, &self.ignored)?;
-        walk::skip_patches(&mut candidates);
+        let boundary = self.allowed.around(paths);
+        let mut candidates = walk::candidates(&boundary, &found, &self.ignored)?;
+        walk::skip_patches(&boundary, &mut candidates);
         candidates.extend(missing.into_iter().map(|path| Candidate {
             kind: Kind::Unreadable(format!("lstat {}: no such file or directory", path.display())),
             path,
@@ -171,6 +179,7 @@ impl Reader {
                     self.skipped.push((name, reason));
                     continue;
                 }
+                Kind::Outside => Err(format!("it {LEADS_OUTSIDE}")),
                 Kind::Unreadable(ref cause) => Err(cause.clone()),
                 Kind::Stdin if self.has_read_stdin => return Err(InputError::StdinTwice),
                 Kind::Stdin => {

@@ -11,7 +11,10 @@ use super::{
     parse::Object,
     walk::{self, Candidate, Kind},
 };
-use crate::outcome::{Finding, Origin, Outcome, Verdict};
+use crate::{
+    boundary::Boundary,
+    outcome::{Finding, Origin, Outcome, Verdict},
+};
 
 /// What a rendered document is made from.
 #[derive(Clone)]
@@ -47,9 +50,9 @@ impl Reader {
     }
 
     /// Returns the files below a directory that may be manifests or kustomizations, with canonical directories.
-    pub(crate) fn list(&mut self, directory: &Path) -> Result<Vec<PathBuf>, InputError> {
+    pub(crate) fn list(&mut self, boundary: &Boundary, directory: &Path) -> Result<Vec<PathBuf>, InputError> {
         let paths = [directory.to_owned()];
-        let mut candidates = walk::candidates(&paths, &[])?;
+        let mut candidates = walk::candidates(boundary, &paths, &[])?;
         walk::skip_untracked(&paths, &mut candidates);
         let mut files = Vec::new();
         for Candidate { path, kind } in candidates {
@@ -58,7 +61,7 @@ impl Reader {
                 Kind::Skipped(reason) if reason != SkipReason::NotManifest || !path.ends_with("Kustomization") => {
                     self.skip(&path, reason)
                 }
-                _ => files.push(path.canonicalize().unwrap_or(path)),
+                _ => files.push(path.canonicalize().ok().filter(|found| boundary.contains(found)).unwrap_or(path)),
             }
         }
         Ok(files)
@@ -69,8 +72,9 @@ impl Reader {
     }
 
     /// Reads a file as one that was found in a directory.
-    pub(crate) fn read_source(&mut self, path: &Path) -> Result<Input, InputError> {
-        self.read_candidates(vec![Candidate { path: path.to_owned(), kind: Kind::Found }])
+    pub(crate) fn read_source(&mut self, boundary: &Boundary, path: &Path) -> Result<Input, InputError> {
+        let kind = if boundary.contains(path) { Kind::Found } else { Kind::Outside };
+        self.read_candidates(vec![Candidate { path: path.to_owned(), kind }])
     }
 
     /// Reads the output of a renderer.

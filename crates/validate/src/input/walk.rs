@@ -11,6 +11,7 @@ use regex_automata::meta::Regex;
 
 use super::{InputError, skip::SkipReason};
 use crate::{
+    boundary::Boundary,
     git,
     kustomization::{self, Role},
 };
@@ -29,6 +30,8 @@ pub(super) enum Kind {
     /// It is in a directory, and its content decides.
     Found,
     Skipped(SkipReason),
+    /// A link that leads out of the boundary.
+    Outside,
     /// With the cause.
     Unreadable(String),
 }
@@ -41,8 +44,12 @@ impl Candidate {
 }
 
 /// Returns each file once: the paths in their order, and a directory's entries by name.
-pub(super) fn candidates(paths: &[PathBuf], ignored: &[Regex]) -> Result<Vec<Candidate>, InputError> {
-    let mut walk = Walk { ignored, named: HashSet::new(), seen: HashSet::new(), found: Vec::new() };
+pub(super) fn candidates(
+    boundary: &Boundary,
+    paths: &[PathBuf],
+    ignored: &[Regex],
+) -> Result<Vec<Candidate>, InputError> {
+    let mut walk = Walk { boundary, ignored, named: HashSet::new(), seen: HashSet::new(), found: Vec::new() };
     let mut operands = Vec::new();
     for path in paths {
         let metadata = (path.as_os_str() != "-").then(|| fs::metadata(path)).transpose();
@@ -63,9 +70,13 @@ pub(super) fn candidates(paths: &[PathBuf], ignored: &[Regex]) -> Result<Vec<Can
 
 /// Returns the files of any type below a canonical directory, relative to it, without what git ignores.
 pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
-    let (ignored, all) = (git::ignored(directory), candidates(&[directory.to_owned()], &[]).unwrap_or_default());
-    let files =
-        all.iter().filter(|found| found.path.is_file()).filter_map(|found| found.path.strip_prefix(directory).ok());
+    let boundary = Boundary::default().with([directory]);
+    let (ignored, all) =
+        (git::ignored(directory), candidates(&boundary, &[directory.to_owned()], &[]).unwrap_or_default());
+    let files = all
+        .iter()
+        .filter(|found| found.path.is_file() && (!found.path.is_symlink() || boundary.contains(&found.path)))
+        .filter_map(|found| found.path.strip_prefix(directory).ok());
     files.filter(|file| !file.ancestors().any(|part| ignored.contains(part))).map(Path::to_owned).collect()
 }
 
@@ -74,9 +85,9 @@ pub(super) fn skip_untracked(paths: &[PathBuf], candidates: &mut [Candidate]) {
     for directory in paths.iter().filter(|path| path.is_dir()) {
         let (ignored, start) =
             (git::ignored(directory), if directory == Path::new(".") { Path::new("") } else { directory });
-        let found = candidates
-            .iter_mut()
-            .filter(|found| matches!(found.kind, Kind::Found | Kind::Unreadable(_)) && found.path.starts_with(start));
+        let found = candidates.iter_mut().filter(|found| {
+            matches!(found.kind, Kind::Found | Kind::Outside | Kind::Unreadable(_)) && found.path.starts_with(start)
+        });
         let is_ignored = |path: &Path| path.ancestors().any(|part| ignored.contains(part));
         let (skipped, kept): (Vec<_>, Vec<_>) =
             found.partition(|found| found.path.strip_prefix(start).is_ok_and(is_ignored));
@@ -88,10 +99,11 @@ pub(super) fn skip_untracked(paths: &[PathBuf], candidates: &mut [Candidate]) {
 }
 
 /// Skips the files that kustomizations use, but never as resources.
-pub(super) fn skip_patches(candidates: &mut [Candidate]) {
+pub(super) fn skip_patches(boundary: &Boundary, candidates: &mut [Candidate]) {
     let files = candidates.iter().filter(|found| kustomization::is_named(&found.path) && found.path.is_file());
-    let (resources, others): (Vec<_>, Vec<_>) =
-        files.flat_map(|file| kustomization::local_paths(&file.path)).partition(|(role, _)| *role == Role::Resource);
+    let (resources, others): (Vec<_>, Vec<_>) = files
+        .flat_map(|file| kustomization::local_paths(boundary, &file.path))
+        .partition(|(role, _)| *role == Role::Resource);
     let mut inputs: HashSet<_> = others.into_iter().map(|(_, path)| path).collect();
     for (_, path) in &resources {
         inputs.remove(path);
@@ -111,6 +123,7 @@ fn id(metadata: &Metadata) -> FileId {
 }
 
 struct Walk<'a> {
+    boundary: &'a Boundary,
     ignored: &'a [Regex],
     named: HashSet<FileId>,
     /// Also ends a loop of symbolic links.
@@ -131,6 +144,9 @@ impl Walk<'_> {
         let is_wanted = is_named || metadata.is_dir() || metadata.is_file() && has_manifest_extension(&path);
         if !is_wanted {
             return self.push(path, Kind::Skipped(SkipReason::NotManifest));
+        }
+        if !is_named && path.is_symlink() && !self.boundary.contains(&path) {
+            return self.push(path, Kind::Outside);
         }
         self.seen.insert(id(metadata));
         if metadata.is_dir() {

@@ -81,6 +81,8 @@ struct Summary {
     skipped_files: usize,
     errors: usize,
     warnings: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    excepted: Option<std::num::NonZeroUsize>,
 }
 
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
@@ -92,7 +94,9 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
     let files = report.reader.skipped();
     let Totals { valid, invalid, not_fully_checked, skipped } = Totals::of(report.outcomes);
     let (errors, warnings) = (report.count(Severity::Error), report.count(Severity::Warning));
-    let summary = Summary { valid, invalid, not_fully_checked, skipped, skipped_files: files.len(), errors, warnings };
+    let excepted = report.reader.excepted.try_into().ok();
+    let summary =
+        Summary { valid, invalid, not_fully_checked, skipped, skipped_files: files.len(), errors, warnings, excepted };
     let skipped_files = files.iter().map(|(file, reason)| SkippedFile { file, reason: reason.text() }).collect();
     write_pretty(&Whole { findings, documents, skipped_files, notes: report.reader.notes(), summary }, out)
 }

@@ -123,6 +123,9 @@ impl<'a> Report<'a> {
         for (count, noun) in [(self.count(Severity::Error), "error"), (self.count(Severity::Warning), "warning")] {
             line.extend((count > 0).then(|| format!("; {}", counted(count, noun))));
         }
+        if self.reader.excepted > 0 {
+            line += &format!("; {} removed by exceptions", counted(self.reader.excepted, "finding"));
+        }
         let files = self.reader.skipped().len();
         line.extend((files > 0).then(|| format!("; {} skipped", counted(files, "file"))));
         line
@@ -196,7 +199,7 @@ fn place(file: &str, position: Option<Position>) -> String {
     position.map_or_else(|| file.to_owned(), |at| format!("{file}:{}:{}", at.line, at.column))
 }
 
-fn counted(count: usize, noun: &str) -> String {
+pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

@@ -116,7 +116,8 @@ fn of_git(tree: &Tree, options: &Value) -> Result<Vec<Parameters>, String> {
     let mut all: Vec<_> =
         select("directories", "[^/]*", directories).iter().map(|path| of_path(prefix, path, "")).collect();
     for file in select("files", ".*", tree.files().iter().map(|file| file.as_path()).collect()) {
-        let content = kustomization::read(&tree.root.join(&file)).map_err(|_| format!("{file} is not YAML or JSON"))?;
+        let content = kustomization::read(&tree.boundary, &tree.root.join(&file))
+            .map_err(|_| format!("{file} is not YAML or JSON"))?;
         let (directory, name) = file.rsplit_once('/').unwrap_or((".", &file));
         for element in content.as_array().unwrap_or(std::slice::from_ref(&content)) {
             all.push(flattened("", element).into_iter().chain(of_path(prefix, directory, name)).collect());

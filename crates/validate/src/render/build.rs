@@ -1,8 +1,9 @@
 //! Runs the renderers, and reads what they print.
 
 use std::{
-    cell::LazyCell,
+    cell::OnceCell,
     collections::{BTreeMap, HashMap, HashSet},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -14,11 +15,12 @@ use super::{
     unit::{Method, Unit, text},
 };
 use crate::{
+    boundary::Boundary,
     document::{ApplyMode, Document},
     input::{InputError, Provenance, Reader},
     kustomization::{self, Role},
     outcome::{Finding, Outcome, Rule, Severity},
-    program, threads,
+    threads,
 };
 
 /// The number of units whose output is held before it is read.
@@ -29,7 +31,7 @@ pub(super) struct Builder<'a> {
     pub(super) reader: &'a mut Reader,
     pub(super) tree: Tree,
     request: &'a Request<'a>,
-    pub(super) helm: LazyCell<Option<ApplyMode>>,
+    helm: OnceCell<Option<ApplyMode>>,
     /// The documents of each recipe, with their source files.
     pub(super) built: HashMap<String, Vec<(Document, PathBuf)>>,
     /// What could not be rendered or read.
@@ -44,6 +46,7 @@ struct Output {
     printed: Result<Vec<u8>, String>,
     base: PathBuf,
     omitted: Vec<(PathBuf, String)>,
+    unchecked: Vec<(PathBuf, String)>,
     scratch: tempfile::TempDir,
 }
 
@@ -54,7 +57,12 @@ pub(super) fn finding(severity: Severity, field: &str, message: String) -> Findi
 impl<'a> Builder<'a> {
     pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
         let (built, problems, excused, reported) = Default::default();
-        Builder { reader, tree, request, helm: LazyCell::new(helm::mode), built, problems, excused, reported }
+        Builder { reader, tree, request, helm: OnceCell::new(), built, problems, excused, reported }
+    }
+
+    /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
+    pub(super) fn helm(&self) -> Option<ApplyMode> {
+        *self.helm.get_or_init(|| helm::mode(self.request.renderer))
     }
 
     pub(super) fn build<'u>(&mut self, units: impl Iterator<Item = &'u Unit>) -> Result<(), InputError> {
@@ -78,7 +86,7 @@ impl<'a> Builder<'a> {
                         self.report_refused(file)?;
                     }
                 }
-                Method::Helm(_) if self.helm.is_none() => {
+                Method::Helm(_) if self.helm().is_none() => {
                     self.report(&unit.file(), Severity::Unchecked, missing("helm"))
                 }
                 Method::Kustomize { .. } if kustomize::program().is_none() => {
@@ -93,18 +101,30 @@ impl<'a> Builder<'a> {
             for (unit, output) in batch.iter().zip(threads::map(batch.to_vec(), |unit| run(unit, request))) {
                 match output {
                     Ok(output) => self.take(unit, output)?,
-                    Err(why) => self.report_failure(unit, &parts(unit), &why, false)?,
+                    Err(why) => {
+                        self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), false)?
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, unit: &Unit, Output { printed, base, omitted, scratch }: Output) -> Result<(), InputError> {
+    fn take(
+        &mut self,
+        unit: &Unit,
+        Output { printed, base, omitted, unchecked, scratch }: Output,
+    ) -> Result<(), InputError> {
         for (file, what) in &omitted {
             self.report(file, Severity::Unchecked, format!("{what} was left out"));
         }
-        let parts = parts(unit);
+        for (file, message) in unchecked {
+            self.report(&file, Severity::Unchecked, message);
+        }
+        // A document can claim any template or origin.
+        let boundary = self.request.renderer.boundary;
+        let is_source = |file: &PathBuf| boundary.contains(file) && file.is_file();
+        let parts = parts(boundary, unit);
         let input = match printed {
             Ok(printed) => self.reader.read_rendered(&unit.directory, printed)?,
             Err(said) => {
@@ -120,12 +140,12 @@ impl<'a> Builder<'a> {
         for (file, _) in parts.iter().filter(|(_, role)| **role == Role::Patch) {
             patches.extend(self.tree.read(self.reader, file)?.documents.iter().cloned());
         }
-        let template = |reader: &Reader, origin| {
-            Some(base.join(reader.template(origin)?.split_once('/')?.1)).filter(|file| file.is_file())
-        };
+        let template =
+            |reader: &Reader, origin| Some(base.join(reader.template(origin)?.split_once('/')?.1)).filter(is_source);
         let mut documents = Vec::new();
         for mut document in input.documents {
-            let manifest = take_origin(&mut document.value).and_then(|path| base.join(path).canonicalize().ok());
+            let manifest =
+                take_origin(&mut document.value).and_then(|path| base.join(path).canonicalize().ok()).filter(is_source);
             let source = match &manifest {
                 Some(file) => likeliest(&self.tree.read(self.reader, file)?.documents, &document.value)
                     .first()
@@ -155,7 +175,7 @@ impl<'a> Builder<'a> {
     ) -> Result<(), InputError> {
         if unit.owner.is_null()
             && matches!(unit.method, Method::Kustomize { .. })
-            && parts.keys().any(|path| is_template(path))
+            && parts.keys().any(|path| is_template(&self.tree.boundary, path))
         {
             self.report(&unit.file(), Severity::Unchecked, "not rendered, because it is a template".to_owned());
             return Ok(());
@@ -202,24 +222,25 @@ impl<'a> Builder<'a> {
     }
 }
 
-fn run(unit: &Unit, request: &Request<'_>) -> Result<Output, String> {
-    let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let place = scratch.path().canonicalize().map_err(|error| error.to_string())?;
+fn run(unit: &Unit, request: &Request<'_>) -> io::Result<Output> {
+    let boundary = request.renderer.boundary;
+    let scratch = tempfile::tempdir()?;
+    let place = scratch.path().canonicalize()?;
     let namespace = unit.namespace.as_deref().unwrap_or(request.namespace);
     let job = match &unit.method {
-        Method::Helm(release) => {
-            helm::job(unit, release, namespace, request.version, &place).map_err(|error| error.to_string())?
-        }
-        Method::Kustomize { resources, edits } => kustomize::job(&unit.directory, resources, edits, &place)?,
-        Method::Files(_) => return Err("plain files need no renderer".to_owned()),
+        Method::Helm(release) => helm::job(boundary, unit, release, namespace, request.version, &place)?,
+        Method::Kustomize { resources, edits } => kustomize::job(boundary, &unit.directory, resources, edits, &place)?,
+        Method::Files(_) => return Err(io::Error::other("plain files need no renderer")),
     };
-    Ok(Output { printed: program::output(job.command), base: job.base, omitted: job.omitted, scratch })
+    let printed = request.renderer.output(job.command, &place);
+    Ok(Output { printed, base: job.base, omitted: job.omitted, unchecked: job.unchecked, scratch })
 }
 
 /// Returns whether a directory's kustomization is the input of a scaffolding tool.
-fn is_template(directory: &Path) -> bool {
+fn is_template(boundary: &Boundary, directory: &Path) -> bool {
     kustomization::file_in(directory).is_some_and(|file| {
-        kustomization::read(&file).is_err()
+        boundary.contains(&file)
+            && kustomization::read(boundary, &file).is_err()
             && kustomization::read_text(&file).is_ok_and(|text| text.contains("{{") || text.contains("{%"))
     })
 }

@@ -2,7 +2,6 @@
 
 use std::{
     fs, io,
-    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -10,8 +9,12 @@ use std::{
 use apimachinery::{Value, json};
 use registry::{features::Versions, fields::items};
 
-use super::unit::{Job, Method, Release, Unit, text};
-use crate::{document::ApplyMode, kustomization, program};
+use super::{
+    chart_copy::Copier,
+    renderer::Renderer,
+    unit::{Job, Method, Release, Unit, text, utf8},
+};
+use crate::{boundary::Boundary, document::ApplyMode, kustomization, program};
 
 /// How deeply local dependencies are followed.
 const MAX_DEPTH: usize = 8;
@@ -35,32 +38,35 @@ fn api_versions(version: &str) -> String {
 }
 
 /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
-pub(super) fn mode() -> Option<ApplyMode> {
+pub(super) fn mode(renderer: Renderer<'_>) -> Option<ApplyMode> {
+    program::find("helm")?;
     let mut command = Command::new("helm");
     command.args(["version", "--short"]);
-    Some(if program::output(command).ok()?.starts_with(b"v3") {
-        ApplyMode::Helm
-    } else {
-        ApplyMode::ServerSide("helm")
-    })
+    // If it fails, so will each chart, with the reason.
+    let version = tempfile::tempdir().ok().and_then(|scratch| renderer.output(command, scratch.path()).ok());
+    Some(if version.unwrap_or_default().starts_with(b"v3") { ApplyMode::Helm } else { ApplyMode::ServerSide("helm") })
 }
 
 pub(super) fn is_chart(directory: &Path) -> bool {
     directory.join("Chart.yaml").is_file()
 }
 
-fn entries(directory: &Path) -> Vec<PathBuf> {
+fn entries(boundary: &Boundary, directory: &Path) -> Vec<PathBuf> {
+    if !boundary.contains(directory) {
+        return Vec::new();
+    }
     let mut paths: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths
 }
 
 /// Returns the units of a chart: one with its defaults, and one for each file of values in `ci`.
-pub(super) fn units(chart: &Path) -> Vec<Unit> {
-    if kustomization::read(&chart.join("Chart.yaml")).is_ok_and(|about| text(&about, &["type"]) == "library") {
+pub(super) fn units(boundary: &Boundary, chart: &Path) -> Vec<Unit> {
+    if kustomization::read(boundary, &chart.join("Chart.yaml")).is_ok_and(|about| text(&about, &["type"]) == "library")
+    {
         return Vec::new();
     }
-    let tested = entries(&chart.join("ci"))
+    let tested = entries(boundary, &chart.join("ci"))
         .into_iter()
         .filter(|file| file.extension().is_some_and(|end| end == "yaml" || end == "yml"));
     let all = [Vec::new()].into_iter().chain(tested.map(|file| vec![file]));
@@ -68,54 +74,73 @@ pub(super) fn units(chart: &Path) -> Vec<Unit> {
 }
 
 /// Prepares the rendering of a release for a Kubernetes version, in an empty directory.
-pub(super) fn job(unit: &Unit, release: &Release, namespace: &str, version: &str, scratch: &Path) -> io::Result<Job> {
-    let mut job = Job { command: Command::new("helm"), base: unit.directory.clone(), omitted: Vec::new() };
-    job.command.args(["template", "--include-crds", "--namespace", namespace, "--kube-version", version]);
+pub(super) fn job(
+    boundary: &Boundary,
+    unit: &Unit,
+    release: &Release,
+    namespace: &str,
+    version: &str,
+    scratch: &Path,
+) -> io::Result<Job> {
+    let mut job =
+        Job { command: Command::new("helm"), base: unit.directory.clone(), omitted: Vec::new(), unchecked: Vec::new() };
+    job.command.args(["template", "--include-crds", &format!("--namespace={namespace}"), "--kube-version", version]);
     job.command.args(["--api-versions", &api_versions(version)]);
-    let chart = scratch.join("chart");
-    assemble(&unit.directory, &chart, &mut job, &mut Vec::new())?;
+    let (chart, mut copier) = (scratch.join("chart"), Copier::new(boundary));
+    assemble(&mut copier, &unit.directory, &chart, &mut job, &mut Vec::new())?;
+    job.unchecked = copier.unchecked;
+    release.files.iter().try_for_each(|file| boundary.check(file))?;
     let mut files = release.files.clone();
     if let Some(values) = &release.inline {
         fs::write(scratch.join("values.yaml"), values)?;
         files.push(scratch.join("values.yaml"));
     }
-    // The flag takes CSV.
-    job.command
-        .args(files.iter().map(|file| format!("--values=\"{}\"", file.display().to_string().replace('"', "\"\""))));
+    for file in &files {
+        // The flag takes CSV, which has no way to write a carriage return before a line feed.
+        if utf8(file)?.contains('\r') {
+            return Err(io::Error::other(format!("the path {file:?} has a line break")));
+        }
+        job.command.arg(format!("--values=\"{}\"", utf8(file)?.replace('"', "\"\"")));
+    }
     job.command.args(&release.flags).args(["--", release.name.as_deref().unwrap_or("release-name")]);
-    job.command.arg(chart.canonicalize()?).env("KUBECONFIG", "/dev/null");
+    job.command.arg(chart);
     Ok(job)
 }
 
-/// Makes `to` a chart that has all the dependencies that it declares.
-fn assemble(chart: &Path, to: &Path, job: &mut Job, parents: &mut Vec<PathBuf>) -> io::Result<()> {
-    let present = entries(&chart.join("charts"));
-    if present.iter().map(PathBuf::as_path).chain([chart]).any(has_remote_schema) {
-        job.command.arg("--skip-schema-validation");
-    }
+/// Makes `to` a copy of a chart, with all the dependencies that it declares.
+fn assemble(
+    copier: &mut Copier<'_>,
+    chart: &Path,
+    to: &Path,
+    job: &mut Job,
+    parents: &mut Vec<PathBuf>,
+) -> io::Result<()> {
+    let boundary = copier.boundary;
+    boundary.check(&chart.join("Chart.yaml"))?;
+    copier.copy(chart, to)?;
+    let present = entries(boundary, &chart.join("charts"));
     let file =
         Some(chart.join("requirements.yaml")).filter(|old| old.is_file()).unwrap_or_else(|| chart.join("Chart.yaml"));
-    let mut about = kustomization::read(&file).unwrap_or_default();
-    let is_present = |dependency: &&Value| present.iter().any(|path| provides(path, text(dependency, &["name"])));
+    let mut about = kustomization::read(boundary, &file).unwrap_or_default();
+    let is_present =
+        |dependency: &&Value| present.iter().any(|path| provides(boundary, path, text(dependency, &["name"])));
     let (mut kept, missing): (Vec<_>, Vec<_>) = items(&about, &["dependencies"]).iter().partition(is_present);
     if missing.is_empty() {
-        return symlink(chart, to);
+        return Ok(());
     }
     fs::create_dir_all(to.join("charts"))?;
-    for path in entries(chart).iter().filter(|path| **path != file && !path.ends_with("charts")).chain(&present) {
-        symlink(path, to.join(path.strip_prefix(chart).map_err(io::Error::other)?))?;
-    }
     parents.push(chart.to_owned());
     for (index, dependency) in missing.into_iter().enumerate() {
         let local = text(dependency, &["repository"])
             .strip_prefix("file://")
-            .and_then(|path| chart.join(path).canonicalize().ok());
+            .and_then(|path| chart.join(path).canonicalize().ok())
+            .filter(|local| boundary.contains(local));
         match local
-            .or_else(|| sibling(chart, dependency))
+            .or_else(|| sibling(boundary, chart, dependency))
             .filter(|local| parents.len() < MAX_DEPTH && !parents.contains(local))
         {
             Some(local) => {
-                assemble(&local, &to.join(format!("charts/local-{index}")), job, parents)?;
+                assemble(copier, &local, &to.join(format!("charts/local-{index}")), job, parents)?;
                 kept.push(dependency);
             }
             None => job.omitted.push((
@@ -127,27 +152,24 @@ fn assemble(chart: &Path, to: &Path, job: &mut Job, parents: &mut Vec<PathBuf>) 
     parents.pop();
     let kept: Value = kept.into_iter().cloned().collect();
     about.set(&["dependencies"], kept);
-    fs::write(to.join(file.file_name().unwrap_or_default()), json::encode_text(&about))
+    let copy = to.join(file.file_name().unwrap_or_default());
+    // It may be a link to the original.
+    fs::remove_file(&copy)?;
+    fs::write(copy, json::encode_text(&about))
 }
 
 /// Returns the chart beside another that has the name and version of a dependency.
-fn sibling(chart: &Path, dependency: &Value) -> Option<PathBuf> {
+fn sibling(boundary: &Boundary, chart: &Path, dependency: &Value) -> Option<PathBuf> {
     let path = chart.with_file_name(text(dependency, &["name"]));
-    let about = kustomization::read(&path.join("Chart.yaml")).ok()?;
+    let about = kustomization::read(boundary, &path.join("Chart.yaml")).ok()?;
     let mut numbers = text(dependency, &["version"]).split('.').zip(text(&about, &["version"]).split('.'));
     numbers.all(|(wanted, own)| [own, "*", "x"].contains(&wanted)).then_some(path)
 }
 
 /// Returns whether an entry of `charts` is the chart with this name.
-fn provides(path: &Path, name: &str) -> bool {
+fn provides(boundary: &Boundary, path: &Path, name: &str) -> bool {
     let file = path.file_name().unwrap_or_default().to_string_lossy();
     let version = file.strip_suffix(".tgz").and_then(|stem| stem.strip_prefix(name));
     version.is_some_and(|version| !version.trim_start_matches(['-', 'v']).starts_with(char::is_alphabetic))
-        || kustomization::read(&path.join("Chart.yaml")).is_ok_and(|about| text(&about, &["name"]) == name)
-}
-
-/// Returns whether Helm would download a part of the schema of a chart's values.
-fn has_remote_schema(chart: &Path) -> bool {
-    let schema = kustomization::read_text(&chart.join("values.schema.json")).unwrap_or_default();
-    schema.split("\"$ref\"").skip(1).any(|rest| rest.split('"').nth(1).is_some_and(|target| !target.starts_with('#')))
+        || kustomization::read(boundary, &path.join("Chart.yaml")).is_ok_and(|about| text(&about, &["name"]) == name)
 }

@@ -6,9 +6,11 @@
 mod application_set;
 mod argo;
 mod build;
+mod chart_copy;
 mod flux;
 mod helm;
 mod kustomize;
+mod renderer;
 mod tree;
 mod unit;
 
@@ -21,12 +23,12 @@ use std::{
 use apimachinery::{Value, meta::Meta};
 use registry::fields::flag;
 
-pub(crate) use self::flux::is_kustomization;
 use self::{
     build::{Builder, finding},
     tree::{Tree, below, parts},
     unit::{Method, Release, Unit, relative, text},
 };
+pub(crate) use self::{flux::is_kustomization, renderer::Renderer};
 use crate::{
     document::{Deliveries, Delivery, Document},
     input::{InputError, Reader, SkipReason},
@@ -50,6 +52,7 @@ pub(crate) struct Request<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) version: &'a str,
     pub(crate) variables: &'a Variables,
+    pub(crate) renderer: Renderer<'a>,
 }
 
 /// The documents that go to one cluster.
@@ -67,7 +70,7 @@ pub(crate) fn render(
     request: &Request<'_>,
     deliveries: &mut Deliveries,
 ) -> Result<(Vec<Bundle>, Vec<Outcome>), InputError> {
-    let mut tree = Tree::new(request.directory, request.origin);
+    let mut tree = Tree::new(request.directory, request.origin, request.renderer.boundary.clone());
     tree.list(reader, request.directory)?;
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
     let (has_mutator, may_inherit) =
@@ -135,10 +138,12 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn discover(&mut self) -> Result<(), InputError> {
-        let tree = &self.builder.tree;
+        let (tree, boundary) = (&self.builder.tree, self.request.renderer.boundary);
         let files = tree.kustomizations.iter().filter_map(|directory| kustomization::file_in(directory));
-        let named: HashMap<_, _> =
-            files.flat_map(|file| kustomization::local_paths(&file)).map(|(role, path)| (path, role)).collect();
+        let named: HashMap<_, _> = files
+            .flat_map(|file| kustomization::local_paths(boundary, &file))
+            .map(|(role, path)| (path, role))
+            .collect();
         let of_file = |file: &PathBuf| {
             tree.sources[file]
                 .documents
@@ -150,7 +155,7 @@ impl Walk<'_> {
         roots.retain(|unit| unit.directory.starts_with(self.request.directory));
         for (file, object) in tree.manifests.iter().flat_map(of_file).collect::<Vec<_>>() {
             for unit in self.units_of(&object, &file)?.into_iter().flatten() {
-                let parts = parts(&unit);
+                let parts = parts(boundary, &unit);
                 // The first Kustomization of a cluster applies itself. One without a path may get it from a patch.
                 if !is_kustomization(&object) || object.at(&["spec", "path"]).is_some() {
                     roots.extend(parts.contains_key(&file).then_some(unit));
@@ -162,7 +167,7 @@ impl Walk<'_> {
         // A chart may hold Applications, which no file shows.
         let charts = below(&self.builder.tree.charts, self.request.directory);
         let units = charts
-            .flat_map(|chart| helm::units(chart).into_iter().skip(usize::from(deployed.contains(chart))))
+            .flat_map(|chart| helm::units(boundary, chart).into_iter().skip(usize::from(deployed.contains(chart))))
             .collect();
         self.follow(units)?;
         for taken in [deployed, HashSet::new()] {
@@ -188,7 +193,8 @@ impl Walk<'_> {
             all.filter(|path| is_free(path) && !self.used.contains(*path)).map(|path| Unit::overlay(path, Value::Null));
         units
             .filter(|unit| {
-                !kustomization::read(&unit.file()).is_ok_and(|content| text(&content, &["kind"]) == "Component")
+                !kustomization::read(&self.builder.tree.boundary, &unit.file())
+                    .is_ok_and(|content| text(&content, &["kind"]) == "Component")
             })
             .collect()
     }
@@ -281,7 +287,9 @@ impl Walk<'_> {
     fn join(&mut self, cluster: usize, unit: Unit, may_go_on: bool) -> Result<Vec<(usize, Unit)>, InputError> {
         let is_excused = self.builder.excused.contains(&unit.recipe());
         let is_left = |(path, role): &(PathBuf, Role)| is_excused && *role == Role::Resource && path.is_file();
-        self.used.extend(parts(&unit).into_iter().filter(|part| !is_left(part)).map(|(path, _)| path));
+        self.used.extend(
+            parts(&self.builder.tree.boundary, &unit).into_iter().filter(|part| !is_left(part)).map(|(path, _)| path),
+        );
         // A Kustomization that applies itself ends up as it is rendered, and may then render something else.
         let own = self.builder.built[&unit.recipe()]
             .iter()
@@ -355,7 +363,7 @@ impl Walk<'_> {
         for (unit, documents) in std::mem::take(&mut cluster.units) {
             let (variables, is_forced) = (self.variables(&cluster, &unit), flag(&unit.owner, &["spec", "force"]));
             let mode = if unit.owner.is_null() && matches!(unit.method, Method::Helm(_)) {
-                *self.builder.helm
+                self.builder.helm()
             } else {
                 unit.mode
             };

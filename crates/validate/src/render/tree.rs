@@ -13,6 +13,7 @@ use super::{
     unit::{Method, Unit, text},
 };
 use crate::{
+    boundary::Boundary,
     git,
     input::{self, Input, InputError, Reader},
     kustomization::{self, Role},
@@ -22,6 +23,7 @@ use crate::{
 pub(super) struct Tree {
     /// The repository's root, or else the directory that is rendered.
     pub(super) root: PathBuf,
+    pub(super) boundary: Boundary,
     remotes: Vec<String>,
     /// The charts that are not inside another.
     pub(super) charts: BTreeSet<PathBuf>,
@@ -40,9 +42,14 @@ pub(super) struct Tree {
 
 impl Tree {
     /// `origin` is the directory in the work tree that `directory` stands for.
-    pub(super) fn new(directory: &Path, origin: &Path) -> Tree {
+    pub(super) fn new(directory: &Path, origin: &Path, boundary: Boundary) -> Tree {
         let remotes = git::root(origin).map(|root| git::remotes(&root)).unwrap_or_default();
-        Tree { root: git::root(directory).unwrap_or_else(|| directory.to_owned()), remotes, ..Tree::default() }
+        Tree {
+            root: git::root(directory).unwrap_or_else(|| directory.to_owned()),
+            boundary,
+            remotes,
+            ..Tree::default()
+        }
     }
 
     /// Reads the files below a directory, unless that has been done.
@@ -51,7 +58,7 @@ impl Tree {
             return Ok(());
         }
         self.listed.push(directory.to_owned());
-        for file in reader.list(directory)? {
+        for file in reader.list(&self.boundary, directory)? {
             let parents = file.ancestors().skip(1).take_while(|parent| parent.starts_with(directory));
             let chart = parents.filter(|parent| is_chart(parent)).last();
             if let Some(chart) = chart {
@@ -75,7 +82,7 @@ impl Tree {
 
     pub(super) fn read(&mut self, reader: &mut Reader, file: &Path) -> Result<&Input, InputError> {
         if !self.sources.contains_key(file) {
-            self.sources.insert(file.to_owned(), reader.read_source(file)?);
+            self.sources.insert(file.to_owned(), reader.read_source(&self.boundary, file)?);
         }
         Ok(&self.sources[file])
     }
@@ -109,7 +116,12 @@ impl Tree {
         bases.push(&self.root);
         let mut found =
             bases.iter().rev().filter_map(|base| base.join(path.trim_start_matches('/')).canonicalize().ok());
-        found.find(|found| found.is_dir() && found.starts_with(&self.root) && (is_own || *found != self.root))
+        found.find(|found| {
+            found.is_dir()
+                && found.starts_with(&self.root)
+                && self.boundary.contains(found)
+                && (is_own || *found != self.root)
+        })
     }
 }
 
@@ -119,7 +131,7 @@ pub(super) fn below<'a>(paths: &'a BTreeSet<PathBuf>, directory: &'a Path) -> im
 }
 
 /// Returns the files and directories that a unit is made from.
-pub(super) fn parts(unit: &Unit) -> BTreeMap<PathBuf, Role> {
+pub(super) fn parts(boundary: &Boundary, unit: &Unit) -> BTreeMap<PathBuf, Role> {
     let mut due: Vec<_> = match &unit.method {
         Method::Files(files) => files.iter().map(|file| (Role::Resource, file.clone())).collect(),
         Method::Helm(release) => {
@@ -131,10 +143,11 @@ pub(super) fn parts(unit: &Unit) -> BTreeMap<PathBuf, Role> {
             resources.iter().cloned().chain(components).map(|path| (Role::Resource, path)).collect()
         }
     };
+    due.retain(|(_, path)| path.is_symlink() || boundary.contains(path));
     let mut parts = BTreeMap::new();
     while let Some((role, path)) = due.pop() {
         if let Some(file) = kustomization::file_in(&path).filter(|_| !parts.contains_key(&path)) {
-            due.extend(kustomization::local_paths(&file));
+            due.extend(kustomization::local_paths(boundary, &file));
         }
         parts.insert(path, role);
     }

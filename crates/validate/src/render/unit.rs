@@ -1,6 +1,7 @@
 //! A unit: a directory, and how it is turned into manifests.
 
 use std::{
+    io,
     path::{Component, Path, PathBuf},
     process::Command,
 };
@@ -54,6 +55,8 @@ pub(super) struct Job {
     pub(super) base: PathBuf,
     /// What it leaves out, each with the file that names it.
     pub(super) omitted: Vec<(PathBuf, String)>,
+    /// Messages about files that it does not check. Unlike what is omitted, they excuse no failure.
+    pub(super) unchecked: Vec<(PathBuf, String)>,
 }
 
 impl Unit {
@@ -92,6 +95,11 @@ pub(super) fn relative(from: &Path, to: &Path) -> String {
     let shared = from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
     let up = from.components().skip(shared).map(|_| Component::ParentDir);
     up.chain(to.components().skip(shared)).collect::<PathBuf>().display().to_string()
+}
+
+/// Returns a path as text for a renderer. With replaced characters, it would not be the path that was checked.
+pub(super) fn utf8(path: &Path) -> io::Result<&str> {
+    path.to_str().ok_or_else(|| io::Error::other(format!("the path {} is not UTF-8", path.display())))
 }
 
 pub(super) fn text<'a>(object: &'a Value, path: &[&str]) -> &'a str {

@@ -1,18 +1,25 @@
 //! A repository's settings file: flags, units and exceptions.
 
+mod found;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{Mutex, PoisonError},
 };
 
-use apimachinery::{Value, codec::yaml, json};
+use apimachinery::{
+    Value,
+    codec::{text, yaml},
+    json,
+};
 use serde::Deserialize;
 
 use crate::{
+    boundary::{Boundary, check_links},
     error::CheckError,
     git, kustomization,
-    outcome::{Finding, Identity},
+    outcome::{Finding, Identity, Origin},
 };
 
 const NAME: &str = ".kube-apiserver-validate.yaml";
@@ -24,6 +31,9 @@ pub struct Settings {
     /// The file; empty if there is none.
     #[serde(skip)]
     pub file: PathBuf,
+    /// The directory of a file that was found and not named, which is the root of its tree.
+    #[serde(skip)]
+    pub(crate) tree: Option<PathBuf>,
     flags: BTreeMap<String, Value>,
     pub(crate) units: Vec<ListedUnit>,
     pub(crate) exceptions: Vec<Exception>,
@@ -52,7 +62,73 @@ pub(crate) struct Exception {
     field: Option<String>,
     pub(crate) reason: String,
     #[serde(skip)]
-    pub(crate) has_matched: AtomicBool,
+    removed: Mutex<HashSet<Removed>>,
+}
+
+/// A finding's document, field and message. Each cluster repeats the findings about the context.
+type Removed = (Origin, String, String);
+
+/// Where the settings come from.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct SettingsSource {
+    /// The file that the user names, which is trusted. Otherwise the repository's is taken, which is not.
+    pub named: Option<PathBuf>,
+    /// The git revision that the file is read from, instead of the work tree.
+    pub revision: Option<String>,
+    /// What may be read outside the repository.
+    pub allowed: Vec<PathBuf>,
+}
+
+impl SettingsSource {
+    /// Reads the settings for an operand. They are empty if there is no file.
+    ///
+    /// # Errors
+    /// The file or the revision cannot be read, or the file is invalid or leads outside its repository.
+    pub fn load(&self, operand: &Path) -> Result<Settings, CheckError> {
+        let file = match (&self.named, &self.revision) {
+            (Some(named), _) => Some(named.clone()),
+            (None, Some(_)) => Some(git::root(operand).unwrap_or_else(|| operand.to_owned()).join(NAME)),
+            (None, None) => Settings::find(operand),
+        };
+        let Some(file) = file else { return Ok(Settings::default()) };
+        let at = |why: String| CheckError(format!("{}: {why}", file.display()));
+        let boundary = boundary_of(&file, &self.allowed);
+        let check = |path: &Path| match self.named {
+            Some(_) => check_links(path, &self.allowed),
+            None => boundary.check(path).map_err(CheckError::new),
+        };
+        let content = if let Some(revision) = &self.revision {
+            // A link on the way would choose another file of that revision.
+            if file.is_relative() && directory_of(&file).ancestors().any(Path::is_symlink) {
+                return Err(at("its directory is a link".to_owned()));
+            }
+            match git::show(directory_of(&file), file.file_name().unwrap_or_default(), revision) {
+                Ok(Some(content)) => text::decode(&content).0,
+                Ok(None) if self.named.is_none() => return Ok(Settings::default()),
+                Ok(None) => return Err(at(format!("the revision {revision} does not have it"))),
+                Err(why) => return Err(at(format!("cannot read it from the revision {revision}: {why}"))),
+            }
+        } else {
+            check(&file)?;
+            kustomization::read_text(&file).map_err(at)?
+        };
+        let mut settings = Settings::parse(&content).map_err(at)?;
+        for path in settings.units.iter_mut().flat_map(|unit| unit.values.iter_mut().chain([&mut unit.path])) {
+            let joined = file.with_file_name(&*path);
+            check(&joined).map_err(|why| at(format!("units: {why}")))?;
+            *path = joined.canonicalize().map_err(|why| at(format!("units: {}: {why}", path.display())))?;
+        }
+        Ok(Settings { tree: self.named.is_none().then(|| directory_of(&file).to_owned()), file, ..settings })
+    }
+}
+
+fn directory_of(file: &Path) -> &Path {
+    file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn boundary_of(file: &Path, allowed: &[PathBuf]) -> Boundary {
+    Boundary::default().with(allowed).with([directory_of(file)])
 }
 
 impl Settings {
@@ -68,13 +144,7 @@ impl Settings {
     /// # Errors
     /// It cannot be read, or is invalid.
     pub fn read(file: &Path) -> Result<Settings, CheckError> {
-        let settings = kustomization::read_text(file).and_then(|text| Self::parse(&text));
-        let mut settings = settings.map_err(|why| CheckError(format!("{}: {why}", file.display())))?;
-        for path in settings.units.iter_mut().flat_map(|unit| unit.values.iter_mut().chain([&mut unit.path])) {
-            let found = file.with_file_name(&*path).canonicalize();
-            *path = found.map_err(|why| CheckError(format!("{}: units: {}: {why}", file.display(), path.display())))?;
-        }
-        Ok(Settings { file: file.to_owned(), ..settings })
+        SettingsSource { named: Some(file.to_owned()), ..SettingsSource::default() }.load(file)
     }
 
     fn parse(text: &str) -> Result<Settings, String> {
@@ -121,7 +191,7 @@ impl Settings {
 
 impl Exception {
     /// Returns whether it accepts a finding, and notes that.
-    pub(crate) fn accepts(&self, object: &Identity, finding: &Finding) -> bool {
+    pub(crate) fn accepts(&self, origin: Origin, object: &Identity, finding: &Finding) -> bool {
         let parts = [
             (&self.group, object.api_version.split_once('/').map_or("", |(group, _)| group)),
             (&self.kind, &object.kind),
@@ -131,7 +201,15 @@ impl Exception {
             (&self.field, &finding.field),
         ];
         let is_match = parts.iter().all(|(wanted, found)| wanted.as_deref().is_none_or(|wanted| wanted == *found));
-        self.has_matched.fetch_or(is_match, Relaxed);
+        if is_match {
+            let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+            removed.insert((origin, finding.field.clone(), finding.message.clone()));
+        }
         is_match
+    }
+
+    /// Returns the findings that it has accepted, and forgets them.
+    pub(crate) fn take_removed(&self) -> HashSet<Removed> {
+        std::mem::take(&mut self.removed.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -1,0 +1,49 @@
+//! Confines other programs to some files, and ends their children with them.
+//!
+//! It is not a part of `platform`, because no server needs Landlock.
+
+mod group;
+#[cfg(target_os = "linux")]
+mod linux;
+
+use std::{io, path::PathBuf, thread};
+
+pub use group::ProcessGroup;
+
+/// What a confined program may use, with all that is below it. Links are followed, and missing paths are ignored.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Sandbox {
+    /// The directories that it may list.
+    pub listable: Vec<PathBuf>,
+    /// What it may read and run.
+    pub readable: Vec<PathBuf>,
+    /// What it may read and change.
+    pub writable: Vec<PathBuf>,
+}
+
+impl Sandbox {
+    /// Returns whether the kernel confines the use of files.
+    pub fn is_enforced() -> bool {
+        #[cfg(target_os = "linux")]
+        return linux::has_landlock();
+        #[cfg(not(target_os = "linux"))]
+        false
+    }
+
+    /// Calls `spawn` on a thread of its own. As far as the kernel can enforce it, that thread and the programs that it
+    /// starts have no other files and no network.
+    ///
+    /// # Errors
+    /// The thread cannot be started or confined, or `spawn` fails.
+    pub fn enter<T: Send>(&self, spawn: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        thread::scope(|scope| {
+            let thread = thread::Builder::new().spawn_scoped(scope, || {
+                #[cfg(target_os = "linux")]
+                linux::restrict_thread(self).map_err(io::Error::other)?;
+                spawn()
+            })?;
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Runs kustomize and helm with a clean environment, and with no files but the repository's and their own.
+
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use sandbox::Sandbox;
+
+use crate::{boundary::Boundary, git, program};
+
+/// What programs need in order to start.
+const SYSTEM: [&str; 15] = [
+    "/bin",
+    "/dev/urandom",
+    "/etc/ld.so.cache",
+    "/home/linuxbrew/.linuxbrew/Cellar",
+    "/lib",
+    "/lib64",
+    "/nix/store",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/lib64",
+    "/usr/libexec",
+    "/usr/local/bin",
+    "/usr/local/lib",
+    "/usr/sbin",
+    "/usr/share/zoneinfo",
+];
+
+/// How renderers are run.
+#[derive(Clone, Copy)]
+pub(crate) struct Renderer<'a> {
+    pub(crate) boundary: &'a Boundary,
+    /// If not, they keep the user's environment and rights, and only their input is checked.
+    pub(crate) is_confined: bool,
+}
+
+impl Renderer<'_> {
+    /// Returns what a renderer prints, or why it has failed. It may write below `scratch`.
+    pub(super) fn output(self, command: Command, scratch: &Path) -> Result<Vec<u8>, String> {
+        let name = command.get_program().to_owned();
+        self.run(command, scratch).map_err(|said| {
+            let mut probe = Command::new(&name);
+            probe.arg("--help");
+            if !self.is_confined || self.run(probe, scratch).is_ok() {
+                return said;
+            }
+            let advice = "put the program itself on PATH instead of a wrapper, or pass --confine-renderers=false";
+            format!("{said}\n{} does not start while it is confined; {advice}", name.display())
+        })
+    }
+
+    fn run(self, mut command: Command, scratch: &Path) -> Result<Vec<u8>, String> {
+        let mut sandbox = None;
+        if self.is_confined {
+            command.env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path))).env("HOME", scratch);
+            sandbox = Some(self.sandbox(scratch).map_err(|error| format!("cannot confine the renderer: {error}"))?);
+        }
+        // Some builds of kubectl ask the current cluster for its version.
+        command.env("KUBECONFIG", "/dev/null").env("TMPDIR", scratch);
+        program::output_in_group(command, sandbox.as_ref())
+    }
+
+    fn sandbox(self, scratch: &Path) -> io::Result<Sandbox> {
+        let mut sandbox = Sandbox::default();
+        sandbox.writable = vec![scratch.to_owned(), "/dev/null".into()];
+        sandbox.readable = SYSTEM.map(PathBuf::from).into();
+        sandbox.readable.extend(["helm", "kubectl", "kustomize"].into_iter().filter_map(program::find));
+        for root in self.boundary.roots() {
+            if !root.join(".git").exists() {
+                sandbox.readable.push(root.clone());
+                continue;
+            }
+            // Rules have no exceptions, and one for a link would hold for its target.
+            sandbox.listable.push(root.clone());
+            let entries = fs::read_dir(root)?.flatten().map(|entry| entry.path());
+            sandbox.readable.extend(entries.filter(|path| !path.is_symlink() && !git::is_metadata(path)));
+        }
+        Ok(sandbox)
+    }
+}
