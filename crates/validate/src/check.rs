@@ -273,6 +273,11 @@ impl Gathering<'_> {
             let path = Path::new(against);
             match &plan.paths[..] {
                 _ if against != "-" && !path.exists() => bundles.extend(self.revision(against)?),
+                _ if git::is_ambiguous(against) => {
+                    return Err(CheckError(format!(
+                        "{against} is both a path and a git revision; write ./{against}, or the commit's ID"
+                    )));
+                }
                 [only] if plan.renders && path.is_dir() => {
                     bundles.extend(self.counterpart(only, &canonical(only)?, &canonical(path)?)?)
                 }

@@ -51,6 +51,15 @@ pub(crate) fn is_ignored(directory: &Path, name: &OsStr) -> bool {
     inside.ancestors().any(|part| part.strip_prefix(".").is_ok_and(|part| all.contains(part)))
 }
 
+/// Returns whether a name is a revision, and also a path that the repository itself has put in the working directory.
+pub(crate) fn is_ambiguous(name: &str) -> bool {
+    let first = Path::new(name).iter().next().unwrap_or_default();
+    let Some((root, inside)) = locate(Path::new("."), first) else { return false };
+    let mut tracked = git(&root, &["--literal-pathspecs", "ls-files", "--error-unmatch", "--"]);
+    tracked.arg(inside);
+    program::output(git(&root, &["ls-tree", "--", name])).is_ok() && program::output(tracked).is_ok()
+}
+
 /// Returns the content that a file of a directory had in a revision, or `None` if it was not there.
 pub(crate) fn show(directory: &Path, name: &OsStr, revision: &str) -> Result<Option<Vec<u8>>, String> {
     let (root, inside) = locate(directory, name).ok_or("it is not in a repository")?;

@@ -134,6 +134,17 @@ fn settings_come_from_the_base() {
     expect(tree.run("validate repo/result"), 2, "leads outside");
 }
 
+#[test]
+fn tracked_path_cannot_shadow_revision() {
+    let tree = repository();
+    shell(&tree, "rm -r repo/.git; git init; git add repo; git -c user.name=a -c user.email=a@example.com commit -m a");
+    shell(&tree, "git branch origin/base; mkdir origin; cp -r repo/app origin/base");
+    expect(tree.run("validate repo/app --against origin/base"), 0, "valid");
+    shell(&tree, "git add origin");
+    expect(tree.run("validate repo/app --against origin/base"), 2, "both a path and a git revision");
+    expect(tree.run("validate repo/app --against ./origin/base"), 0, "valid");
+}
+
 /// Each form must work inside the repository, which shows that kustomize does read the path.
 #[test]
 fn kustomizations_stay_inside() {
