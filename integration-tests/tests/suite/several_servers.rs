@@ -169,6 +169,13 @@ fn addresses_are_brought_into_line_with_services() {
         let events = items(&server, "/api/v1/namespaces/default/events");
         texts(&events, "/message").contains(&"Cluster IP [IPv4]: 10.9.0.77 is not allocated; repairing")
     });
+    // A slow request has deleted its service, and has yet to release the address.
+    server.made(
+        SERVICES,
+        json!({"metadata": {"name": "t"}, "spec": {"clusterIP": "10.9.0.76", "ports": [{"port": 80}]}}),
+    );
+    make_old(&etcd, "/registry/ipaddresses/10.9.0.76");
+    etcd.delete("/registry/services/specs/default/t");
     // An address whose service was never created is released once old enough; a recent one is kept.
     let stray = |ip: &str, labels: Value| {
         json!({"metadata": {"name": ip, "labels": labels},
@@ -183,6 +190,7 @@ fn addresses_are_brought_into_line_with_services() {
     make_old(&etcd, "/registry/ipaddresses/10.9.0.80");
     server.in_the_end("the old stray is gone", || of("10.9.0.78").status == 404);
     assert_eq!((of("10.9.0.79").status, of("10.9.0.80").status), (200, 200), "fresh, and somebody else's");
+    assert_eq!(of("10.9.0.76").status, 200, "it has not leaked yet");
     // An address whose owner is not the service that holds it is replaced.
     let key = "/registry/ipaddresses/10.9.0.77";
     let text = String::from_utf8(etcd.get(key).expect("there")).expect("text");

@@ -1,7 +1,7 @@
 //! Repairs IP allocations so that every service IP has an `IPAddress` referencing the service, and every such object
 //! has a service. Changes are checked after a short delay, and everything is rechecked periodically.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
 use apimachinery::{
     Value,
@@ -22,8 +22,10 @@ use crate::allocators::{
     service::Service,
 };
 
-/// The minimum age of an address before it counts as orphaned, since its service may be about to be written.
+/// How long a request may take between its writes of an address and of its service, in either order.
 const GRACE: Duration = Duration::from_secs(60);
+/// The time between the two checks that must both find an address orphaned. A deletion of its service shows meanwhile.
+const CONFIRM: Duration = Duration::from_secs(5);
 /// The delay before checking a change, since the matching write is often still in flight.
 const SETTLE: Duration = Duration::from_secs(1);
 /// The delay before an object whose check failed is checked again.
@@ -43,7 +45,13 @@ enum Key {
 pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>, events: Arc<Registry>) -> Task {
     let task = Task::new("start-service-ip-repair-controllers", move |cx| {
         let events = RepairEvents::new(events.clone(), "ipallocator-repair-controller");
-        let repair = Repair { network: network.clone(), services: services.clone(), events, due: DelayQueue::new() };
+        let repair = Repair {
+            network: network.clone(),
+            services: services.clone(),
+            events,
+            due: DelayQueue::new(),
+            kept_until: HashMap::new(),
+        };
         async move { repair.run(&cx).await }
     });
     task.after("start-kubernetes-service-cidr-controller")
@@ -54,6 +62,8 @@ struct Repair {
     services: Arc<Registry>,
     events: RepairEvents,
     due: DelayQueue<Key>,
+    /// The earliest release of each address that may be orphaned. Each is also in `due`.
+    kept_until: HashMap<String, Instant>,
 }
 
 impl Repair {
@@ -120,10 +130,11 @@ impl Repair {
         let WatchEvent::Object { object, .. } = event else { return };
         let at = Instant::now() + SETTLE;
         self.due.add(Key::Service(object.namespace().unwrap_or_default().to_owned(), object.name().to_owned()), at);
-        // A deleted service may have leaked its addresses.
+        // A deleted service may have leaked its addresses, but its request may also be about to release them.
         if let Ok(service) = self.services.decode(&object.json()) {
             for ip in Service(&service).addresses() {
                 self.due.add(Key::Address(ip.to_string()), at);
+                self.kept_until.insert(ip.to_string(), at + GRACE);
             }
         }
     }
@@ -142,7 +153,13 @@ impl Repair {
     async fn look_at(&mut self, key: Key) -> TaskResult {
         match key {
             Key::Service(namespace, name) => self.look_at_service(&Owner { namespace, name }).await,
-            Key::Address(name) => self.look_at_address(&name).await,
+            Key::Address(name) => {
+                self.look_at_address(&name).await?;
+                if !self.due.contains(&Key::Address(name.clone())) {
+                    self.kept_until.remove(&name);
+                }
+                Ok(())
+            }
         }
     }
 
@@ -190,7 +207,10 @@ impl Repair {
         };
         let named = Owner::named_by(&address);
         if named.as_ref() == Some(owner) {
-            return if is_labelled(&address) { Ok(()) } else { self.replace(owner, ip, &address).await };
+            if !is_labelled(&address) && self.remove(&address).await? {
+                self.note(owner, ip).await?;
+            }
+            return Ok(());
         }
         if !self.still_holds(owner, ip).await? {
             return Ok(());
@@ -206,8 +226,11 @@ impl Repair {
             "the ClusterIP [{of}]: {ip} for Service {}/{} has a wrong reference; repairing",
             owner.namespace, owner.name
         );
-        self.events.make(service, ("ClusterIPNotAllocated", OF_SERVICE), note).await;
-        self.replace(owner, ip, &address).await
+        if self.remove(&address).await? {
+            self.note(owner, ip).await?;
+            self.events.make(service, ("ClusterIPNotAllocated", OF_SERVICE), note).await;
+        }
+        Ok(())
     }
 
     /// Returns whether the service holds the address according to the store.
@@ -225,14 +248,8 @@ impl Repair {
         }
     }
 
-    async fn replace(&self, owner: &Owner, ip: IpAddr, address: &Value) -> TaskResult {
-        if self.remove(address).await? {
-            self.note(owner, ip).await?;
-        }
-        Ok(())
-    }
-
-    /// Deletes an address's object unless it has changed since it was read.
+    /// Deletes an address's object unless it has changed since it was read. Only a deletion shows that the cached
+    /// object was current, so events come after it.
     async fn remove(&self, address: &Value) -> Result<bool, Status> {
         let name = address.str_at(&["metadata", "name"]).unwrap_or_default();
         match self.network.addresses.objects().delete_admitted("", name, &DeleteOptions::if_unchanged(address)).await {
@@ -250,8 +267,9 @@ impl Repair {
             let note = format!(
                 "IPAddress {name} appears to have been modified, not referencing a Service {named}: cleaning up"
             );
-            self.events.make(&address, ("IPAddressNotAllocated", OF_ADDRESS), note).await;
-            self.remove(&address).await?;
+            if self.remove(&address).await? {
+                self.events.make(&address, ("IPAddressNotAllocated", OF_ADDRESS), note).await;
+            }
             return Ok(());
         };
         let Some(ip) = parse_sloppy(name) else { return Ok(()) };
@@ -269,6 +287,11 @@ impl Repair {
             self.due.add(Key::Address(name.to_owned()), Instant::now() + (GRACE - age) + SETTLE);
             return Ok(());
         }
+        let kept_until = *self.kept_until.entry(name.to_owned()).or_insert_with(|| Instant::now() + CONFIRM);
+        if Instant::now() < kept_until {
+            self.due.add(Key::Address(name.to_owned()), kept_until);
+            return Ok(());
+        }
         if self.still_holds(&owner, ip).await? {
             return Ok(());
         }
@@ -280,8 +303,9 @@ impl Repair {
             None => ("IPAddressNotAllocated", format!("{of} appears to have leaked: cleaning up")),
             Some(_) => ("IPAddressWrongReference", format!("{of} has a wrong reference; cleaning up")),
         };
-        self.events.make(&address, (reason, OF_ADDRESS), note).await;
-        self.remove(&address).await?;
+        if self.remove(&address).await? {
+            self.events.make(&address, (reason, OF_ADDRESS), note).await;
+        }
         Ok(())
     }
 }

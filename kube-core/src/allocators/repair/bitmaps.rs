@@ -48,6 +48,11 @@ async fn repair(
     if !is_complete {
         leaks.clear();
     }
+    // A service that was created since the first read is only in this one, and a deleted one only in the first.
+    let mut later = HashMap::new();
+    for map in network.addresses.maps() {
+        later.insert(map.family(), map.map().read().await?);
+    }
     for service in services {
         for ip in Service(&service).addresses() {
             let of = family_name(family(ip));
@@ -60,7 +65,7 @@ async fn repair(
                 continue;
             };
             let (reason, said) = match held.take(number) {
-                Ok(()) if stored.has(number) => continue,
+                Ok(()) if stored.has(number) || later[&family(ip)].has(number) => continue,
                 Ok(()) => ("ClusterIPNotAllocated", "is not allocated; repairing".to_owned()),
                 Err(Refused::Taken) => {
                     ("ClusterIPAlreadyAllocated", "was assigned to multiple services; please recreate service".into())

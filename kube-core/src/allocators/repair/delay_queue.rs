@@ -30,6 +30,11 @@ impl<K: Clone + Eq + Hash + Ord> DelayQueue<K> {
         self.order.insert((at, key));
     }
 
+    /// Returns whether a key is scheduled.
+    pub(super) fn contains(&self, key: &K) -> bool {
+        self.times.contains_key(key)
+    }
+
     /// Pops the next key that is due.
     pub(super) fn pop(&mut self, now: Instant) -> Option<K> {
         if self.order.first().is_none_or(|(at, _)| *at > now) {

@@ -48,11 +48,13 @@ async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, event
     if !is_complete {
         *leaks = Leaks::default();
     }
+    // A service that was created since the first read is only in this one, and a deleted one only in the first.
+    let later = network.ports.taken().await?;
     for service in services {
         // A service may use one port for several protocols, but it appears only once here.
         for port in Service(&service).held_ports() {
             let (reason, note) = match held.take(port) {
-                Ok(()) if stored.has(port) => continue,
+                Ok(()) if stored.has(port) || later.has(port) => continue,
                 Ok(()) => ("PortNotAllocated", format!("Port {port} is not allocated; repairing")),
                 Err(PortError::Taken) => (
                     "PortAlreadyAllocated",
