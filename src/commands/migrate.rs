@@ -55,12 +55,12 @@ fn run(flags: &Parsed) -> Result<()> {
         let clusters = Clusters::connect(&config, remote).await?;
         let (count, next) = match is_to_etcd {
             true => (
-                to_etcd::run(&config.data_dir, &clusters).await?,
+                clusters.unless_replaced(to_etcd::run(&config.data_dir, &clusters)).await?,
                 "to etcd. Start the server with --etcd-servers, without --history and the --backup flags, and with \
                  --controllers='*' unless kube-controller-manager runs.",
             ),
             false => (
-                to_embedded::run(&config.data_dir, &clusters).await?,
+                clusters.unless_replaced(to_embedded::run(&config.data_dir, &clusters)).await?,
                 "to the embedded store. Start the server without --etcd-servers.",
             ),
         };

@@ -37,6 +37,8 @@ pub struct StoreStatus {
     pub free_bytes: Option<u64>,
     /// The address of each etcd member, and whether it passed its last probe.
     pub members: Vec<(String, bool)>,
+    /// A sentence with each etcd member's cluster and revision, if they are not all of one cluster.
+    pub disagreement: Option<String>,
 }
 
 /// A current key with what another store needs to take it over.

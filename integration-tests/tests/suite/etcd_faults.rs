@@ -1,5 +1,7 @@
 //! etcd in trouble: lost members, late and lost answers, restores, and exhausted limits.
 
+mod disagreement;
+
 use std::{
     io::{Read, Write},
     net::{Shutdown, TcpListener, TcpStream},

@@ -66,7 +66,7 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
     let mut all = vec![("--etcd-servers", stores.main.clone())];
     all.extend(stores.others().into_iter().map(|store| ("--etcd-servers-overrides", store)));
     let mut report = Report::default();
-    for (flag, store) in all {
+    for (flag, store) in &all {
         if let Err(error) = store.health().await {
             report.error(format!("{flag}: cannot reach etcd: {error}"));
         }
@@ -76,6 +76,11 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
         return Ok(report);
     }
     let mut report = objects::check(&config, &backing(&config, opened, stores.main, stores.placement), "etcd").await;
+    for (flag, store) in &all {
+        if let Some(disagreement) = store.status().disagreement {
+            report.warning(format!("{flag}: {disagreement}; stop the members of the wrong cluster"));
+        }
+    }
     if report.objects == 0 {
         let prefix = &config.storage.prefix;
         report.warning(format!(

@@ -2,13 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use assembly::chain::{remotes, stores};
 use configuration::config::{self, Config};
+use futures_util::future::select_all;
 use storage::{
     Exported, Store as _,
     etcd::{Etcd, EtcdOptions},
 };
+
+use super::note;
 
 /// How long etcd may take to answer for the first time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,6 +65,24 @@ impl Clusters {
             clusters.routes.extend(path.map(|path| (path, index)));
         }
         Ok(clusters)
+    }
+
+    /// Runs a migration, and abandons it if a cluster is restored or outvoted: what the migration has checked, such as
+    /// that its target is empty, does not hold for the next one.
+    pub(super) async fn unless_replaced<T>(&self, migration: impl Future<Output = Result<T>>) -> Result<T> {
+        let epochs: Vec<_> = self.all.iter().map(|cluster| cluster.etcd.epoch()).collect();
+        let outcome = tokio::select! {
+            biased;
+            ((), index, _) = select_all(epochs.iter().map(|epoch| Box::pin(epoch.ended()))) => bail!(
+                "etcd at {} was restored or replaced during the migration; check its members, and run the command again",
+                self.all[index].name
+            ),
+            outcome = migration => outcome,
+        };
+        for disagreement in self.all.iter().filter_map(|cluster| cluster.etcd.status().disagreement) {
+            note(&format!("Warning: {disagreement}. Stop the members of the wrong cluster."));
+        }
+        outcome
     }
 
     pub(super) fn main(&self) -> &Etcd {

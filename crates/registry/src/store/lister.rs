@@ -418,7 +418,8 @@ pub fn read_error(error: &CacheError) -> Status {
         CacheError::Stopped => Status::service_unavailable(error.to_string()),
         CacheError::Store(error) => match error {
             storage::Error::Compacted { .. } => Status::compacted_list(),
-            storage::Error::Timeout(_) | storage::Error::Unavailable(_) => Status::timeout(error, 1),
+            storage::Error::Timeout(_) => Status::timeout(error, 1),
+            storage::Error::Unavailable(_) => Status::service_unavailable(error.to_string()).with_retry_after(1),
             other => Status::internal_error(other),
         },
     }

@@ -540,7 +540,11 @@ impl Store for Embedded {
 
     fn status(&self) -> StoreStatus {
         let Folder { dir, files, .. } = &self.shared.folder;
-        StoreStatus { is_failing: self.shared.health().is_err(), free_bytes: files.free(dir).ok(), members: Vec::new() }
+        StoreStatus {
+            is_failing: self.shared.health().is_err(),
+            free_bytes: files.free(dir).ok(),
+            ..Default::default()
+        }
     }
 
     async fn failed(&self) -> Error {

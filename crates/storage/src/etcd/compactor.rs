@@ -26,13 +26,21 @@ pub(super) async fn follow(shared: &Shared, interval: Duration) {
 
 /// Compacts every `interval` to the previous interval's revision, until it is dropped.
 pub(super) async fn run(shared: &Shared, interval: Duration) {
+    loop {
+        // A revision of one history must not be compacted in the next.
+        let history = shared.members.history();
+        tokio::select! {
+            biased;
+            () = history.epoch.ended() => {}
+            () = run_in_epoch(shared, interval) => return,
+        }
+    }
+}
+
+async fn run_in_epoch(shared: &Shared, interval: Duration) {
     let (mut time, mut revision) = (0, 0);
     loop {
-        let history = shared.members.history();
         tokio::time::sleep(interval).await;
-        if history.epoch.is_over() {
-            (time, revision) = (0, 0);
-        }
         match tick(shared, time, revision).await {
             Ok(next) => (time, revision) = next,
             Err(Error::Closed) => return,

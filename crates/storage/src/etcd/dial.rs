@@ -60,6 +60,8 @@ pub(super) struct Dialer {
 /// An open connection.
 pub(super) struct Connection {
     pub(super) client: Client,
+    /// The same connection, for calls that a member should answer even without a leader.
+    pub(super) leaderless: Client,
     /// The same connection, for calls that the client library cannot make.
     pub(super) transport: BoxCloneSyncService<Request<Body>, Response<Body>, Status>,
     /// Cancelled once the connection takes no new requests. Those in flight may still complete.
@@ -101,11 +103,13 @@ impl Dialer {
         }
         let transport = BoxCloneSyncService::new(service.clone().map_err(Status::from_error));
         // The library insists on announcing an endpoint to a balancer. There is none, so the message is dropped.
-        let (endpoints, _announced) = mpsc::channel(1);
+        let (endpoints, _announced) = mpsc::channel(2);
+        let channel = Opened(Channel::Custom(service.clone()), endpoints.clone());
+        let leaderless = Client::connect_with_balanced_channel(["http://etcd"], None, channel).await?;
         let options = ConnectOptions::new().with_require_leader(true);
         let channel = Opened(Channel::Custom(service), endpoints);
         let client = Client::connect_with_balanced_channel(["http://etcd"], Some(options), channel).await?;
-        Ok(Connection { client, transport, closed, tls })
+        Ok(Connection { client, leaderless, transport, closed, tls })
     }
 
     /// Returns whether the client certificate or the CA has changed since a connection was opened.

@@ -55,6 +55,11 @@ impl History {
         self.compacted.load(Ordering::Relaxed)
     }
 
+    /// Records the ID of the cluster that holds this history, unless it is known.
+    pub(super) fn saw_cluster(&self, cluster: u64) {
+        self.cluster.get_or_init(|| cluster);
+    }
+
     /// Records a compaction.
     pub(super) fn saw_compaction(&self, revision: Revision) {
         self.compacted.fetch_max(revision, Ordering::Relaxed);
@@ -113,8 +118,7 @@ impl History {
     /// [`History::revision`] from before the read.
     pub(super) fn header_contradiction(&self, seen: Revision, header: Option<&ResponseHeader>) -> Option<String> {
         let (cluster, revision) = (header.map_or(0, ResponseHeader::cluster_id), revision_of(header));
-        let known = *self.cluster.get_or_init(|| cluster);
-        if cluster != known {
+        if let Some(known) = self.cluster.get().filter(|known| **known != cluster) {
             return Some(format!("the cluster ID is {cluster:x}, and was {known:x}"));
         }
         (revision < seen).then(|| format!("the revision is {revision}, and was {seen}"))

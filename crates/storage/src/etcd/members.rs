@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -10,7 +10,10 @@ use std::{
 
 use etcd_client::KvClient;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     address::Address,
@@ -18,6 +21,7 @@ use super::{
     dial::Connection,
     history::History,
     progress::Progress,
+    vote::{Identity, Verdict, Vote},
 };
 use crate::Error;
 
@@ -54,6 +58,8 @@ pub(super) enum Condition {
     Failing(String),
     /// It rejects requests for a reason that waiting does not remove, such as an alarm or missing permissions.
     Refusing(Error),
+    /// The members disagree, as the text describes, and this one has no majority.
+    Disputed(String),
 }
 
 impl Condition {
@@ -79,7 +85,7 @@ impl Condition {
         match self {
             Condition::Serving(..) | Condition::Slow(..) => None,
             Condition::Silent => Some("no answer".to_owned()),
-            Condition::Failing(why) => Some(why.clone()),
+            Condition::Failing(why) | Condition::Disputed(why) => Some(why.clone()),
             Condition::Refusing(error) => Some(error.to_string()),
         }
     }
@@ -98,6 +104,8 @@ pub(super) struct Members {
     conditions: watch::Sender<Vec<Condition>>,
     /// Whether no member has been in the rotation for longer than an election takes.
     cut_off: watch::Sender<bool>,
+    /// Locked before `history` and `conditions` change, so that both always match it.
+    vote: Mutex<Vote>,
     history: Mutex<Arc<History>>,
     turn: AtomicUsize,
 }
@@ -106,6 +114,7 @@ impl Members {
     pub(super) fn new(addresses: Vec<Address>) -> Self {
         Members {
             conditions: watch::Sender::new(vec![Condition::Silent; addresses.len()]),
+            vote: Mutex::new(Vote::new(addresses.len(), Instant::now())),
             addresses,
             cut_off: watch::Sender::new(false),
             history: Mutex::new(Arc::new(History::new(0))),
@@ -118,19 +127,103 @@ impl Members {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Ends the history `old` in favor of `new`, unless that has happened already. Returns whether it did.
-    pub(super) fn rewind(&self, old: &Arc<History>, new: History) -> bool {
-        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_current = Arc::ptr_eq(&history, old);
-        if is_current {
-            old.epoch.end();
-            *history = Arc::new(new);
+    /// Returns whether several members are configured.
+    pub(super) fn are_several(&self) -> bool {
+        self.addresses.len() > 1
+    }
+
+    fn vote(&self) -> MutexGuard<'_, Vote> {
+        self.vote.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a member cannot be asked for its cluster.
+    pub(super) fn absent(&self, member: usize) {
+        self.vote().absent(member, Instant::now());
+    }
+
+    /// Records the cluster of a member that may have no leader.
+    pub(super) fn identify(&self, member: usize, identity: Identity) {
+        let mut vote = self.vote();
+        vote.identify(member, identity, Instant::now());
+        self.evict(&vote);
+    }
+
+    /// Counts a member's answer to a linearizable read that was sent at `asked`, with the way in which it contradicts
+    /// `history`. Returns whether the member may be used. If it wins with other data, `history` ends instead.
+    pub(super) fn admit(
+        &self,
+        member: usize,
+        identity: Identity,
+        history: &History,
+        contradiction: Option<&str>,
+        asked: Instant,
+    ) -> bool {
+        let mut vote = self.vote();
+        if history.epoch.is_over() {
+            return false;
         }
-        is_current
+        let (cluster, revision) = (identity.cluster, identity.revision);
+        let verdict = vote.cast(member, identity, contradiction.is_some(), asked, Instant::now());
+        self.evict(&vote);
+        match verdict {
+            Verdict::Follow => history.saw_cluster(cluster),
+            Verdict::Replace => {
+                let (endpoint, reason) = (&self.addresses[member], contradiction.unwrap_or("it has other members"));
+                tracing::warn!(%endpoint, reason, "etcd was restored or replaced, rebuilding all caches");
+                let mut current = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+                history.epoch.end();
+                *current = Arc::new(History::new(revision));
+                current.saw_cluster(cluster);
+            }
+            Verdict::Wait => {}
+        }
+        verdict == Verdict::Follow
+    }
+
+    /// Returns each member's cluster and revision, if they disagree.
+    pub(super) fn disagreement(&self) -> Option<String> {
+        let vote = self.vote();
+        vote.is_disputed().then(|| self.describe(&vote))
+    }
+
+    fn describe(&self, vote: &Vote) -> String {
+        let each = self.addresses.iter().enumerate().map(|(n, address)| format!("{address} {}", vote.describe(n)));
+        format!("etcd's members disagree: {}", each.collect::<Vec<_>>().join(", "))
+    }
+
+    /// Returns the condition of a member that answers, but is not admitted.
+    pub(super) fn unadmitted(&self) -> Condition {
+        let vote = self.vote();
+        if vote.stays_disputed(Instant::now()) {
+            Condition::Disputed(self.describe(&vote))
+        } else if vote.is_disputed() {
+            Condition::Failing(self.describe(&vote))
+        } else {
+            Condition::Failing("waiting for the other members to confirm its cluster".to_owned())
+        }
+    }
+
+    /// Takes the members that have lost the vote out of the rotation.
+    fn evict(&self, vote: &Vote) {
+        for member in (0..self.addresses.len()).filter(|member| !vote.may_stay(*member)) {
+            let condition = self.conditions.borrow()[member].clone();
+            self.set_under(vote, member, condition);
+        }
     }
 
     /// Records a member's condition.
     pub(super) fn set(&self, member: usize, condition: Condition) {
+        self.set_under(&self.vote(), member, condition);
+    }
+
+    fn set_under(&self, vote: &Vote, member: usize, mut condition: Condition) {
+        if let Some((link, _)) = condition.ranked()
+            && !vote.may_stay(member)
+        {
+            // Its monitor connects again, and compares the data anew.
+            link.connection.closed.cancel();
+            condition = Condition::Failing("other members contradict it".to_owned());
+        }
         self.conditions.send_if_modified(|all| {
             let changes = !all[member].is_like(&condition);
             all[member] = condition;
@@ -141,6 +234,11 @@ impl Members {
     /// Returns why a member is not in the rotation, if it is not.
     pub(super) fn fault(&self, member: usize) -> Option<String> {
         self.conditions.borrow()[member].fault()
+    }
+
+    /// Returns whether a member is out of the rotation because the members disagree.
+    pub(super) fn is_disputed(&self, member: usize) -> bool {
+        matches!(self.conditions.borrow()[member], Condition::Disputed(_))
     }
 
     /// Returns whether any member is in the rotation.
@@ -170,10 +268,12 @@ impl Members {
         self.conditions.borrow().iter().map(Condition::term).max().unwrap_or(0)
     }
 
-    /// Waits for a member to send a request to. Fails if there is none and a member refuses requests.
+    /// Waits for a member to send a request to. Fails if there is none and a member refuses requests or is
+    /// disputed.
     pub(super) async fn pick(&self) -> Result<Arc<Link>, Error> {
         let refusal = |condition: &Condition| match condition {
             Condition::Refusing(error) => Some(Err(error.clone())),
+            Condition::Disputed(why) => Some(Err(Error::Unavailable(why.clone()))),
             _ => None,
         };
         self.until(|all| self.best(all, &[]).map(Ok).or_else(|| all.iter().find_map(refusal))).await
@@ -271,7 +371,9 @@ impl Members {
 
     /// Waits until the latest probe of every member has failed, rather than gone unanswered.
     pub(super) async fn all_failing(&self) {
-        let fails = |condition: &Condition| matches!(condition, Condition::Failing(_) | Condition::Refusing(_));
+        let fails = |condition: &Condition| {
+            matches!(condition, Condition::Failing(_) | Condition::Refusing(_) | Condition::Disputed(_))
+        };
         self.until(|all| all.iter().all(fails).then_some(())).await;
     }
 
@@ -280,11 +382,11 @@ impl Members {
         let endpoints = self.addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
         loop {
             self.until(|all| (!any_ranked(all)).then_some(())).await;
-            let (begun, mut is_logged) = (tokio::time::Instant::now(), false);
+            let (begun, mut is_logged) = (Instant::now(), false);
             let outage = async {
                 let _ = tokio::time::timeout(SILENCE, self.until(|all| (!all_silent(all)).then_some(()))).await;
                 sleep(LOGGED_AFTER).await;
-                let error = self.faults(&self.conditions.borrow());
+                let error = self.disagreement().unwrap_or_else(|| self.faults(&self.conditions.borrow()));
                 tracing::warn!(
                     endpoints,
                     error,

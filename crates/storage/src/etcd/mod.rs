@@ -4,7 +4,7 @@
 //! the Go server uses, which SQL gateways such as kine understand, and all but the compactor's stay under the prefix.
 //!
 //! Each member has a `monitor` that connects to it, checks its `history` and probes it. Requests take turns among the
-//! `members` whose probes succeed.
+//! `members` whose probes succeed, and whose cluster has won the `vote`.
 
 mod address;
 mod coalesce;
@@ -21,6 +21,7 @@ mod progress;
 mod range_stream;
 mod tls;
 mod traced;
+mod vote;
 mod watch;
 mod watch_stream;
 mod write;
@@ -444,14 +445,17 @@ impl Store for Etcd {
     }
 
     fn status(&self) -> StoreStatus {
-        let members = self.shared.members.health();
-        StoreStatus { is_failing: !members.iter().any(|(_, is_up)| *is_up), free_bytes: None, members }
+        let (members, disagreement) = (self.shared.members.health(), self.shared.members.disagreement());
+        StoreStatus { is_failing: !members.iter().any(|(_, is_up)| *is_up), free_bytes: None, members, disagreement }
     }
 
     async fn failed(&self) -> Error {
-        match self.check_migration().await {
-            Err(error) => error,
-            Ok(()) => std::future::pending().await,
+        loop {
+            let epoch = self.epoch();
+            if let Err(error) = self.check_migration().await {
+                return error;
+            }
+            epoch.ended().await;
         }
     }
 

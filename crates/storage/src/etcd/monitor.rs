@@ -5,14 +5,15 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use etcd_client::{GetOptions, GetResponse, KvClient, ResponseHeader};
+use futures_util::future::join;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     convert::{Failure, failure, revision_of, root_cause},
-    dial::Dialer,
-    history::History,
+    dial::{Connection, Dialer},
     members::{BACKOFF, Condition, Link, Members},
     progress::Progress,
+    vote::Identity,
 };
 use crate::Error;
 
@@ -75,7 +76,7 @@ impl Monitor {
         loop {
             match timeout(limit, self.open()).await {
                 Ok(Ok(opened)) => return opened,
-                Ok(Err(failed)) => self.set(condition_after(failed)),
+                Ok(Err(condition)) => self.set(condition),
                 Err(_) => {
                     self.set(Condition::Silent);
                     limit = (limit * 2).min(OPEN_TIMEOUT.1);
@@ -86,39 +87,53 @@ impl Monitor {
         }
     }
 
-    /// Opens a connection and compares the member's history with the one known.
-    async fn open(&self) -> Result<(Arc<Link>, u64), Failure> {
-        let connection = self.dialer.open().await.map_err(|error| Failure::NotApplied(root_cause(&*error)))?;
+    /// Opens a connection, compares the member's history with the one known, and puts the result to the vote.
+    async fn open(&self) -> Result<(Arc<Link>, u64), Condition> {
+        let connection = self.dialer.open().await.map_err(|error| {
+            self.members.absent(self.member);
+            Condition::Failing(root_cause(&*error))
+        })?;
         // Responses are bounded by the page size instead.
         let mut kv = connection.client.kv_client().max_decoding_message_size(usize::MAX);
-        let progress = Progress::of(&connection.client).await?;
+        let (peers, progress) = tokio::join!(self.identify(&connection), Progress::of(&connection.client));
+        let failing = |failed: Failure| {
+            if peers.is_none() {
+                self.members.absent(self.member);
+            }
+            condition_after(failed)
+        };
+        let progress = progress.map_err(failing)?;
         loop {
             let history = self.members.history();
-            let seen = history.revision();
-            let answer = self.read(&mut kv).await?;
+            let (asked, seen) = (Instant::now(), history.revision());
+            let answer = self.read(&mut kv).await.map_err(failing)?;
             let contradiction = match history.header_contradiction(seen, answer.header()) {
-                None => history.contradiction(&mut kv).await?,
+                None => history.contradiction(&mut kv).await.map_err(failing)?,
                 found => found,
             };
-            match contradiction {
-                _ if history.epoch.is_over() => {}
-                None => {
-                    history.saw(answer.header());
-                    let link = Link { connection, kv, history, progress, lacks_range_stream: false.into() };
-                    return Ok((Arc::new(link), term_of(&answer)));
-                }
-                // A member that was wiped or restored alone must not displace the cluster.
-                Some(why) if self.members.is_reachable() => {
-                    return Err(Failure::NotApplied(format!("its data differs from the other members': {why}")));
-                }
-                Some(reason) => {
-                    if self.members.rewind(&history, History::new(revision_of(answer.header()))) {
-                        let endpoint = &self.dialer.address;
-                        tracing::warn!(%endpoint, reason, "etcd was restored or replaced, rebuilding all caches");
-                    }
-                }
+            let identity = identity_of(&answer, peers.as_deref().unwrap_or_default());
+            if self.members.admit(self.member, identity, &history, contradiction.as_deref(), asked) {
+                history.saw(answer.header());
+                let link = Link { connection, kv, history, progress, lacks_range_stream: false.into() };
+                return Ok((Arc::new(link), term_of(&answer)));
+            }
+            if !history.epoch.is_over() {
+                return Err(self.members.unadmitted());
             }
         }
+    }
+
+    /// Has the member vote even if it has no leader, as the rest of a cluster that has lost its quorum must. Returns its
+    /// peers if it did.
+    async fn identify(&self, connection: &Connection) -> Option<Vec<u64>> {
+        if !self.members.are_several() {
+            return None;
+        }
+        let (mut kv, options) =
+            (connection.leaderless.kv_client(), GetOptions::new().with_count_only().with_serializable());
+        let (answer, peers) = tokio::join!(kv.get(self.key.as_str(), Some(options)), peers_of(connection));
+        self.members.identify(self.member, identity_of(&answer.ok()?, &peers));
+        Some(peers)
     }
 
     async fn read(&self, kv: &mut KvClient) -> Result<GetResponse, Failure> {
@@ -131,8 +146,12 @@ impl Monitor {
         loop {
             sleep(pause).await;
             let (sent, seen) = (Instant::now(), link.history.revision());
-            let mut read = pin!(self.read(&mut kv));
-            let answer = match timeout(due, &mut read).await {
+            // Members seem to disagree if one was added after the others were asked for their peers.
+            let peers = async {
+                if self.members.disagreement().is_some() { peers_of(&link.connection).await } else { Vec::new() }
+            };
+            let mut read = pin!(join(self.read(&mut kv), peers));
+            let (answer, peers) = match timeout(due, &mut read).await {
                 Ok(answer) => answer,
                 Err(_) => {
                     self.set(Condition::Silent);
@@ -144,6 +163,10 @@ impl Monitor {
                 && let Some(why) = link.history.header_contradiction(seen, Some(header))
             {
                 return why;
+            }
+            if let Ok(answer) = &answer {
+                // A member that loses is evicted, which ends this task.
+                self.members.admit(self.member, identity_of(answer, &peers), &link.history, None, sent);
             }
             let took = sent.elapsed();
             (pause, due) = match answer {
@@ -179,20 +202,29 @@ impl Monitor {
                 match timeout(OPEN_TIMEOUT.0, self.open()).await {
                     Ok(Ok(opened)) if has_rotated || is_out() => return opened,
                     // A probe that was under way when the member lost its leader takes seconds to say so.
-                    Ok(Err(failed)) if is_out() => self.set(condition_after(failed)),
+                    Ok(Err(condition)) if is_out() => self.set(condition),
                     _ => {}
                 }
             }
         }
     }
 
-    /// Logs when the member stays out of the rotation while others serve, and when it returns.
+    /// Logs when the member stays out of the rotation while others serve, when it is disputed, and when it returns.
     async fn report(&self) {
         let (endpoint, mut was_out, mut is_logged) = (&self.dialer.address, false, false);
+        let mut was_disputed = false;
         loop {
             sleep(REVIEW_INTERVAL).await;
-            let fault = self.members.fault(self.member);
+            let (fault, is_disputed) = (self.members.fault(self.member), self.members.is_disputed(self.member));
             match &fault {
+                Some(reason) if is_disputed && !was_disputed => {
+                    tracing::warn!(
+                        %endpoint,
+                        reason,
+                        "etcd member has no majority for its cluster, not using it; stop the members of the wrong cluster"
+                    );
+                    is_logged = true;
+                }
                 Some(reason) if was_out && !is_logged && self.members.is_reachable() => {
                     tracing::warn!(%endpoint, reason, "etcd member is unhealthy, using the others; check that member");
                     is_logged = true;
@@ -202,9 +234,24 @@ impl Monitor {
                 }
                 _ => {}
             }
-            was_out = fault.is_some();
+            (was_out, was_disputed) = (fault.is_some(), is_disputed);
         }
     }
+}
+
+/// Returns the sorted IDs of the members that a member knows, or none if it does not tell them.
+async fn peers_of(connection: &Connection) -> Vec<u64> {
+    let Ok(list) = connection.leaderless.cluster_client().member_list().await else { return Vec::new() };
+    let mut peers: Vec<u64> = list.members().iter().map(etcd_client::Member::id).collect();
+    peers.sort_unstable();
+    peers
+}
+
+fn identity_of(answer: &GetResponse, peers: &[u64]) -> Identity {
+    let (cluster, member) = answer.header().map_or((0, 0), |header| (header.cluster_id(), header.member_id()));
+    // A proxy lists itself instead of the members.
+    let peers = if peers.contains(&member) { peers.to_vec() } else { Vec::new() };
+    Identity { cluster, member, peers, revision: revision_of(answer.header()) }
 }
 
 fn term_of(answer: &GetResponse) -> u64 {
