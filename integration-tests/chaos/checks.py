@@ -11,5 +11,6 @@ class Check(Enum):
     DISAPPEARED = "disappeared"
     DUPLICATE = "duplicate"
     FALSE_ANSWER = "false answer"
+    STRAY_WRITE = "stray write"
     CONVERGENCE = "convergence"
     AVAILABILITY = "availability"

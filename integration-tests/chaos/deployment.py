@@ -1,6 +1,7 @@
 """A whole control plane: its store, servers, balancer and controllers."""
 
 import random
+import shutil
 import signal
 import threading
 import time
@@ -39,6 +40,7 @@ class Deployment:
         self.directory = directory
         self.kubectl = peers / "kubectl"
         self.network = Network()
+        self._etcd_scheme = topology.etcd_scheme
         write_server_files(directory)
         self.members = [] if topology.servers == "embedded" else self._members(topology.etcd_scheme)
         self.servers: list[ApiServer] = []
@@ -124,6 +126,14 @@ class Deployment:
         """Waits for all members and servers, and returns the names of those that do not become ready."""
         late = [member.name for member in self.members if not member.wait_until(member.revision)]
         return late + [server.name for server in self.servers if not server.wait_until(server.is_ready)]
+
+    def stray(self, member: EtcdMember) -> EtcdMember:
+        """Returns an empty cluster of one, which the servers reach at a member's address."""
+        stray = EtcdMember("stray", self.directory)
+        stray.client_port = member.client_port
+        stray.configure({stray.name: f"http://{HOST}:{stray.peer_port}"}, self._etcd_scheme)
+        shutil.rmtree(self.directory / stray.name, ignore_errors=True)
+        return stray
 
     def save(self) -> None:
         """Takes a snapshot of the store."""

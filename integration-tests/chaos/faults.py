@@ -10,7 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.client import Client, until
-from testbed.processes import START_TIMEOUT, ApiServer, Process
+from testbed.processes import START_TIMEOUT, ApiServer, EtcdMember, Process
 
 from .checks import Check
 from .deployment import Deployment
@@ -47,6 +47,7 @@ class Nemesis:
             self.faults |= {
                 "lag": self._lag,
                 "lose-member": self._lose_member,
+                "stray-member": self._stray_member,
                 "compact": self._compact,
                 "etcd-rolling-restart": self._etcd_rolling_restart,
             }
@@ -136,6 +137,39 @@ class Nemesis:
             member.end(signal.SIGTERM)
             member.start()
             member.wait_until(member.revision)
+
+    def _stray_member(self) -> None:
+        """Replaces a member with a cluster of its own, empty or restored. The rest then lose their quorum."""
+        deployment = self._deployment
+        replaced, harmed = self._random.sample(deployment.members, 2)
+        stray = deployment.stray(replaced)
+        if self._random.choice([True, False]):
+            snapshot = deployment.directory / "stray-snapshot"
+            replaced.save(snapshot)
+            (deployment.directory / stray.name).mkdir()
+            stray.restore(snapshot)
+        # The Go server would use both clusters.
+        for process in [replaced, *(server for server in deployment.servers if server not in deployment.ours)]:
+            self._harm(process, "kill")
+        stray.start()
+        if not stray.wait_until(stray.revision):
+            raise RuntimeError("the stray member does not start")
+        before = _newest_write(stray)
+        time.sleep(self._random.uniform(0, 3))
+        self._harm(harmed, self._random.choice(["kill", "stop", "partition"]))
+        restarted = self._random.choice(deployment.ours)
+        self._harm(restarted, "kill")
+        restarted.start()
+        time.sleep(self._random.uniform(3, 8))
+        deployment.network.heal()
+        harmed.send(signal.SIGCONT)
+        harmed.start()
+        for server in deployment.ours:
+            if not server.wait_until(server.is_ready):
+                self._report.violation(Check.AVAILABILITY, f"{server.name} does not follow the majority")
+        if (after := _newest_write(stray)) > before:
+            self._report.violation(Check.STRAY_WRITE, f"the stray member was written from revision {before} to {after}")
+        stray.end()
 
     def _lose_member(self) -> None:
         """Loses the leader or a follower, and measures how long after etcd's recovery each server works again."""
@@ -229,3 +263,11 @@ class Nemesis:
                 registers.shared.append(Operation(action, start, time.monotonic()))
             for worker in self._lifecycles:
                 (worker.ledger.save if action is Action.SNAPSHOT else worker.ledger.restore)()
+
+
+def _newest_write(member: EtcdMember) -> int:
+    """Returns the highest revision of any key. Unlike the member's own, it does not grow when a lease expires."""
+    answer = member.call("kv/range", {"key": "AA==", "range_end": "AA==", "keys_only": True}, 30)
+    if not answer:
+        raise RuntimeError(f"{member.name} does not answer")
+    return max((int(key["mod_revision"]) for key in answer.get("kvs", [])), default=0)
