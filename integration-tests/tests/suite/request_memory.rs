@@ -285,3 +285,24 @@ fn webhook_callbacks_do_not_deadlock() {
     let codes: Vec<u16> = clients.into_iter().map(|client| client.join().expect("an answer")).collect();
     assert_eq!(codes, [201; 16]);
 }
+
+#[test]
+fn unicode_patterns_take_little_memory() {
+    let capped = Capped::start(100, &[]);
+    let pattern = |n: usize| format!(r"^[\p{{L}}\p{{N}} ]{{0,{}}}$", 256 - n);
+    let rules: Vec<String> = (0..40).map(|n| format!("device.driver.matches(r'{}')", pattern(n))).collect();
+    let exactly = json!({"deviceClassName": "c", "selectors": [{"cel": {"expression": rules.join(" || ")}}]});
+    let claim =
+        json!({"metadata": {"name": "c"}, "spec": {"devices": {"requests": [{"name": "r", "exactly": exactly}]}}});
+    capped.server.made("/apis/resource.k8s.io/v1/namespaces/default/resourceclaims", claim);
+
+    let patterns: Vec<Value> = (0..40).map(|n| json!({"pattern": pattern(n)})).collect();
+    let changed = definition(json!({"type": "object", "properties": {"title": {"type": "string", "allOf": patterns}}}));
+    assert_eq!(
+        capped.send("PATCH", &format!("{DEFINITIONS}/widgets.example.com"), MERGE, changed.to_string()).status,
+        200
+    );
+    assert_eq!(capped.send("POST", WIDGETS, JSON, widget("title", r#""語—""#)).status, 422);
+    assert_eq!(capped.send("POST", WIDGETS, JSON, widget("title", r#""語 ٣""#)).status, 201);
+    capped.assert_peak_below(100);
+}

@@ -52,7 +52,7 @@ fuzz_target!(|bytes: &[u8]| {
     let _ = GroupVersion::parse(text);
     request(text);
     if text.len() < 200 && text.starts_with('^') {
-        let _ = Pattern::new(text.into()).regex();
+        let _ = Pattern::new(text.into()).regex().map(|regex| regex.find_all(text, 8));
     }
 });
 

@@ -35,16 +35,15 @@ pub(crate) fn compiled(pattern: &str) -> Result<Regex> {
 /// Runs `matches`, `find` or `findAll` with a compiled pattern.
 pub(crate) fn with(regex: &Regex, function: &str, args: &[Value]) -> Result {
     let Some(Value::String(text)) = args.first() else { return Err(Error::no_overload()) };
-    let found = regex.inner();
     Ok(match function {
         "matches" => Value::Bool(regex.is_match(text)),
-        "find" => Value::string(found.find(text.as_str()).map(|m| &text[m.range()]).unwrap_or_default()),
+        "find" => Value::string(regex.find_all(text, 1).pop().unwrap_or_default()),
         _ => {
             let most = match args.get(2) {
                 Some(Value::Int(most)) => usize::try_from(*most).unwrap_or(usize::MAX),
                 _ => usize::MAX,
             };
-            Value::list(found.find_iter(text.as_str()).take(most).map(|m| Value::string(&text[m.range()])).collect())
+            Value::list(regex.find_all(text, most).into_iter().map(Value::string).collect())
         }
     })
 }

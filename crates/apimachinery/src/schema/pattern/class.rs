@@ -1,5 +1,7 @@
 //! Character classes of Go regular expressions.
 
+use std::sync::LazyLock;
+
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 /// Builds a class from inclusive ranges.
@@ -67,4 +69,35 @@ pub(in crate::schema) fn unicode(name: &str) -> Option<ClassUnicode> {
 pub(super) fn code_points(low: u32, high: u32) -> ClassUnicode {
     let (low, high) = (char::from_u32(low).unwrap_or('\u{e000}'), char::from_u32(high).unwrap_or('\u{d7ff}'));
     ClassUnicode::new((low <= high).then(|| ClassUnicodeRange::new(low, high)))
+}
+
+/// Adds the other cases of a class's characters. regex-syntax visits every character of a range, so it gets only the few
+/// thousand that have another case.
+pub(super) fn fold_case(class: &mut ClassUnicode) {
+    static CASED: LazyLock<ClassUnicode> =
+        LazyLock::new(|| unicode("Changes_When_Casemapped").expect("a Unicode property"));
+    if class.is_ascii() {
+        return class.case_fold_simple();
+    }
+    let mut cased = class.clone();
+    cased.intersect(&CASED);
+    cased.case_fold_simple();
+    class.union(&cased);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folding_misses_no_character() {
+        let mut uncased = unicode("Changes_When_Casemapped").expect("a Unicode property");
+        uncased.negate();
+        // Only the first two planes have scripts with cases.
+        for c in uncased.iter().flat_map(|range| range.start()..=range.end().min('\u{1ffff}')) {
+            let mut class = ranges(&[(c, c)]);
+            class.case_fold_simple();
+            assert_eq!(class.ranges(), [ClassUnicodeRange::new(c, c)]);
+        }
+    }
 }

@@ -1,24 +1,39 @@
 //! Regular expressions in Go's RE2 syntax, used by `pattern` in schemas and `matches()` in CEL.
+//!
+//! Creating a [`Regex`] only checks it. It is compiled by its first search, into a bounded cache that the whole process
+//! shares, so the expressions of a request or of a stored object hold no more memory than their text.
 
+mod alphabet;
+mod cache;
 pub(super) mod class;
 mod parse;
+mod program;
 
 use std::{
     fmt,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
 };
 
-use regex_automata::meta;
+use regex_automata::{meta, nfa::thompson::WhichCaptures};
 
+use self::{
+    cache::PROGRAMS,
+    program::{Checked, Program},
+};
 use crate::Str;
 
-/// The size limit of each compiled program, since patterns come from clients.
-const PROGRAM_BYTES: usize = 16 << 20;
-const CACHE_BYTES: usize = 256 << 10;
-
-/// A compiled regular expression.
+/// A valid regular expression.
 #[derive(Clone, Debug)]
-pub struct Regex(meta::Regex);
+pub struct Regex(Arc<Handle>);
+
+#[derive(Debug)]
+struct Handle {
+    expression: Str,
+    /// Its program while the cache has it, which saves a search the cache's lock.
+    program: Mutex<Weak<Program>>,
+    /// The result of [`Regex::inner`].
+    inner: OnceLock<meta::Regex>,
+}
 
 /// A regular expression error, with the message of Go's regexp package: ``error parsing regexp: missing closing ]: `[a`
 /// ``.
@@ -32,36 +47,66 @@ pub struct RegexError {
 }
 
 impl Regex {
-    /// Compiles an expression. Differs: groups nest 250 deep at most (Go: 1000).
+    /// Checks an expression. Differs: groups nest 250 deep at most (Go: 1000), and the size limits are lower.
     pub fn new(expression: &str) -> Result<Self, RegexError> {
-        let hir = parse::parse(expression)?;
-        let config = meta::Config::new()
-            .nfa_size_limit(Some(PROGRAM_BYTES))
-            .onepass_size_limit(Some(CACHE_BYTES))
-            .hybrid_cache_capacity(CACHE_BYTES)
-            .dfa(false);
-        let built = meta::Builder::new().configure(config).build_from_hir(&hir);
-        built.map(Regex).map_err(|_| RegexError { code: "expression too large", expression: expression.into() })
+        Self::check(expression)?;
+        Ok(Regex(Arc::new(Handle { expression: expression.into(), program: Mutex::default(), inner: OnceLock::new() })))
     }
 
-    /// Checks that an expression compiles, only parsing it where that suffices: only counted repetitions can blow up in
-    /// size.
+    /// Checks that an expression compiles, without compiling it.
     pub fn check(expression: &str) -> Result<(), RegexError> {
-        if expression.contains('{') { Self::new(expression).map(|_| ()) } else { parse::parse(expression).map(|_| ()) }
+        let is_compiled = lock(&PROGRAMS).get(expression).is_some();
+        if is_compiled { Ok(()) } else { Checked::new(expression).map(drop) }
     }
 
     /// Returns whether the expression matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
-        self.0.is_match(text)
+        self.search(|program, scratch| program.is_match(scratch, text))
     }
 
-    /// Returns the underlying regex-automata regex.
+    /// Returns the first `most` matches that do not overlap, like Go's `FindAllString`.
+    pub fn find_all<'t>(&self, text: &'t str, most: usize) -> Vec<&'t str> {
+        self.search(|program, scratch| program.find_all(scratch, text, most))
+    }
+
+    /// Returns the expression as a regex-automata regex.
+    #[deprecated(note = "use `is_match` or `find_all`: this compiles a copy whose memory is not bounded")]
     pub fn inner(&self) -> &meta::Regex {
-        &self.0
+        let Handle { expression, inner, .. } = &*self.0;
+        inner.get_or_init(|| program::build(&parse::parse(expression).expect("`new` checked it"), WhichCaptures::All))
+    }
+
+    fn search<T>(&self, search: impl FnOnce(&Program, &mut meta::Cache) -> T) -> T {
+        let program = self.program();
+        let (found, grown) = program.with_scratch(|scratch| search(&program, scratch));
+        if grown > 0 {
+            lock(&PROGRAMS).charge(&self.0.expression, grown);
+        }
+        found
+    }
+
+    fn program(&self) -> Arc<Program> {
+        let expression = &self.0.expression;
+        // Held during compilation, so that concurrent searches wait for one result.
+        let mut own = lock(&self.0.program);
+        if let Some(program) = own.upgrade() {
+            return program;
+        }
+        let shared = lock(&PROGRAMS).get(expression);
+        let program = shared.unwrap_or_else(|| {
+            let compiled = Checked::new(expression).expect("`new` checked it").compile();
+            lock(&PROGRAMS).insert(expression, compiled)
+        });
+        *own = Arc::downgrade(&program);
+        program
     }
 }
 
-/// A regular expression that is compiled on first use, once for all clones.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A regular expression that is checked on first use, once for all clones.
 #[derive(Clone)]
 pub struct Pattern {
     text: Str,
@@ -79,7 +124,7 @@ impl Pattern {
         &self.text
     }
 
-    /// Returns the compiled expression.
+    /// Returns the expression, if it is valid.
     pub fn regex(&self) -> Result<&Regex, &RegexError> {
         self.compiled.get_or_init(|| Regex::new(&self.text)).as_ref()
     }
@@ -123,6 +168,7 @@ mod tests {
         check("^(|a|b)(?P<n>c)(?<m>d)$", &["cd", "acd"], &["d"]);
         check(r"\bfoo\b", &["a foo b", "éfooé"], &["afoo"]);
         check("", &["", "x"], &[]);
+        check("^((a{1000}){0}b){2}$", &["bb"], &["ab"]);
         check("^[^a]$", &["\n", "b"], &["a"]);
         check("(?P<a>x)(?P<a>y)", &["xy"], &[]);
         check("^(?U)a+?$", &["aaa"], &["b"]);
@@ -131,6 +177,45 @@ mod tests {
         check(r"(?i)^\W[[:^alpha:]]$", &["-1"], &["k1", "-s"]);
         check(r"^[^\x{D800}-\x{DFFF}]\P{Cs}$|\x{D800}", &["\u{d7ff}\u{e000}"], &["a"]);
         check(r"^[a-\x{D900}]$", &["\u{d7ff}"], &["\u{e000}"]);
+    }
+
+    #[test]
+    fn unicode_classes_repeat_fully() {
+        for (class, member, other) in
+            [(r"[\p{L}\p{N} ]", "語", "—"), (r"\PC", "😀", "\u{80}"), (r"(?i:\p{Lu})", "é", "1")]
+        {
+            let regex = Regex::new(&format!("^{class}{{0,1000}}$")).expect(class);
+            assert!(regex.is_match(&member.repeat(1000)), "{class}");
+            assert!(!regex.is_match(&member.repeat(1001)) && !regex.is_match(other), "{class}");
+        }
+        let words = Regex::new(r"\pL{2,900}").expect("valid");
+        assert_eq!(words.find_all("😀日本語—é, Straße ab", 2), ["日本語", "Straße"]);
+    }
+
+    #[test]
+    fn equal_expressions_share_and_outlive_eviction() {
+        let [one, other] = ["^shared+$"; 2].map(|text| Regex::new(text).expect("valid"));
+        assert!(lock(&PROGRAMS).get("^shared+$").is_none(), "only a search compiles");
+        assert!(Arc::ptr_eq(&one.program(), &other.program()));
+        assert!(Regex::new("newer").expect("valid").is_match("newer"));
+        lock(&PROGRAMS).charge("^shared+$", 1 << 30);
+        assert_eq!(lock(&one.0.program).strong_count(), 0);
+        assert!(one.is_match("sharedd") && !other.is_match("share"));
+    }
+
+    #[test]
+    fn huge_expressions_are_refused() {
+        for (part, times) in [("a{1000}", 600), (r"\pL{1000}", 200), ("|", 1 << 20)] {
+            assert_eq!(Regex::check(&part.repeat(times)).expect_err(part).code, "expression too large");
+        }
+    }
+
+    #[test]
+    #[allow(deprecated, reason = "it must keep working")]
+    fn inner_regex_reads_unicode() {
+        let regex = Regex::new(r"(\pL)1").expect("valid");
+        assert_eq!(regex.inner().find("—語1").map(|found| found.range()), Some(3..7));
+        assert_eq!(regex.inner().captures_len(), 2);
     }
 
     #[test]

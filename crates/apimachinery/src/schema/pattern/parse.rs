@@ -6,6 +6,11 @@ use super::{RegexError, class};
 
 const MAX_DEPTH: usize = 250;
 const MAX_REPEAT: u32 = 1000;
+/// The memory of the parsed form, in which the three bytes of `\pL` take 5 kB.
+const MAX_BYTES: usize = 64 << 20;
+const NODE_BYTES: usize = 128;
+
+pub(super) const TOO_LARGE: &str = "expression too large";
 
 #[derive(Clone, Copy, Default)]
 struct Flags {
@@ -27,6 +32,10 @@ struct Parser<'a> {
     flags: Flags,
     groups: u32,
     depth: usize,
+    /// The estimated size of what has been parsed.
+    bytes: usize,
+    /// The length of the input from its last `:]` on, so that no search for one fails after reading all of it.
+    posix_tail: usize,
 }
 
 type Result<T> = std::result::Result<T, RegexError>;
@@ -36,7 +45,16 @@ fn error<T>(code: &'static str, expression: &str) -> Result<T> {
 }
 
 pub(super) fn parse(expression: &str) -> Result<Hir> {
-    let mut parser = Parser { whole: expression, rest: expression, flags: Flags::default(), groups: 0, depth: 0 };
+    let posix_tail = expression.rfind(":]").map_or(usize::MAX, |at| expression.len() - at);
+    let mut parser = Parser {
+        whole: expression,
+        rest: expression,
+        flags: Flags::default(),
+        groups: 0,
+        depth: 0,
+        bytes: 0,
+        posix_tail,
+    };
     let node = parser.alternation()?;
     if parser.rest.is_empty() { Ok(node.hir) } else { error("unexpected )", expression) }
 }
@@ -67,15 +85,22 @@ impl<'a> Parser<'a> {
         &before[..before.len() - self.rest.len()]
     }
 
+    fn charge(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += bytes;
+        if self.bytes > MAX_BYTES { error(TOO_LARGE, self.whole) } else { Ok(()) }
+    }
+
     /// Parses up to the end of input or an unmatched `)`.
     fn alternation(&mut self) -> Result<Node> {
         let mut branches = Vec::new();
         let mut repeats = 1;
         loop {
+            self.charge(NODE_BYTES)?;
             let mut parts = Vec::new();
             while let Some(c) = self.peek().filter(|c| !matches!(c, '|' | ')')) {
                 if let Some(node) = self.repeated(c)? {
                     repeats = repeats.max(node.repeats);
+                    self.charge(NODE_BYTES)?;
                     parts.push(node.hir);
                 }
             }
@@ -113,6 +138,7 @@ impl<'a> Parser<'a> {
         self.rest = &self.rest[2..];
         let (text, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
         self.rest = rest;
+        self.charge(NODE_BYTES * text.len())?;
         let mut parts: Vec<Hir> = text.chars().map(|c| self.literal(c)).collect();
         let Some(last) = parts.pop() else { return Ok(Node { hir: Hir::empty(), repeats: 1 }) };
         let last = self.repetition(Node { hir: last, repeats: 1 })?;
@@ -129,7 +155,8 @@ impl<'a> Parser<'a> {
             return error("invalid nested repetition operator", self.since(before));
         }
         let operator = &before[..before.len() - again.len()];
-        let mut repeats = node.repeats;
+        self.charge(NODE_BYTES)?;
+        let mut repeats = if max == Some(0) { 1 } else { node.repeats };
         if operator.starts_with('{') {
             repeats = repeats.saturating_mul(max.unwrap_or(min).max(1));
             if repeats > MAX_REPEAT {
@@ -168,7 +195,7 @@ impl<'a> Parser<'a> {
             '(' => return self.group(),
             '[' => {
                 let class = self.bracket()?;
-                return plain(Hir::class(Class::Unicode(class)));
+                return plain(class_node(&class));
             }
             '\\' => {
                 let hir = self.escaped()?;
@@ -198,7 +225,7 @@ impl<'a> Parser<'a> {
 
     fn folded(&self, mut class: ClassUnicode) -> ClassUnicode {
         if self.flags.fold {
-            class.case_fold_simple();
+            class::fold_case(&mut class);
         }
         class
     }
@@ -292,7 +319,7 @@ impl<'a> Parser<'a> {
             return Ok(Hir::look(look));
         }
         if let Some(class) = self.escaped_class()? {
-            return Ok(Hir::class(Class::Unicode(class)));
+            return Ok(class_node(&class));
         }
         Ok(char::from_u32(self.escaped_char()?).map_or_else(Hir::fail, |c| self.literal(c)))
     }
@@ -304,6 +331,7 @@ impl<'a> Parser<'a> {
         let Some(letter) = chars.next() else { return Ok(None) };
         if let Some(class) = class::perl(letter.to_ascii_lowercase()) {
             self.rest = chars.as_str();
+            self.charge(size_of_val(class.ranges()))?;
             return Ok(Some(self.signed(class, letter.is_ascii_uppercase())));
         }
         if letter != 'p' && letter != 'P' {
@@ -322,6 +350,7 @@ impl<'a> Parser<'a> {
         let Some(class) = class::unicode(plain.unwrap_or(name)) else {
             return error("invalid character class range", self.since(before));
         };
+        self.charge(size_of_val(class.ranges()))?;
         Ok(Some(self.signed(class, (letter == 'P') != plain.is_some())))
     }
 
@@ -379,11 +408,12 @@ impl<'a> Parser<'a> {
         let before = self.rest;
         self.next();
         let negated = self.eat("^");
-        let mut class = ClassUnicode::empty();
+        let mut ranges = Vec::new();
         let mut first = true;
         while first || !self.rest.starts_with(']') {
             first = false;
             if self.rest.starts_with("[:")
+                && self.rest.len() >= self.posix_tail
                 && let Some(end) = self.rest[2..].find(":]")
             {
                 let text = &self.rest[..end + 4];
@@ -392,14 +422,14 @@ impl<'a> Parser<'a> {
                 let Some(named) = class::posix(plain.unwrap_or(name)) else {
                     return error("invalid character class range", text);
                 };
-                class.union(&self.signed(named, plain.is_some()));
+                ranges.extend_from_slice(self.signed(named, plain.is_some()).ranges());
                 self.rest = &self.rest[text.len()..];
                 continue;
             }
             if self.rest.starts_with('\\')
                 && let Some(escaped) = self.escaped_class()?
             {
-                class.union(&escaped);
+                ranges.extend_from_slice(escaped.ranges());
                 continue;
             }
             let range = self.rest;
@@ -412,9 +442,12 @@ impl<'a> Parser<'a> {
                     return error("invalid character class range", self.since(range));
                 }
             }
-            class.union(&self.folded(class::code_points(low, high)));
+            let members = self.folded(class::code_points(low, high));
+            self.charge(size_of_val(members.ranges()))?;
+            ranges.extend_from_slice(members.ranges());
         }
         self.next();
+        let mut class = ClassUnicode::new(ranges);
         if negated {
             class.negate();
         }
@@ -433,9 +466,17 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Copies a class into a node. Folding and negation leave the original with several times the capacity that it needs.
+fn class_node(class: &ClassUnicode) -> Hir {
+    Hir::class(Class::Unicode(class.clone()))
+}
+
 /// Parses a leading `{n}`, `{n,}` or `{n,m}`. Counts saturate on overflow.
 fn repeat_count(text: &str) -> Option<(u32, Option<u32>, &str)> {
-    let inner = &text[1..text.find('}')?];
+    let (inner, rest) = text[1..].split_at(text[1..].find(|c: char| !c.is_ascii_digit() && c != ',')?);
+    if !rest.starts_with('}') {
+        return None;
+    }
     let number = |digits: &str| {
         let plain = !digits.is_empty()
             && digits.bytes().all(|b| b.is_ascii_digit())
