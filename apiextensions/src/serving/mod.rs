@@ -16,7 +16,10 @@ use std::sync::Arc;
 use apimachinery::{Str, meta::GroupResource};
 use bytes::Bytes;
 pub(crate) use create_gate::CreateGate;
-use generic_server::{custom::CustomStrategy, table::TableEntry};
+use generic_server::{
+    custom::CustomStrategy,
+    table::{TableEntry, Visibility},
+};
 pub use inspect::{Inspection, inspect};
 pub use metrics::ConversionMetrics;
 use outbound::Resolver;
@@ -24,7 +27,7 @@ use registry::{Backing, Lister, Registry, admission::Admission, resource::Resour
 pub(crate) use tables::Tables;
 
 use self::{schemas::Schemas, webhook::Webhook};
-use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, is_true};
+use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, has_bad_ca_bundle, is_true};
 
 /// The storage paths of built-in resources that have the form of a custom resource's.
 const BUILT_IN_PATHS: [&str; 2] =
@@ -49,6 +52,7 @@ pub(crate) struct Served {
     creates: Arc<CreateGate>,
     names: Names,
     terminating: bool,
+    visibility: Visibility,
     registry: Arc<Registry>,
     strategy: Arc<CustomStrategy>,
     webhook: Option<Arc<Webhook>>,
@@ -91,6 +95,7 @@ impl Served {
             creates,
             names,
             terminating,
+            visibility: visibility(view),
             registry,
             strategy,
             webhook,
@@ -111,13 +116,13 @@ impl Served {
     pub(crate) fn update(&mut self, view: Definition<'_>, text: &Bytes, dependencies: &Dependencies) -> bool {
         self.share(text);
         let (names, terminating) = (view.accepted_names(), is_terminating(view));
-        if names == self.names && terminating == self.terminating {
+        if names == self.names && terminating == self.terminating && visibility(view) == self.visibility {
             return false;
         }
         self.creates.set_closed(terminating);
         let rows = shown(rows::rows(view, &names, terminating, &self.strategy, self.webhook.as_ref()), dependencies);
         self.entries = rows::entries(view, rows, &self.registry, &self.schemas);
-        (self.names, self.terminating) = (names, terminating);
+        (self.names, self.terminating, self.visibility) = (names, terminating, visibility(view));
         true
     }
 
@@ -153,6 +158,15 @@ impl Served {
 /// Returns whether a CRD has the accepted names that serving it requires.
 pub(crate) fn has_names(definition: Definition<'_>) -> bool {
     is_true(definition.0, NAMES_ACCEPTED) || is_true(definition.0, ESTABLISHED)
+}
+
+/// Lists a CRD that is established or about to be, so that no client sees the condition and then misses the resource.
+fn visibility(definition: Definition<'_>) -> Visibility {
+    if is_true(definition.0, ESTABLISHED) || !has_bad_ca_bundle(definition.0) {
+        Visibility::Listed
+    } else {
+        Visibility::Unlisted
+    }
 }
 
 fn is_terminating(definition: Definition<'_>) -> bool {

@@ -1,10 +1,13 @@
 //! The schemas of a served CRD, parsed on first use.
 
-use std::sync::Arc;
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+};
 
 use apimachinery::{
-    Value,
-    codec::{json, scan, scan::Step},
+    Str, Value,
+    codec::{json, scan},
     schema::{Schema, Shape, structural, structural::Tolerance},
 };
 use arc_swap::ArcSwap;
@@ -15,26 +18,48 @@ use crate::definition::Definition;
 /// The JSON of a CRD whose spec is the one being served. It is replaced by later states with the same spec, so that it
 /// shares the watch cache's memory. The cache itself may hold an older or newer spec, or none.
 pub(super) struct Schemas {
-    text: ArcSwap<Bytes>,
+    text: ArcSwap<Text>,
     /// `spec.preserveUnknownFields`, which only v1beta1 could turn on.
     pub(super) preserves_unknown_fields: bool,
+}
+
+/// A CRD's JSON.
+struct Text {
+    json: Bytes,
+    /// Each version's schema within it. They are found in one pass, when the first is needed.
+    schemas: OnceLock<HashMap<Str, Bytes>>,
+}
+
+impl Text {
+    fn new(json: Bytes) -> Self {
+        Text { json, schemas: OnceLock::new() }
+    }
+
+    fn schema(&self, version: &str) -> Option<Bytes> {
+        let named = |version: &[u8]| {
+            let schema = scan::field(version, &["schema", "openAPIV3Schema"]).filter(|text| text.starts_with(b"{"))?;
+            Some((Str::from(&*scan::text(version, &["name"])?), self.json.slice_ref(schema)))
+        };
+        let versions = || scan::items(scan::field(&self.json, &["spec", "versions"]).unwrap_or_default());
+        self.schemas.get_or_init(|| versions().filter_map(named).collect()).get(version).cloned()
+    }
 }
 
 impl Schemas {
     /// Wraps a CRD's JSON, which `definition` was decoded from.
     pub(super) fn new(definition: Definition<'_>, text: Bytes) -> Arc<Self> {
         let preserves_unknown_fields = definition.preserves_unknown_fields();
-        Arc::new(Schemas { text: ArcSwap::from_pointee(text), preserves_unknown_fields })
+        Arc::new(Schemas { text: ArcSwap::from_pointee(Text::new(text)), preserves_unknown_fields })
     }
 
     pub(super) fn has_text(&self, text: &[u8]) -> bool {
-        self.text.load()[..] == *text
+        self.text.load().json[..] == *text
     }
 
     /// Returns whether a CRD has the same spec. The generation cannot tell, because a restore turns it back.
     pub(super) fn are_of(&self, definition: Definition<'_>, text: &[u8]) -> bool {
         let own = self.text.load();
-        let spec = scan::field(&own, &["spec"]);
+        let spec = scan::field(&own.json, &["spec"]);
         spec == scan::field(text, &["spec"])
             || spec.and_then(|spec| json::decode(spec).ok()).as_ref() == definition.0.get("spec")
     }
@@ -42,24 +67,24 @@ impl Schemas {
     /// Returns a text that differs whenever objects are pruned or defaulted differently.
     pub(super) fn fingerprint(&self) -> Vec<u8> {
         let text = self.text.load();
-        let versions = scan::field(&text, &["spec", "versions"]).unwrap_or(&text);
+        let versions = scan::field(&text.json, &["spec", "versions"]).unwrap_or(&text.json);
         [versions, &[u8::from(self.preserves_unknown_fields)]].concat()
     }
 
     /// Replaces the JSON with that of a CRD with the same spec.
     pub(super) fn share(&self, text: Bytes) {
-        self.text.store(Arc::new(text));
+        self.text.store(Arc::new(Text::new(text)));
     }
 
     /// Returns a version's schema as written.
     pub(super) fn props(&self, version: &str) -> Option<Value> {
-        let definition = json::decode(&self.text.load()).expect("the text was decoded or encoded before");
-        Definition(&definition).versions().find(|v| v.name() == version)?.schema().cloned()
+        let schema = self.text.load().schema(version)?;
+        Some(json::decode(&schema).expect("the text was decoded or encoded before"))
     }
 
     /// Returns whether any version may have validation rules.
     pub(super) fn mention_rules(&self) -> bool {
-        std::str::from_utf8(&self.text.load()).is_ok_and(|text| text.contains("x-kubernetes-validations"))
+        std::str::from_utf8(&self.text.load().json).is_ok_and(|text| text.contains("x-kubernetes-validations"))
     }
 
     /// Parses a version's schema.
@@ -69,16 +94,12 @@ impl Schemas {
 
     /// Returns a version's schema for the OpenAPI documents.
     pub(super) fn published(&self, version: &str) -> Option<Bytes> {
-        let text = self.text.load();
-        let mut versions =
-            (0..).map_while(|i| scan::at(&text, &[Step::Member("spec"), Step::Member("versions"), Step::Item(i)]));
-        let found = versions.find(|v| scan::text(v, &["name"]).is_some_and(|name| name == version))?;
-        let schema = scan::field(found, &["schema", "openAPIV3Schema"])?;
+        let schema = self.text.load().schema(version)?;
         if !self.preserves_unknown_fields {
-            return Some(text.slice_ref(schema));
+            return Some(schema);
         }
         // Clients must not reject unknown fields either, and cannot use a schema that is not structural.
-        let mut props = json::decode(schema).ok()?;
+        let mut props = json::decode(&schema).ok()?;
         let Tolerance { types: false, structure: false, .. } = Tolerance::of(&props) else { return None };
         props.set(&["x-kubernetes-preserve-unknown-fields"], Value::Bool(true));
         Some(json::encode(&props).into())

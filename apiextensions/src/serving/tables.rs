@@ -7,7 +7,7 @@ use std::{
 
 use apimachinery::meta::GroupResource;
 use arc_swap::ArcSwap;
-use generic_server::table::{ResourceTable, TableEntry};
+use generic_server::table::{ResourceTable, TableEntry, Visibility};
 use registry::resource::Resource;
 use tokio::sync::watch;
 
@@ -21,7 +21,7 @@ pub(crate) struct Tables {
     changed: watch::Sender<()>,
 }
 
-type Pending = HashMap<GroupResource, Vec<Arc<TableEntry>>>;
+type Pending = HashMap<GroupResource, (Vec<Arc<TableEntry>>, Visibility)>;
 
 impl Tables {
     pub(crate) fn new(table: Arc<ArcSwap<ResourceTable>>) -> Self {
@@ -37,7 +37,10 @@ impl Tables {
     pub(crate) fn publish_all(&self) {
         let mut pending = self.lock();
         let (rows, loaded) = (std::mem::take(&mut *pending), self.table.load().to_loaded());
-        self.publish(rows.into_iter().fold(loaded, |table, (resource, rows)| with(&table, &resource, rows)));
+        self.publish(
+            rows.into_iter()
+                .fold(loaded, |table, (resource, (rows, visibility))| with(&table, &resource, rows, visibility)),
+        );
     }
 
     fn lock(&self) -> MutexGuard<'_, Pending> {
@@ -58,9 +61,9 @@ impl Tables {
         let (mut pending, resource) = (self.lock(), served.registry.group_resource());
         let table = self.table.load();
         if table.is_loaded() {
-            self.publish(with(&table, &resource, rows));
+            self.publish(with(&table, &resource, rows, served.visibility));
         } else {
-            pending.insert(resource, rows);
+            pending.insert(resource, (rows, served.visibility));
         }
     }
 
@@ -72,7 +75,12 @@ impl Tables {
 
 /// Returns the table with a CRD's current rows. Built-in resources win: a CRD adds no rows to a group that an earlier
 /// server claims, where no request would reach them, nor to the versions and kinds of this server's own group.
-fn with(table: &ResourceTable, resource: &GroupResource, mut rows: Vec<Arc<TableEntry>>) -> ResourceTable {
+fn with(
+    table: &ResourceTable,
+    resource: &GroupResource,
+    mut rows: Vec<Arc<TableEntry>>,
+    visibility: Visibility,
+) -> ResourceTable {
     let built_in: Vec<_> = table.group(&resource.group).into_iter().flat_map(|rows| rows.built_in()).collect();
     if built_in.is_empty() && table.is_reserved(&resource.group) {
         return table.clone();
@@ -80,5 +88,5 @@ fn with(table: &ResourceTable, resource: &GroupResource, mut rows: Vec<Arc<Table
     let overlaps =
         |row: &Resource| built_in.iter().any(|own| own.row.version == row.version || own.row.kind == row.kind);
     rows.retain(|entry| !overlaps(&entry.row));
-    table.with_custom(resource, rows)
+    table.with_custom_as(resource, rows, visibility)
 }

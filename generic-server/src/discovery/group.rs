@@ -81,21 +81,19 @@ pub fn groups_of<'a>(rows: impl IntoIterator<Item = &'a Resource>) -> Vec<Group>
 pub fn merge(parts: impl IntoIterator<Item = Group>) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     let mut places: HashMap<Str, usize> = HashMap::new();
+    let mut version_places: HashMap<(usize, Str), usize> = HashMap::new();
     for part in parts {
-        match places.get(&part.name) {
-            None => {
-                places.insert(part.name.clone(), groups.len());
-                groups.push(part);
-            }
-            Some(&at) => {
-                let group = &mut groups[at];
-                group.priority = group.priority.max(part.priority);
-                for version in part.versions {
-                    match group.versions.iter_mut().find(|v| v.name == version.name) {
-                        Some(known) => known.resources = known.resources.take().or(version.resources),
-                        None => group.versions.push(version),
-                    }
-                }
+        let at = *places.entry(part.name.clone()).or_insert(groups.len());
+        if at == groups.len() {
+            groups.push(Group { name: part.name, priority: part.priority, versions: Vec::new() });
+        }
+        let group = &mut groups[at];
+        group.priority = group.priority.max(part.priority);
+        for version in part.versions {
+            let place = *version_places.entry((at, version.name.clone())).or_insert(group.versions.len());
+            match group.versions.get_mut(place) {
+                Some(known) => known.resources = known.resources.take().or(version.resources),
+                None => group.versions.push(version),
             }
         }
     }

@@ -35,7 +35,16 @@ struct Given {
 
 /// The rows of one custom resource.
 #[derive(Clone)]
-struct Versions(Arc<[Arc<TableEntry>]>);
+struct Versions(Arc<[Arc<TableEntry>]>, Visibility);
+
+/// Whether discovery and OpenAPI show a resource. Requests reach it either way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Visibility {
+    /// They show it.
+    Listed,
+    /// They leave it out.
+    Unlisted,
+}
 
 /// Compares by identity, since replacing one resource in a group reuses all the others.
 impl PartialEq for Versions {
@@ -67,12 +76,12 @@ impl GroupRows {
     }
 
     /// Returns a copy with the rows of one custom resource replaced.
-    pub(super) fn with_custom(&self, plural: &Str, entries: Vec<Arc<TableEntry>>) -> Self {
+    pub(super) fn with_custom(&self, plural: &Str, entries: Vec<Arc<TableEntry>>, visibility: Visibility) -> Self {
         let (mut custom, mut versions) = (self.custom.clone(), self.versions.clone());
         entries.iter().for_each(|entry| *versions.entry(entry.row.version.clone()).or_default() += 1);
         let old = match entries.is_empty() {
             true => custom.remove(plural),
-            false => custom.insert(plural.clone(), Versions(entries.into())),
+            false => custom.insert(plural.clone(), Versions(entries.into(), visibility)),
         };
         for entry in old.iter().flat_map(|old| old.0.iter()) {
             versions.entry(entry.row.version.clone()).and_modify(|rows| *rows -= 1);
@@ -121,6 +130,12 @@ impl GroupRows {
         self.entries.get_or_init(|| self.given.entries.iter().chain(custom()).cloned().collect())
     }
 
+    /// Iterates over the rows that discovery and OpenAPI show, in the order of [`GroupRows::entries`].
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
+        let custom = self.custom.values().filter(|Versions(_, visibility)| *visibility == Visibility::Listed);
+        self.given().chain(custom.flat_map(|versions| versions.0.iter()))
+    }
+
     /// Iterates over the rows of one resource, in all its versions.
     pub fn resource<'a>(&'a self, plural: &'a str) -> impl Iterator<Item = &'a Arc<TableEntry>> {
         let given = self.given.entries.iter().filter(move |entry| entry.row.plural == plural);
@@ -144,7 +159,7 @@ impl GroupRows {
 
     /// Returns the group's discovery information.
     pub fn discovery(&self) -> &[Group] {
-        self.discovery.get_or_init(|| discovery::groups_of(self.entries().iter().map(|e| &e.row)))
+        self.discovery.get_or_init(|| discovery::groups_of(self.listed().map(|e| &e.row)))
     }
 }
 

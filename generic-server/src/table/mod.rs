@@ -19,7 +19,7 @@ use apimachinery::{
     meta::{GroupResource, GvrRef},
 };
 pub use cache_metrics::CacheMetrics;
-pub use group::GroupRows;
+pub use group::{GroupRows, Visibility};
 use imbl::{OrdMap, ordmap::DiffItem};
 pub use install::{Endpoints, entries};
 pub use metrics::StorageMetrics;
@@ -98,8 +98,19 @@ impl ResourceTable {
     /// Fast regardless of the number of groups and resources.
     #[must_use]
     pub fn with_custom(&self, resource: &GroupResource, entries: Vec<Arc<TableEntry>>) -> Self {
+        self.with_custom_as(resource, entries, Visibility::Listed)
+    }
+
+    /// Does what [`ResourceTable::with_custom`] does, for a resource that may be unlisted.
+    #[must_use]
+    pub fn with_custom_as(
+        &self,
+        resource: &GroupResource,
+        entries: Vec<Arc<TableEntry>>,
+        visibility: Visibility,
+    ) -> Self {
         let rows = self.group(&resource.group).cloned().unwrap_or_default();
-        self.with_rows(&resource.group, rows.with_custom(&resource.resource, entries))
+        self.with_rows(&resource.group, rows.with_custom(&resource.resource, entries, visibility))
     }
 
     fn with_rows(&self, group: &Str, rows: GroupRows) -> Self {

@@ -193,28 +193,28 @@ pub fn at<'a>(bytes: &'a [u8], steps: &[Step<'_>]) -> Option<&'a [u8]> {
                 }
                 found?
             }
-            Step::Item(index) => item(bytes, range.start, *index)?,
+            Step::Item(index) => item_ranges(bytes, range.start).nth(*index)?,
         };
     }
     bytes.get(range)
 }
 
-/// Returns the range of item `index` in the list that starts at `pos`, after any whitespace.
-fn item(bytes: &[u8], pos: usize, index: usize) -> Option<Range<usize>> {
+/// Iterates over the raw JSON of a list's items. There are none if the input is not a list.
+pub fn items(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    item_ranges(bytes, 0).map_while(|range| bytes.get(range))
+}
+
+/// Iterates over the items of the list that starts at `pos`, after any whitespace.
+fn item_ranges(bytes: &[u8], pos: usize) -> impl Iterator<Item = Range<usize>> {
     let mut items = Members { bytes, pos, first: true };
-    items.eat(b'[')?;
-    for i in 0.. {
-        if i > 0 {
-            items.eat(b',')?;
-        }
-        items.peek()?;
+    std::iter::from_fn(move || {
+        let separator = if std::mem::take(&mut items.first) { b'[' } else { b',' };
+        items.eat(separator)?;
+        items.peek().filter(|&next| next != b']')?;
         let start = items.pos;
         items.pos = skip_value(bytes, start)?;
-        if i == index {
-            return Some(start..items.pos);
-        }
-    }
-    None
+        Some(start..items.pos)
+    })
 }
 
 /// Returns an object's field names in input order, including duplicates. Empty if the input is not an object.
@@ -426,6 +426,13 @@ mod tests {
         ] {
             assert_eq!(at(text, steps), want.map(str::as_bytes), "{steps:?}");
         }
+    }
+
+    #[test]
+    fn items_come_as_written() {
+        let all = |text: &'static str| items(text.as_bytes()).map(String::from_utf8_lossy).collect::<Vec<_>>();
+        assert_eq!(all(r#" [1, {"a":[2]} ,"]"]"#), ["1", r#"{"a":[2]}"#, r#""]""#]);
+        assert!(["[]", "[ ]", "{}", ""].into_iter().all(|text| all(text).is_empty()));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The OpenAPI documents for one state of the rows, and their incremental update.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
@@ -173,7 +173,7 @@ impl Documents {
 
     /// Returns the custom resource rows.
     fn customs(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
-        self.tables.iter().flat_map(|t| t.entries()).filter(|entry| !entry.row.built_in)
+        self.tables.iter().flat_map(|t| t.groups()).flat_map(|rows| rows.listed()).filter(|entry| !entry.row.built_in)
     }
 
     /// Returns the hash of the v2 document, which is the same for all encodings.
@@ -228,7 +228,7 @@ impl Parts {
 }
 
 fn rows_of<'a>(tables: &'a [Arc<ResourceTable>], group: &str) -> impl Iterator<Item = &'a Arc<TableEntry>> {
-    tables.iter().filter_map(move |table| table.group(group)).flat_map(|rows| rows.entries())
+    tables.iter().filter_map(move |table| table.group(group)).flat_map(|rows| rows.listed())
 }
 
 fn changed_groups(before: &[Arc<ResourceTable>], after: &[Arc<ResourceTable>]) -> BTreeSet<Str> {
@@ -246,19 +246,16 @@ fn pages(published: &Published, described: Described) -> OrdMap<Str, Arc<Documen
 
 /// Returns the sources of a group's documents, by document name.
 fn named_sources(tables: &[Arc<ResourceTable>], group: &Str) -> Vec<(Str, Source)> {
-    let mut versions: Vec<(&Str, Vec<Arc<TableEntry>>)> = Vec::new();
+    let mut versions: BTreeMap<&Str, Vec<Arc<TableEntry>>> = BTreeMap::new();
     for entry in rows_of(tables, group) {
-        match versions.iter_mut().find(|(version, _)| **version == entry.row.version) {
-            Some((_, rows)) => rows.push(entry.clone()),
-            None => versions.push((&entry.row.version, vec![entry.clone()])),
-        }
+        versions.entry(&entry.row.version).or_default().push(entry.clone());
     }
-    let built_in = versions.iter().any(|(_, rows)| rows[0].row.built_in);
+    let built_in = versions.values().any(|rows| rows[0].row.built_in);
     let mut out = Vec::new();
     if built_in && !group.is_empty() {
         out.push((Str::from(format!("apis/{group}")), Source::Group(group.clone())));
     }
-    for (_, rows) in versions {
+    for rows in versions.into_values() {
         let root = if group.is_empty() { "api" } else { "apis" };
         out.push((Str::from(format!("{root}/{}", rows[0].row.api_version())), Source::Rows(rows)));
     }

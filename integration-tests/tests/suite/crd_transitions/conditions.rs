@@ -31,6 +31,29 @@ fn invalid_ca_bundle_is_not_established() {
 }
 
 #[test]
+fn only_established_crds_are_listed() {
+    let server = Server::start();
+    let mut definition = crd("a.test");
+    let config = json!({"caBundle": "Cg==", "service": {"namespace": "default", "name": "none"}});
+    definition["spec"]["conversion"] =
+        json!({"strategy": "Webhook", "webhook": {"clientConfig": config, "conversionReviewVersions": ["v1"]}});
+    server.made(CRDS, definition);
+    let pages = ["/apis/a.test/v1", "/openapi/v3/apis/a.test/v1", "/openapi/v2"];
+    let listed = |plural: &str| pages.map(|page| server.request("GET", page, None).text().contains(plural));
+    assert_eq!((code(&server, "GET", pages[0]), code(&server, "GET", pages[1])), (404, 404));
+
+    let mut sibling = crd("a.test");
+    sibling["metadata"]["name"] = json!("gadgets.a.test");
+    sibling["spec"]["names"] = json!({"plural": "gadgets", "kind": "Gadget"});
+    server.made(CRDS, sibling);
+    assert_eq!((listed("gadgets"), listed("widgets")), ([true; 3], [false; 3]));
+
+    let mended = json!({"spec": {"conversion": {"webhook": {"clientConfig": {"caBundle": null}}}}});
+    patch(&server, &format!("{CRDS}/widgets.a.test"), mended);
+    assert_eq!(listed("widgets"), [true; 3]);
+}
+
+#[test]
 fn built_in_versions_and_definitions_win() {
     const GROUP: &str = "apiextensions.k8s.io";
     let server = Server::start();
