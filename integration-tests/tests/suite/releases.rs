@@ -84,6 +84,31 @@ fn survives_an_earlier_release(storage: &[&str]) {
 }
 
 #[test]
+fn hidden_field_keeps_its_applier() {
+    const PATH: &str = "/api/v1/namespaces/default/podtemplates/t";
+    let apply = |server: &Server, volumes: &[&str], source: Value| {
+        let volumes: Vec<Value> = volumes.iter().map(|name| json!({"name": name, "emptyDir": source})).collect();
+        let spec = json!({"containers": [{"name": "c", "image": "i"}], "volumes": volumes});
+        let body =
+            json!({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "t"}, "template": {"spec": spec}});
+        ok(patch(server, PATH, "apply-patch+yaml", &body))
+    };
+    let (mut server, gate) = (Server::prepare(), ["--feature-gates=EmptyDirVolumeMode=true"]);
+    let (plain, with_mode) = (json!({"medium": "Memory"}), json!({"medium": "Memory", "mode": 448}));
+    restart(&mut server, "1.37", &gate);
+    apply(&server, &["kept", "dropped"], with_mode.clone());
+
+    restart(&mut server, "1.36", &[]);
+    let applied = apply(&server, &["kept"], plain.clone());
+    assert!(!applied.to_string().contains("dropped"), "{applied}");
+    assert_eq!(apply(&server, &["kept"], plain.clone()), applied, "nothing is written");
+
+    restart(&mut server, "1.37", &gate);
+    assert_eq!(get(&server, PATH)["template"]["spec"]["volumes"][0]["emptyDir"], with_mode);
+    assert_eq!(apply(&server, &["kept"], plain.clone())["template"]["spec"]["volumes"][0]["emptyDir"], plain);
+}
+
+#[test]
 fn json_survives_an_earlier_release() {
     survives_an_earlier_release(&[]);
     pod_groups_cross_releases(&[]);

@@ -29,7 +29,6 @@ pub static CHANGES: &[(&str, u32)] = &[
     ("VolumeErrorLimit", 37), // a VolumeAttachment's long error message is reported with its own limit
 
     // Custom resources, aggregation and CEL.
-    ("ApplyLeavesNull", 37), // in place of an object or list that it empties
     ("BackendDiscoveryV2Only", 37), // the aggregator no longer asks for v2beta1
     ("CELCheckedArguments", 37), // of lists.range, indexOf, lastIndexOf, or and orValue
     ("CELIncludes", 37), // in every expression, for lists of any length

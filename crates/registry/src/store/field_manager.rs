@@ -353,14 +353,22 @@ impl<'a> Apply<'a> {
         Ok(Apply { row, registry, namespace, name, subresource, options, config, notation: Mutex::default() })
     }
 
-    async fn merged(&self, current: Option<&Value>, config: &Value) -> Result<Value, Status> {
+    async fn merged(
+        &self,
+        current: Option<&Value>,
+        config: &Value,
+        warnings: &mut Vec<String>,
+    ) -> Result<Value, Status> {
         let manager = &self.options.field_manager;
         let merge = |siblings: &Siblings<'_>| {
             with_write(self.row, siblings, manager, self.subresource, |write| {
-                apply::apply(current, config, &self.row.schema, write, self.options.force)
+                let (schema, force, mut warnings) = (&self.row.schema, self.options.force, Vec::new());
+                (apply::apply_with_warnings(current, config, schema, write, force, &mut warnings), warnings)
             })
         };
-        with_answers(self.registry, merge).await.map_err(refuse)
+        let (merged, of_last_run) = with_answers(self.registry, merge).await;
+        warnings.extend(of_last_run);
+        merged.map_err(refuse)
     }
 }
 
@@ -383,7 +391,7 @@ impl Change for Apply<'_> {
             return Ok(None);
         }
         let config = self.config.object(warnings);
-        let object = self.merged(current, config).await?;
+        let object = self.merged(current, config, warnings).await?;
         self.config.report_duplicates(self.options.field_validation, warnings)?;
         let uid = config.str_at(&["metadata", "uid"]).unwrap_or("");
         if current.is_none() && !uid.is_empty() {

@@ -8,10 +8,11 @@ mod client_side;
 mod compare;
 mod element;
 mod field_set;
+mod hidden;
 mod items;
 mod managers;
 mod merge;
-mod nulls;
+mod mismatch;
 mod of_value;
 mod plain;
 mod rebase;
@@ -187,6 +188,18 @@ pub fn apply(
     write: &Write<'_>,
     force: bool,
 ) -> Result<Value, ApplyError> {
+    apply_with_warnings(live, config, schema, write, force, &mut Vec::new())
+}
+
+/// Does what [`apply`] does, and adds a warning with the cause and the remedy where upstream's error names neither.
+pub fn apply_with_warnings(
+    live: Option<&Value>,
+    config: &Value,
+    schema: &Schema,
+    write: &Write<'_>,
+    force: bool,
+    warnings: &mut Vec<String>,
+) -> Result<Value, ApplyError> {
     let found = crate::meta::kind_of(config);
     if found != *write.kind {
         // With an invalid apiVersion, upstream does not read the kind either.
@@ -222,9 +235,13 @@ pub fn apply(
         return Err(error);
     }
     let job = Apply { bare: &bare, zero: &zero, config, schema, write, managers };
-    let (mut object, managers) = job.run_as_kubectl(force).map_err(|error| match error {
-        ApplyError::Internal(_) => unfit_live().unwrap_or(error),
-        other => other,
+    let (mut object, managers) = job.run_as_kubectl(force).map_err(|failure| match failure {
+        Failure::Conflicts(conflicts) => conflict(&conflicts),
+        Failure::Mismatch { version, message } => {
+            warnings.extend(mismatch::warning(live, &version, &job.version()));
+            ApplyError::Internal(message)
+        }
+        Failure::Other(message) => unfit_live().unwrap_or(ApplyError::Internal(message)),
     })?;
     if !is_custom(schema) {
         super::strategic::to_type(&mut object, Some(&bare), schema).map_err(|e| {
@@ -250,7 +267,7 @@ struct Apply<'a> {
 
 impl Apply<'_> {
     /// Runs the apply. For kubectl, also takes over the fields set by client-side apply.
-    fn run_as_kubectl(&self, force: bool) -> Result<(Value, Managers), ApplyError> {
+    fn run_as_kubectl(&self, force: bool) -> Result<(Value, Managers), Failure> {
         let kubectl = self.write.manager == "kubectl";
         let (object, managers) = match self.run(force) {
             Err(Failure::Conflicts(conflicts)) if kubectl => {
@@ -261,11 +278,7 @@ impl Apply<'_> {
                 if left.is_empty() { self.run(true) } else { Err(Failure::Conflicts(left)) }
             }
             other => other,
-        }
-        .map_err(|failure| match failure {
-            Failure::Conflicts(conflicts) => conflict(&conflicts),
-            Failure::Mismatch(text) | Failure::Other(text) => ApplyError::Internal(text),
-        })?;
+        }?;
         let object = if kubectl { client_side::synced(object, self.config) } else { object };
         Ok((object, managers))
     }
@@ -375,7 +388,7 @@ fn track(
     let has_repeats = live.and_then(Value::as_array).is_some_and(|entries| entries.len() != managers.0.len());
     let is_same = as_stored && old.is_some() && !has_repeats && updater.is_same(&bare, new);
     // The schema of a custom resource may have changed since the last write.
-    if is_same && (!is_custom(schema) || updater.is_reconciled(&managers)) {
+    if is_same && updater.is_reconciled(&managers) {
         return keep(new);
     }
     let fits = !is_custom(schema)
@@ -392,7 +405,7 @@ fn track(
             managers::reuse_stored(new, live);
         }
         // This does not pass by itself, and the other version's entries would make later applies fail too.
-        Err(Failure::Mismatch(_)) if !crate::compatibility::has_change("ManagedFieldsAlwaysKept") => {
+        Err(Failure::Mismatch { .. }) if !crate::compatibility::has_change("ManagedFieldsAlwaysKept") => {
             drop(take_managers(new))
         }
         // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36.2 drops all managers.

@@ -6,10 +6,10 @@ use super::{
     items::item_key,
     types::{Atom, ListAtom, MapAtom, Type},
 };
-use crate::{Map, Value, compatibility::has_change, schema::ListType};
+use crate::{Map, Value, schema::ListType};
 
-/// Returns the object without the set's fields. Objects and lists that become empty are kept, or made null by
-/// the releases that do so.
+/// Returns the object without the set's fields. Objects and lists that become empty are made null.
+/// Differs: v1.36.0 to v1.36.2 keep them, which upstream withdrew as a regression.
 pub(super) fn remove(value: &Value, fields: &FieldSet, ty: Type<'_>) -> Value {
     if fields.is_empty() { value.clone() } else { remove_inside(value, &fields.0, ty) }
 }
@@ -17,7 +17,7 @@ pub(super) fn remove(value: &Value, fields: &FieldSet, ty: Type<'_>) -> Value {
 fn remove_value(value: &Value, fields: &Map, ty: Type<'_>) -> Value {
     let left = remove_inside(value, fields, ty);
     let is_empty = left.as_object().is_some_and(Map::is_empty) || left.as_array().is_some_and(<[_]>::is_empty);
-    if is_empty && has_change("ApplyLeavesNull") { Value::Null } else { left }
+    if is_empty { Value::Null } else { left }
 }
 
 fn remove_inside(value: &Value, fields: &Map, ty: Type<'_>) -> Value {

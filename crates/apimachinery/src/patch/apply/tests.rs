@@ -326,24 +326,35 @@ fn custom_resources_follow_their_schema() {
 }
 
 #[test]
-fn null_and_empty_replace_own_content() {
+fn null_replaces_own_content() {
     let with = |spec: &str| format!(r#"{{"metadata":{{"name":"t"}},"spec":{spec}}}"#);
     for (full, emptied) in [
         (r#"{"env":{"A":"1"}}"#, r#"{"env":null}"#),
-        (r#"{"env":{"A":"1"}}"#, r#"{"env":{}}"#),
         (r#"{"env":{"A":"1"}}"#, "null"),
-        (r#"{"env":{"A":"1"}}"#, "{}"),
         (r#"{"atom":{"a":"1"}}"#, r#"{"atom":null}"#),
         (r#"{"tags":["a"]}"#, r#"{"tags":null}"#),
         (r#"{"ports":[{"name":"p"}]}"#, r#"{"ports":null}"#),
         (r#"{"free":{"a":{"b":{"c":1}}}}"#, r#"{"free":{"a":null}}"#),
-        (r#"{"free":{"a":{"b":1},"c":{"d":1}}}"#, r#"{"free":{"a":{},"c":null}}"#),
     ] {
         let mut story = Story::custom();
         story.apply("anna", &with(full));
         for _ in 0..2 {
             story.apply("anna", &with(emptied)).holds(&["spec"], emptied);
         }
+    }
+}
+
+#[test]
+fn emptied_object_becomes_null() {
+    let with = |spec: &str| format!(r#"{{"metadata":{{"name":"t"}},"spec":{spec}}}"#);
+    for (full, emptied, want) in [
+        (r#"{"env":{"A":"1"}}"#, r#"{"env":{}}"#, r#"{"env":null}"#),
+        (r#"{"env":{"A":"1"}}"#, "{}", "null"),
+        (r#"{"free":{"a":{"b":1},"c":{"d":1}}}"#, r#"{"free":{"a":{},"c":null}}"#, r#"{"free":{"a":null,"c":null}}"#),
+        (r#"{"env":{},"tags":["a"]}"#, r#"{"env":{}}"#, r#"{"env":{}}"#),
+        (r#"{"atom":{"a":"1"}}"#, r#"{"atom":{}}"#, r#"{"atom":{}}"#),
+    ] {
+        Story::custom().apply("anna", &with(full)).apply("anna", &with(emptied)).holds(&["spec"], want);
     }
 }
 
@@ -512,4 +523,13 @@ fn no_op_update_notices_new_atomic_field() {
     let entries = story.object.as_mut().expect("created").at_mut(&["metadata", "managedFields"]);
     entries.as_array_mut().expect("a list")[0].set(&["fieldsV1", "f:spec", "f:atom", "f:a"], Value::object());
     story.update("bert", content).owned(&[("Update anna", r#"{"f:spec":{".":{},"f:atom":{}}}"#)]);
+}
+
+#[test]
+fn no_op_update_drops_other_group() {
+    let (mut core, content) = (Story::of("", "v1", "Event"), r#"{"metadata":{"name":"e"},"reason":"R"}"#);
+    core.update("anna", content).update("bert", content).owned(&[("Update anna", r#"{"f:reason":{}}"#)]);
+    let mut other = Story { object: core.object, ..Story::of("events.k8s.io", "v1", "Event") };
+    other.object.as_mut().expect("created").set(&["apiVersion"], "events.k8s.io/v1");
+    other.update("bert", content).owned(&[]);
 }

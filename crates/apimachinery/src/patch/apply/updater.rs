@@ -6,9 +6,9 @@ use super::{
     ResetFields, Versions,
     compare::{Comparison, compare},
     field_set::FieldSet,
+    hidden::hidden_fields,
     managers::{Entry, Managers},
     merge::merge,
-    nulls::{Clearing, null_fields},
     of_value::field_set,
     reconcile::{reconcile, with_named_members},
     remove::remove,
@@ -34,8 +34,21 @@ pub(super) struct Conflict {
 pub(super) enum Failure {
     Conflicts(Vec<Conflict>),
     /// The object was converted to another manager's version, but does not fit that version's type.
-    Mismatch(String),
+    Mismatch {
+        version: Str,
+        message: String,
+    },
     Other(String),
+}
+
+impl Failure {
+    /// Puts the step that failed before the message.
+    fn context(mut self, step: &str) -> Self {
+        if let Failure::Mismatch { message, .. } | Failure::Other(message) = &mut self {
+            *message = format!("{step}: {message}");
+        }
+        self
+    }
 }
 
 impl From<String> for Failure {
@@ -107,27 +120,39 @@ impl<'a> Updater<'a> {
     }
 
     /// Converts an object to another version; none if the version no longer exists.
-    fn convert(&self, object: &Versioned, version: &str) -> Result<Option<Versioned>, String> {
+    fn convert(&self, object: &Versioned, version: &str) -> Result<Option<Versioned>, Failure> {
         if object.version == version {
             return Ok(Some(object.clone()));
         }
         let Some(ty) = self.at(version) else { return Ok(None) };
         let value = self.versions.convert(&object.value, &object.version, version).map_err(|why| why.to_string())?;
-        self.check_converted(&value, ty)?;
+        // Built-in conversions always yield valid objects.
+        if super::is_custom(self.schema) {
+            validate(&value, ty, true).map_err(|message| Failure::Mismatch { version: version.into(), message })?;
+        }
         Ok(Some(Versioned { value, version: version.into() }))
     }
 
-    /// Fails on fields that an object's new version does not declare. Built-in conversions always yield valid objects.
-    fn check_converted(&self, value: &Value, ty: Type<'_>) -> Result<(), String> {
-        if super::is_custom(self.schema) { validate(value, ty, true) } else { Ok(()) }
+    /// Fails if a custom resource does not convert to the version of each of its managers, even if an apply would not
+    /// change it. A default that only the request's version has is enough for that.
+    fn check_versions(&self, live: &Value, managers: &Managers) -> Result<(), Failure> {
+        if super::is_custom(self.schema) && !self.versions.needs_whole_objects() {
+            for version in self.other_versions(managers) {
+                self.convert(&self.here(live), &version)?;
+            }
+        }
+        Ok(())
     }
 
     fn here(&self, value: &Value) -> Versioned {
         Versioned { value: value.clone(), version: self.version.into() }
     }
 
-    /// Returns whether all sets fit the current types.
+    /// Returns whether all sets fit the current types. A built-in type does not change, but may be in two groups.
     pub(super) fn is_reconciled(&self, managers: &Managers) -> bool {
+        if !super::is_custom(self.schema) {
+            return managers.0.iter().all(|entry| group(&entry.version) == group(self.version));
+        }
         let fits =
             |entry: &Entry| self.at(&entry.version).is_some_and(|ty| reconcile(&entry.set, ty, None) == entry.set);
         managers.0.iter().all(fits)
@@ -266,14 +291,10 @@ impl<'a> Updater<'a> {
 
     fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Changes>, Failure> {
         let Some(ty) = self.at(version) else { return Ok(None) };
-        let convert = |v: &Value, which: &str| -> Result<Value, Failure> {
-            let failed = |why: String| format!("failed to convert {which} object: {why}");
-            let value = self.versions.convert(v, self.version, version).map_err(|why| failed(why.to_string()))?;
-            self.check_converted(&value, ty).map_err(|why| Failure::Mismatch(failed(why)))?;
-            Ok(value)
-        };
-        let (old, new) = (convert(old, "old")?, convert(new, "new")?);
-        let found = compare(&old, &new, ty).map_err(|e| format!("failed to compare objects: {e}"))?;
+        let old = self.convert(&self.here(old), version).map_err(|e| e.context("failed to convert old object"))?;
+        let new = self.convert(&self.here(new), version).map_err(|e| e.context("failed to convert new object"))?;
+        let Some((old, new)) = old.zip(new) else { return Ok(None) };
+        let found = compare(&old.value, &new.value, ty).map_err(|e| format!("failed to compare objects: {e}"))?;
         Ok(Some(Changes::of(found)))
     }
 
@@ -319,6 +340,10 @@ impl<'a> Updater<'a> {
         let merged = merge(switched.as_ref().unwrap_or(live), config, self.ty())
             .map_err(|e| format!("failed to merge config: {e}"))?;
         applier.set = self.reset.filter(&field_set(config, self.ty()));
+        // Differs: upstream also checks an apply without fields, and so fails the migrations that send those.
+        if managers.0.iter().any(|e| e.same_manager(&applier)) || !super::strip_set(&applier.set).is_empty() {
+            self.check_versions(live, managers)?;
+        }
         let mut last = None;
         match managers.0.iter_mut().find(|e| e.same_manager(&applier)) {
             Some(before) => last = Some(std::mem::replace(before, applier.clone())),
@@ -328,14 +353,21 @@ impl<'a> Updater<'a> {
         let (is_here, is_whole) = (|entry: &Entry| entry.version == self.version, self.versions.needs_whole_objects());
         let keeps_all = (is_whole || managers.0.iter().all(is_here))
             && last.as_ref().is_some_and(|last| is_here(last) && last.set.difference(&applier.set).is_empty());
-        let new = match last.filter(|_| !keeps_all) {
+        let last = last.filter(|_| !keeps_all);
+        let new = match &last {
             Some(last) if is_whole => {
-                let (managers, last) = self.translated(live, managers, &last);
-                self.prune(&merged, config, &managers, Some(&last))
+                let (managers, last) = self.translated(live, managers, last);
+                self.prune(&merged, &managers, &last)
             }
-            last => self.prune(&merged, config, managers, last.as_ref()),
+            Some(last) => self.prune(&merged, managers, last),
+            None => Ok(merged),
         };
-        let new = new.map_err(|e| format!("failed to prune fields: {e}"))?;
+        let new = new.map_err(|e| e.context("failed to prune fields"))?;
+        if let Some(last) = last
+            && let Some(own) = managers.0.iter_mut().find(|e| e.same_manager(&applier))
+        {
+            own.set = own.set.union(&hidden_fields(&last.set.difference(&own.set), &new, self.schema));
+        }
         let claim = match switched {
             _ if force => Claim::Forced,
             Some(_) => Claim::AlsoRemoved,
@@ -346,43 +378,30 @@ impl<'a> Updater<'a> {
         Ok((!live.json_eq(&new)).then_some(new))
     }
 
-    fn prune(
-        &self,
-        merged: &Value,
-        config: &Value,
-        managers: &Managers,
-        last: Option<&Entry>,
-    ) -> Result<Value, String> {
-        let Some(last) = last.filter(|e| !e.set.is_empty()) else { return Ok(merged.clone()) };
-        let here = self.here(merged);
-        let (Some(ty), Some(merged)) = (self.at(&last.version), self.convert(&here, &last.version)?) else {
+    fn prune(&self, merged: &Value, managers: &Managers, last: &Entry) -> Result<Value, Failure> {
+        if last.set.is_empty() {
+            return Ok(merged.clone());
+        }
+        let converted = self
+            .convert(&self.here(merged), &last.version)
+            .map_err(|e| e.context("failed to convert merged object to last applied version"))?;
+        let (Some(ty), Some(merged)) = (self.at(&last.version), converted) else {
             return Ok(merged.clone());
         };
         let last_set = with_named_members(&last.set, ty);
         let value = remove(&merged.value, &last_set, ty);
         let pruned = Versioned { value, version: merged.version.clone() };
-        let owned = self.add_back_owned(&merged, pruned, managers)?;
-        if crate::compatibility::has_change("ApplyLeavesNull") {
-            return self.in_request_version(&self.add_back_dangling(&merged, owned, &last_set, ty)?);
-        }
-        let nulls = super::strip_set(&null_fields(config, self.ty()));
-        // A list that is now null would otherwise go, with its parents and the items that nobody owns.
-        let dropped = last_set.difference(&with_named_members(&nulls, self.ty()));
-        let pruned = self.in_request_version(&self.add_back_dangling(&merged, owned, &dropped, ty)?)?;
-        if nulls.is_empty() {
-            return Ok(pruned);
-        }
-        let removed = self.compare(&here.value, &pruned)?.removed;
-        Ok(Clearing { nulls: &nulls.0, removed: &removed.0 }.clear(&pruned, self.ty()))
-    }
-
-    fn in_request_version(&self, object: &Versioned) -> Result<Value, String> {
-        let converted = self.convert(object, self.version)?;
-        converted.map(|object| object.value).ok_or_else(|| format!("no version {}", self.version))
+        let owned =
+            self.add_back_owned(&merged, pruned, managers).map_err(|e| e.context("failed add back owned items"))?;
+        let pruned = self
+            .add_back_dangling(&merged, owned, &last_set, ty)
+            .map_err(|e| e.context("failed add back dangling items"))?;
+        let converted = self.convert(&pruned, self.version)?;
+        converted.map(|object| object.value).ok_or_else(|| format!("no version {}", self.version).into())
     }
 
     /// Restores fields owned by other managers or the new configuration.
-    fn add_back_owned(&self, merged: &Versioned, pruned: Versioned, managers: &Managers) -> Result<Versioned, String> {
+    fn add_back_owned(&self, merged: &Versioned, pruned: Versioned, managers: &Managers) -> Result<Versioned, Failure> {
         let mut owned: Vec<(Str, Vec<FieldSet>)> = Vec::new();
         let mut places: HashMap<&Str, usize> = HashMap::new();
         for entry in &managers.0 {
@@ -398,7 +417,11 @@ impl<'a> Updater<'a> {
         for (version, sets) in owned {
             let set = FieldSet::union_of(sets);
             let Some(ty) = self.at(&version) else { continue };
-            let (Some(m), Some(p)) = (self.convert(&merged, &version)?, self.convert(&pruned, &version)?) else {
+            let convert = |object: &Versioned, which: &str| {
+                self.convert(object, &version)
+                    .map_err(|e| e.context(&format!("failed to convert {which} object at version {version}")))
+            };
+            let (Some(m), Some(p)) = (convert(&merged, "merged")?, convert(&pruned, "pruned")?) else {
                 continue;
             };
             let named = |set: &FieldSet| with_named_members(set, ty);
@@ -417,8 +440,11 @@ impl<'a> Updater<'a> {
         pruned: Versioned,
         last: &FieldSet,
         ty: Type<'_>,
-    ) -> Result<Versioned, String> {
-        let Some(pruned) = self.convert(&pruned, &merged.version)? else { return Ok(merged.clone()) };
+    ) -> Result<Versioned, Failure> {
+        let pruned = self
+            .convert(&pruned, &merged.version)
+            .map_err(|e| e.context("failed to convert pruned object to last applied version"))?;
+        let Some(pruned) = pruned else { return Ok(merged.clone()) };
         let named = |value: &Value| with_named_members(&field_set(value, ty), ty);
         let gone = named(&merged.value).difference(&named(&pruned.value)).intersection(last);
         Ok(Versioned { value: remove(&merged.value, &gone, ty), version: merged.version.clone() })
