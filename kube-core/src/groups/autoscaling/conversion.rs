@@ -32,6 +32,14 @@ impl Conversion for V1 {
         object
     }
 
+    /// Upstream's conversion itself adds the default metric. Pruning thus never sees the metrics go, and an applier that
+    /// moves from v2 to v1 leaves them in place.
+    fn to_sibling(&self, object: Value) -> Value {
+        let mut object = self.to_storage(object);
+        super::defaults::default_metrics(object.at_mut(&["spec"]));
+        object
+    }
+
     /// The annotation would give a bare CPU percentage an average value of 0.
     fn with_defaults(&self, object: Value, default: &dyn Fn(&mut Value)) -> Value {
         let is_bare = has_bare_percentage(&object);

@@ -32,11 +32,7 @@ fn defaults(autoscaler: &mut Value) {
     drop_annotations(autoscaler);
     within(autoscaler, "spec", |spec| {
         pointer(spec, "minReplicas", 1);
-        if is_empty(spec.get("metrics")) {
-            let target = object! { "type" => "Utilization", "averageUtilization" => 80 };
-            let resource = object! { "name" => "cpu", "target" => target };
-            spec.set(&["metrics"], array![object! { "type" => "Resource", "resource" => resource }]);
-        }
+        default_metrics(spec);
         within(spec, "behavior", |behavior| {
             let policy = |kind: &str, value: i64| object! { "type" => kind, "value" => value, "periodSeconds" => 15 };
             let up = part(behavior, "scaleUp");
@@ -45,6 +41,15 @@ fn defaults(autoscaler: &mut Value) {
             rules(part(behavior, "scaleDown"), array![policy("Percent", 100)]);
         });
     });
+}
+
+/// Gives a spec without metrics a CPU target of 80%.
+pub(super) fn default_metrics(spec: &mut Value) {
+    if is_empty(spec.get("metrics")) {
+        let target = object! { "type" => "Utilization", "averageUtilization" => 80 };
+        let resource = object! { "name" => "cpu", "target" => target };
+        spec.set(&["metrics"], array![object! { "type" => "Resource", "resource" => resource }]);
+    }
 }
 
 fn rules(rules: &mut Value, policies: Value) {
