@@ -58,6 +58,8 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Controller {
     definitions: Arc<Registry>,
     dependencies: Dependencies,
+    /// `--protect-custom-resources`.
+    protects_all: bool,
     tables: Tables,
     claims: NameClaims,
     slots: Slots,
@@ -75,10 +77,12 @@ impl Controller {
         definitions: Arc<Registry>,
         table: Arc<ArcSwap<ResourceTable>>,
         dependencies: Dependencies,
+        protects_all: bool,
     ) -> Self {
         Controller {
             definitions,
             dependencies,
+            protects_all,
             tables: Tables::new(table),
             claims: NameClaims::default(),
             slots: Slots::default(),
@@ -200,7 +204,8 @@ impl Controller {
         } else if let Some(running) = &slot.cleanup {
             running.repeat();
         } else {
-            let cleanup = Cleanup::new(self.definitions.clone(), slot.served.as_ref(), name, definition.uid());
+            let cleanup =
+                Cleanup::new(self.definitions.clone(), slot.served.as_ref(), name, definition.uid(), self.protects_all);
             slot.cleanup = Some(cleanup.start(self.stop.child_token()));
         }
         let Step::Write(edit) = naming::next(&decoded, &names) else {
@@ -257,7 +262,7 @@ impl Controller {
             return old.stop();
         }
         // Another server may have finished the cleanup while this one still accepted objects.
-        let cleanup = Cleanup::new(self.definitions.clone(), Some(&old), name, old.uid());
+        let cleanup = Cleanup::new(self.definitions.clone(), Some(&old), name, old.uid(), self.protects_all);
         self.spawn(async move {
             cleanup.run().await;
             old.stop();

@@ -2,7 +2,8 @@
 //!
 //! A CRD is an ordinary object (`definition`). The `controller` accepts its names, establishes it and cleans up after
 //! it; `serving` turns it into rows of the resource table, one per served version, sharing one registry.
-//! All of this completes before the write that changed the CRD returns.
+//! All of this completes before the write that changed the CRD returns. Before that write, the `guard` warns of its
+//! [`impact`] on the stored objects, or refuses it.
 //!
 //! ```
 //! let row = apiextensions::row();
@@ -11,9 +12,12 @@
 
 mod controller;
 mod definition;
+mod guard;
+pub mod impact;
 mod server;
 mod serving;
 
 pub use definition::row;
-pub use server::{ApiExtensions, ExtensionsOptions, build};
+pub use guard::Safeguards;
+pub use server::{ApiExtensions, ExtensionsOptions, build, build_guarded};
 pub use serving::{ConversionMetrics, Inspection, inspect};

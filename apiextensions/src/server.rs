@@ -14,6 +14,7 @@ use registry::{Backing, Lister, Registry, admission::Admission};
 use crate::{
     controller::{self, Acceptances, Controller, Refresh, Settle},
     definition,
+    guard::{Guard, Safeguards},
     serving::{ConversionMetrics, Dependencies},
 };
 
@@ -43,6 +44,15 @@ pub struct ApiExtensions {
 
 /// Builds the server. Requests that it does not handle get a 404.
 pub fn build(options: ExtensionsOptions<'_>) -> ApiExtensions {
+    build_with(options, None)
+}
+
+/// Like [`build`], but writes to CRDs are checked against the stored objects.
+pub fn build_guarded(options: ExtensionsOptions<'_>, safeguards: Safeguards) -> ApiExtensions {
+    build_with(options, Some(safeguards))
+}
+
+fn build_with(options: ExtensionsOptions<'_>, safeguards: Option<Safeguards>) -> ApiExtensions {
     let ExtensionsOptions { backing, admission, services, table } = options;
     let mut row = definition::row();
     row.show_hash(&backing.settings.features);
@@ -54,8 +64,13 @@ pub fn build(options: ExtensionsOptions<'_>) -> ApiExtensions {
         services: services.clone(),
         metrics: metrics.clone(),
     };
-    let plain = Registry::new(lister, admission.clone());
-    let controller = Arc::new(Controller::new(Arc::new(plain.clone()), table.clone(), dependencies));
+    let protects_all = safeguards.as_ref().is_some_and(|safeguards| safeguards.protects_all);
+    let admission: Arc<dyn Admission> = match safeguards {
+        Some(safeguards) => Arc::new(Guard { chain: admission.clone(), backing: backing.clone(), safeguards }),
+        None => admission.clone(),
+    };
+    let plain = Registry::new(lister, admission);
+    let controller = Arc::new(Controller::new(Arc::new(plain.clone()), table.clone(), dependencies, protects_all));
     let definitions = Arc::new(plain.reserving(Arc::new(Acceptances(controller.clone()))));
     let entry = Arc::new(TableEntry {
         row,

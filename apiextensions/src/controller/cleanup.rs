@@ -19,7 +19,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::backoff::Backoff;
 use crate::{
-    definition::{CLEANUP, Condition, Definition, ESTABLISHED, TERMINATING, is_true, set_condition},
+    definition::{
+        CLEANUP, Condition, Definition, ESTABLISHED, PROTECT, TERMINATING, UNPROTECT, is_true, set_condition,
+    },
     serving::{CreateGate, Served},
 };
 
@@ -36,6 +38,8 @@ pub(super) struct Cleanup {
     objects: Option<(Arc<Registry>, Arc<CreateGate>)>,
     name: Str,
     uid: Str,
+    /// `--protect-custom-resources`.
+    protects_all: bool,
     /// Canceled once all work that does not depend on others has been tried.
     first_pass: CancellationToken,
 }
@@ -80,9 +84,15 @@ enum Next {
 }
 
 impl Cleanup {
-    pub(super) fn new(definitions: Arc<Registry>, served: Option<&Served>, name: &str, uid: Str) -> Self {
+    pub(super) fn new(
+        definitions: Arc<Registry>,
+        served: Option<&Served>,
+        name: &str,
+        uid: Str,
+        protects_all: bool,
+    ) -> Self {
         let objects = served.map(|served| (served.registry().clone(), served.creates().clone()));
-        Cleanup { definitions, objects, name: name.into(), uid, first_pass: CancellationToken::new() }
+        Cleanup { definitions, objects, name: name.into(), uid, protects_all, first_pass: CancellationToken::new() }
     }
 
     /// Runs the cleanup in the background, until `stop` is canceled.
@@ -145,6 +155,13 @@ impl Cleanup {
             // Differs: a CRD whose names are accepted is served, so it can have objects without being established.
             Stored::Terminating(definition) if listed.is_empty() && !is_true(&definition, ESTABLISHED) => {
                 self.finish().await
+            }
+            // They were created while the deletion was admitted, or it came through a server that does not protect them.
+            Stored::Terminating(definition)
+                if !listed.is_empty() && Definition(&definition).protection().unwrap_or(self.protects_all) =>
+            {
+                let why = format!("they are protected; delete them, or set the annotation {PROTECT}={UNPROTECT}");
+                Err(Status::new(403, "Forbidden", why))
             }
             Stored::Terminating(definition) => {
                 let text = "CustomResource deletion is in progress";

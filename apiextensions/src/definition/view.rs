@@ -2,7 +2,7 @@
 
 use apimachinery::{Str, Value, meta::Meta};
 
-use super::CLEANUP;
+use super::{CLEANUP, PROTECT, UNPROTECT};
 
 /// The names of a resource, as in spec.names and status.acceptedNames.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -91,6 +91,15 @@ impl<'a> Definition<'a> {
     /// Returns whether unknown fields are preserved regardless of the schemas, as in v1beta1.
     pub(crate) fn preserves_unknown_fields(self) -> bool {
         self.0.at(&["spec", "preserveUnknownFields"]).and_then(Value::as_bool) == Some(true)
+    }
+
+    pub(crate) fn has_conversion_webhook(self) -> bool {
+        self.0.str_at(&["spec", "conversion", "strategy"]) == Some("Webhook")
+    }
+
+    /// Returns whether the CRD's objects are protected, or `None` if it leaves that to the server.
+    pub(crate) fn protection(self) -> Option<bool> {
+        Meta::of(self.0).annotation(PROTECT).map(|value| value != UNPROTECT)
     }
 
     pub(crate) fn namespaced(self) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{Value, codec::json, meta::GroupResource};
 use generic_server::custom::cel::RuleTree;
-use registry::{Backing, Lister};
+use registry::{Backing, Lister, resource::Resource};
 
 use super::{BUILT_IN_PATHS, CreateGate, has_names, rows, schemas::Schemas, strategy};
 use crate::definition::Definition;
@@ -30,11 +30,22 @@ pub fn inspect(definition: &Value, backing: &Backing) -> Inspection {
         }
         rule_errors.extend(faults.into_iter().map(|fault| format!("version {name}: {fault}")));
     }
+    Inspection { lister: idle_lister(view, backing), rule_errors }
+}
+
+/// Builds the rows of a CRD's versions, without its conversion webhook.
+pub(crate) fn unserved_rows(view: Definition<'_>) -> Vec<Resource> {
+    let schemas = Schemas::new(view, json::encode(view.0).into());
     let creates = CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural));
     let strategy = strategy::of(view, &schemas, creates);
-    let rows = rows::rows(view, &view.accepted_names(), false, &strategy, None);
+    rows::rows(view, &view.accepted_names(), false, &strategy, None)
+}
+
+/// Returns a lister of a CRD's objects whose cache is not started; `None` if the CRD would not be served.
+pub(crate) fn idle_lister(view: Definition<'_>, backing: &Backing) -> Option<Arc<Lister>> {
+    let rows = unserved_rows(view);
     let stored = rows.iter().find(|row| row.is_storage_version());
     let stored = stored.filter(|row| has_names(view) && !BUILT_IN_PATHS.contains(&row.storage_path.as_str()));
     // This lister parses every object in full.
-    Inspection { lister: stored.map(|row| Lister::custom(row.clone(), &rows, u64::MAX, backing)), rule_errors }
+    stored.map(|row| Lister::custom(row.clone(), &rows, u64::MAX, backing))
 }

@@ -18,6 +18,7 @@ use bytes::Bytes;
 pub(crate) use create_gate::CreateGate;
 use generic_server::{custom::CustomStrategy, table::TableEntry};
 pub use inspect::{Inspection, inspect};
+pub(crate) use inspect::{idle_lister, unserved_rows};
 pub use metrics::ConversionMetrics;
 use outbound::Resolver;
 use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};

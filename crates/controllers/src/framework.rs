@@ -23,6 +23,7 @@ use crate::{
     families::Families,
     kinds::Kinds,
     leadership::{self, Election},
+    migrations::automatic,
     names::NAMES,
     options::ControllerOptions,
     runner,
@@ -74,6 +75,13 @@ impl Framework {
         let selected = NAMES.iter().filter(|known| self.selection.has(known.name) && can_run(known.name));
         let tasks = selected.map(|known| self.controller(known.name, known.account, &leadership, known.work));
         Some((std::iter::once(election).chain(tasks).collect(), leadership))
+    }
+
+    /// Builds the tasks that migrate custom resources to their storage version, and elect the server that does.
+    pub fn custom_resource_migrator(&self) -> [Task; 2] {
+        let (election, leadership) = self.election(automatic::OFFICE);
+        let start = |shared, ready| -> Work { Box::pin(automatic::run(shared, ready)) };
+        [election, self.controller(automatic::TASK, "", &leadership, start)]
     }
 
     /// Returns the work queues of all controllers that this framework makes.

@@ -18,6 +18,7 @@ mod connections;
 mod continuous;
 mod controllers;
 mod conversion;
+mod crd_changes;
 mod crd_transitions;
 mod crd_versions;
 mod crds;

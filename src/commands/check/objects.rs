@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Display, sync::Arc};
 
+use apiextensions::impact::{CrdChange, Impact, StoredPages, decode_stored};
 use apimachinery::{
     Value,
     codec::{json, protobuf},
@@ -16,10 +17,6 @@ use storage::{Error, KeyValue, Range, embedded};
 use super::report::{Report, counted};
 use crate::commands::progress::Progress;
 
-/// The number of values in the first page, and the most in later ones.
-const PAGE: (usize, usize) = (16, 500);
-/// The size that later pages aim for, in bytes.
-const PAGE_BYTES: usize = 8 << 20;
 /// The number of errors that are listed for one resource, and of unknown key prefixes.
 const MAX_LISTED: usize = 100;
 /// The prefixes of the keys that servers keep for themselves.
@@ -36,8 +33,8 @@ struct Scan<'a> {
     resources: usize,
     /// The number of errors in the current resource.
     errors: usize,
-    /// The listers of the custom resources that the current page defines.
-    custom: Vec<Arc<Lister>>,
+    /// The listers of the custom resources that the current page defines, and what their CRDs erase.
+    custom: Vec<(Arc<Lister>, CrdChange)>,
 }
 
 /// Reads all objects. `source` names the store in the summary.
@@ -70,7 +67,7 @@ impl Scan<'_> {
         let mut listers: Vec<Arc<Lister>> = Listers::idle(&rows, self.backing).values().cloned().collect();
         listers.sort_by(|a, b| a.prefix().cmp(b.prefix()));
         for lister in listers {
-            let count = self.resource(&lister).await?;
+            let count = self.resource(&lister, None).await?;
             let is_served = rows.iter().any(|row| row.storage_path == lister.row.storage_path && settings.serves(row));
             if count > 0 && !is_served {
                 self.unserved(count, lister.prefix());
@@ -80,23 +77,27 @@ impl Scan<'_> {
     }
 
     /// Reads one resource's objects, and those of the custom resources that they define. Returns their number.
-    async fn resource(&mut self, lister: &Lister) -> Result<usize, Error> {
+    async fn resource(&mut self, lister: &Lister, pending: Option<&CrdChange>) -> Result<usize, Error> {
         self.known.insert(lister.prefix().to_owned());
-        let (mut start, mut limit, mut count, mut errors) = (None, PAGE.0, 0, 0);
-        loop {
-            let page = lister.stored_page(start, limit).await?;
+        let (mut pages, mut impact, mut count, mut errors) = (StoredPages::new(lister), Impact::default(), 0, 0);
+        while let Some(page) = pages.next_page().await? {
             self.errors = errors;
-            page.items.iter().for_each(|stored| self.object(lister, stored));
+            page.iter().for_each(|stored| self.object(lister, stored));
             errors = self.errors;
-            count += page.items.len();
-            self.report.objects += page.items.len();
-            self.progress.advance(page.items.len() as u64);
-            for custom in std::mem::take(&mut self.custom) {
-                Box::pin(self.resource(&custom)).await?;
+            if let Some(pending) = pending {
+                for object in page.iter().filter_map(|stored| decode_stored(&stored.value)) {
+                    impact.add(&object, pending.effects(&object));
+                }
             }
-            let Some(last) = page.items.last().filter(|_| page.remaining > 0) else { break };
-            let largest = page.items.iter().map(|stored| stored.value.len()).max().unwrap_or(0);
-            (start, limit) = (Some(format!("{}\0", last.key)), (PAGE_BYTES / largest.max(1)).clamp(1, PAGE.1));
+            count += page.len();
+            self.report.objects += page.len();
+            self.progress.advance(page.len() as u64);
+            for (custom, pending) in std::mem::take(&mut self.custom) {
+                Box::pin(self.resource(&custom, Some(&pending))).await?;
+            }
+        }
+        for sentence in impact.sentences(&format!("{}: at their next write, ", lister.group_resource())) {
+            self.report.warning(sentence);
         }
         if errors > MAX_LISTED {
             let more = errors - MAX_LISTED;
@@ -134,7 +135,8 @@ impl Scan<'_> {
         if row.group == "apiextensions.k8s.io" {
             let inspection = apiextensions::inspect(&object, self.backing);
             inspection.rule_errors.iter().for_each(|error| self.error(key, error));
-            self.custom.extend(inspection.lister);
+            let pending = |lister| (lister, CrdChange::pending(&object, &self.backing.settings.features));
+            self.custom.extend(inspection.lister.map(pending));
         }
     }
 

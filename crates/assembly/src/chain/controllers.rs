@@ -27,7 +27,8 @@ pub(super) fn controllers(
     let pipeline_slot = PipelineSlot::default();
     let settings = &config.controllers;
     let simulated_nodes = simulated_nodes(config);
-    if settings.selection.is_empty() && simulated_nodes == 0 {
+    let migrates = config.flags.get("migrate-custom-resources").is_some_and(|value| value == "true");
+    if settings.selection.is_empty() && simulated_nodes == 0 && !migrates {
         return Ok((Vec::new(), pipeline_slot));
     }
     let root_ca = pki.root_ca().follow()?;
@@ -48,6 +49,9 @@ pub(super) fn controllers(
     backlog.get_or_init(|| framework.backlog());
     let (tasks, leadership) = framework.selected().unzip();
     let mut tasks = tasks.unwrap_or_default();
+    if migrates {
+        tasks.extend(framework.custom_resource_migrator());
+    }
     match simulated_nodes {
         0 => tasks.extend(leadership.map(|leadership| simulation::hint(&framework, &leadership))),
         count => tasks.extend(simulation::tasks_with_rules(&framework, count, rules(config)?)),

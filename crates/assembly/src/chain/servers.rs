@@ -26,12 +26,22 @@ use super::{
 
 impl Assembly<'_> {
     pub(super) fn apiextensions(&self, storage: &Storage, access: &Access) -> ApiExtensions {
-        let extensions = apiextensions::build(apiextensions::ExtensionsOptions {
+        let options = apiextensions::ExtensionsOptions {
             backing: &storage.backing,
             admission: &access.admission,
             services: &storage.resolver,
             table: &self.tables.custom,
-        });
+        };
+        // `validate` compares CRDs itself, to report at the objects' lines.
+        let extensions = if self.environment.collector.is_some() {
+            apiextensions::build(options)
+        } else {
+            let is_on = |flag: &str| self.config.flags.get(flag).is_some_and(|value| value == "true");
+            let mut safeguards = apiextensions::Safeguards::new(access.authorizer.clone());
+            safeguards.warns = is_on("crd-change-warnings");
+            safeguards.protects_all = is_on("protect-custom-resources");
+            apiextensions::build_guarded(options, safeguards)
+        };
         extensions.metrics.register(self.metrics.registry());
         extensions
     }

@@ -52,15 +52,21 @@ fn ended(definition: &Value, succeeded: bool) -> Value {
         (false, _) => ("MigrationFailed", "The migration has failed"),
     };
     let mut status = object! { "conditions" => vec![condition(definition, "False", reason, message)] };
-    let versions = definition.at(&["spec", "versions"]).and_then(Value::as_array).unwrap_or_default();
-    let mut stored = versions.iter().filter(|v| v.get("storage").and_then(Value::as_bool) == Some(true));
-    if let Some(name) = stored.next().filter(|_| is_same && succeeded).and_then(|version| version.str_at(&["name"])) {
+    if is_same
+        && succeeded
+        && let Some(name) = storage_version(definition)
+    {
         status.set(&["storedVersions"], vec![name]);
     }
     status
 }
 
-fn condition(definition: &Value, status: &str, reason: &str, message: &str) -> Value {
+pub(super) fn storage_version(definition: &Value) -> Option<&str> {
+    let versions = definition.at(&["spec", "versions"])?.as_array()?;
+    versions.iter().find(|v| v.get("storage").and_then(Value::as_bool) == Some(true))?.str_at(&["name"])
+}
+
+pub(super) fn condition(definition: &Value, status: &str, reason: &str, message: &str) -> Value {
     object! {
         "type" => MIGRATING, "status" => status, "reason" => reason, "message" => message,
         "lastTransitionTime" => Timestamp::now().text(TimeForm::Seconds),
@@ -69,7 +75,13 @@ fn condition(definition: &Value, status: &str, reason: &str, message: &str) -> V
 }
 
 /// Applies a status if the CRD has not changed.
-async fn apply(shared: &ControllerContext, definition: &Value, status: Value) -> Result<(), Status> {
+async fn apply(shared: &ControllerContext, definition: &Value, mut status: Value) -> Result<(), Status> {
+    // This manager owns the list after one migration. To leave it out would reset it to the storage version.
+    if status.get("storedVersions").is_none()
+        && let Some(stored) = definition.at(&["status", "storedVersions"])
+    {
+        status.set(&["storedVersions"], stored.clone());
+    }
     let meta = Meta::of(definition);
     let config = object! {
         "kind" => "CustomResourceDefinition", "apiVersion" => "apiextensions.k8s.io/v1",

@@ -4,6 +4,7 @@
 //! Differs: objects come from the watch cache, at the revision in the status. Resources of aggregated servers are not
 //! migrated, and their migrations fail.
 
+pub(crate) mod automatic;
 mod definition;
 mod objects;
 mod state;

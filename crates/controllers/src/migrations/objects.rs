@@ -16,6 +16,8 @@ use storage::cache::Object;
 use super::{NAME, Resource};
 use crate::{client::Client, context::ControllerContext, kinds::StoredKind, objects::all};
 
+pub(super) const MERGE_PATCH: &str = "application/merge-patch+json";
+
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {
     /// The resource does not exist.
@@ -51,18 +53,14 @@ pub(super) async fn migrate(shared: &ControllerContext, kind: &StoredKind, until
     let snapshot = kind.lister.current().await?;
     let client = shared.client();
     let merges = shared.features().is_on("MigrationByMergePatch");
-    let patch_type = if merges { "application/merge-patch+json" } else { "application/apply-patch+yaml" };
+    let patch_type = if merges { MERGE_PATCH } else { "application/apply-patch+yaml" };
     // Success drops the old stored versions, so an unreadable object must not be skipped.
     let mut objects = all(&kind.lister, &snapshot, "")?;
     let total = objects.len();
     objects.retain(|object| object.revision() <= until);
     for (done, object) in objects.iter().enumerate() {
-        // A 404 that names no object says that the version is no longer served.
-        let is_gone = |status: &Status| status.is_not_found() && status.message.contains(&quote(object.name()));
-        match write(&client, kind, object, patch_type).await {
-            Ok(()) => {}
-            Err(status) if status.is_conflict() || is_gone(&status) => {}
-            Err(status) => return Ok(Progress { total, left: objects.len() - done, error: Some(status) }),
+        if let Err(status) = rewrite(&client, kind, object, patch_type).await {
+            return Ok(Progress { total, left: objects.len() - done, error: Some(status) });
         }
     }
     Ok(Progress { total, left: 0, error: None })
@@ -73,8 +71,13 @@ pub(super) fn may_pass(status: &Status) -> bool {
     ["ServerTimeout", "TooManyRequests", "ServiceUnavailable", "InternalError", "Timeout"].iter().any(|r| status.is(r))
 }
 
-/// Sends an empty patch for an object, provided that it is unchanged.
-async fn write(client: &Client, kind: &StoredKind, object: &Object, patch_type: &'static str) -> Result<(), Status> {
+/// Sends an empty patch for an object, unless it has been changed or deleted.
+pub(super) async fn rewrite(
+    client: &Client,
+    kind: &StoredKind,
+    object: &Object,
+    patch_type: &'static str,
+) -> Result<(), Status> {
     let value = kind.lister.decode(&object.json())?;
     let meta = Meta::of(&value);
     let config = object! {
@@ -84,5 +87,10 @@ async fn write(client: &Client, kind: &StoredKind, object: &Object, patch_type: 
     let path = format!("{}?fieldManager={NAME}", kind.path(object.namespace().unwrap_or_default(), object.name()));
     let body: Bytes = json::encode(&config).into();
     let types = ("application/json", patch_type);
-    client.send(Method::PATCH, &path, types, body).await.map(drop)
+    // A 404 that names no object says that the version is no longer served.
+    let is_gone = |status: &Status| status.is_not_found() && status.message.contains(&quote(object.name()));
+    match client.send(Method::PATCH, &path, types, body).await {
+        Err(status) if !status.is_conflict() && !is_gone(&status) => Err(status),
+        _ => Ok(()),
+    }
 }

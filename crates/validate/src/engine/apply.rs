@@ -120,11 +120,12 @@ impl Session<'_> {
         if let Some(admitted) = admitted.as_ref().filter(|_| stored.is_some() && !is_apart) {
             self.controllers.notice(admitted);
             if is_definition {
+                let change = old.as_ref().and_then(|old| self.change(old, admitted));
                 findings.extend(self.define(admitted).await?);
                 if old.as_ref().is_some_and(|old| old.at(&["spec", "versions"]) != admitted.at(&["spec", "versions"])) {
                     self.changed.insert(defined_kind(admitted), origin);
-                    breaks = self.no_longer_accepted(admitted, existing);
                 }
+                breaks = self.no_longer_accepted(admitted, change.as_ref(), existing);
             } else if old.is_some() {
                 findings.extend(self.ratcheted(row, admitted));
             }

@@ -1,17 +1,16 @@
 //! CustomResourceDefinitions: conversion webhooks, and the objects that a changed one no longer accepts.
 
-use std::collections::HashSet;
-
+use apiextensions::impact::{CrdChange, Effect, EffectKind, lost_fields};
 use apimachinery::{
     Value,
+    go_text::quote,
     meta::{FieldError, GroupKind, Meta, Status, kind_of},
     object,
 };
 use registry::{
-    decode::conform,
     fields::items,
     findings_of_new,
-    resource::{Resource, WriteContext},
+    resource::{Converter, Resource, WriteContext},
 };
 
 use super::{
@@ -27,8 +26,6 @@ pub(super) struct Existing {
     /// The object, in the version that it was written in.
     object: Value,
     origin: Option<Origin>,
-    /// What was wrong with it already.
-    errors: HashSet<String>,
 }
 
 /// Returns a CRD without its conversion webhook, if it is one that has a webhook.
@@ -37,6 +34,41 @@ pub(super) fn without_webhook(object: &Value) -> Option<Value> {
     let mut definition = (has_webhook && Stage::of(object) == Stage::Definitions).then(|| object.clone())?;
     definition.set(&["spec", "conversion"], object! { "strategy" => "None" });
     Some(definition)
+}
+
+/// Returns whether a field is in the status, which a controller writes anew.
+fn is_status(field: &str) -> bool {
+    field.split(['.', '[']).next() == Some("status")
+}
+
+/// Returns the finding for an effect on an object that is written in the version `own`. What only the clients of
+/// another version meet is a warning.
+fn of_effect(definition: &Value, (name, own): (&str, &str), effect: Effect) -> Option<Finding> {
+    let Effect { kind, version, field, error: invalid, .. } = effect;
+    let index = items(definition, &["spec", "versions"]).iter().position(|v| v.str_at(&["name"]) == Some(&version));
+    let at = format!("spec.versions[{}].schema", index.unwrap_or_default());
+    let problem = invalid.map_or_else(|| format!("unknown field {}", quote(&field)), |invalid| invalid.to_string());
+    let problem = problem.trim_start_matches("<nil>: ");
+    Some(match kind {
+        EffectKind::Lost | EffectKind::LostThrough if is_status(&field) => return None,
+        EffectKind::Lost | EffectKind::Invalid if version == own => {
+            error(Rule::Validation, at, format!("{name} is no longer accepted: {problem}"))
+        }
+        EffectKind::Lost => {
+            error(Rule::Validation, at, format!("{name} loses {field}: the storage version {version} does not have it"))
+        }
+        EffectKind::LostThrough => {
+            warning(Rule::Validation, at, format!("{name} loses {field} when written through {version}"))
+        }
+        EffectKind::Invalid => warning(Rule::Validation, at, format!("{name} is not accepted in {version}: {problem}")),
+        EffectKind::NeedsWebhook => {
+            unchecked(Rule::Webhook, format!("the conversion webhook for {version} was not called for {name}"), None)
+        }
+        EffectKind::TooManyVersions => {
+            unchecked(Rule::Validation, format!("{name} was not checked in {version} and later versions"), None)
+        }
+        _ => return None,
+    })
 }
 
 impl Session<'_> {
@@ -55,54 +87,67 @@ impl Session<'_> {
             let version = earlier.map_or_else(|| kind_of(&object).version, |earlier| earlier.version.clone());
             let row = &entries.iter().find(|entry| entry.row.version == version).unwrap_or(&entries[0]).row;
             let object = registry.value_as(row, object).await?;
-            let errors = self.errors_as_new(row, &object).iter().map(ToString::to_string).collect();
-            existing.push(Existing { object, origin: earlier.and_then(|earlier| earlier.origin), errors });
+            existing.push(Existing { object, origin: earlier.and_then(|earlier| earlier.origin) });
         }
         Ok(existing)
     }
 
-    /// Returns what a CRD, which is now served, would refuse in objects that the one before it accepted. A server keeps
-    /// them, and tolerates their values until those change.
-    pub(super) fn no_longer_accepted(&self, definition: &Value, existing: Vec<Existing>) -> Vec<Finding> {
+    /// Compares a CRD with the one that is still served, which was stored without its webhook.
+    pub(super) fn change(&self, old: &Value, new: &Value) -> Option<CrdChange> {
+        let mut old = old.clone();
+        if self.converted.contains(&defined_kind(&old)) {
+            old.set(&["spec", "conversion", "strategy"], "Webhook");
+        }
+        CrdChange::between(&old, new, &self.cluster.listers.of("", "pods").settings().features)
+    }
+
+    /// Returns what a CRD, which is now served, would erase or refuse in objects that the one before it accepted. A
+    /// server keeps them, and tolerates their invalid values until those change.
+    pub(super) fn no_longer_accepted(
+        &self,
+        definition: &Value,
+        change: Option<&CrdChange>,
+        existing: Vec<Existing>,
+    ) -> Vec<Finding> {
         let mut findings = Vec::new();
-        for Existing { object, origin, errors } in existing {
+        for Existing { object, origin } in existing {
             let (kind, meta) = (kind_of(&object), Meta::of(&object));
             let separator = if meta.namespace().is_empty() { "" } else { "/" };
             let name = format!("the existing {} {}{separator}{}", kind.kind, meta.namespace(), meta.name());
-            let Some(entry) = self.cluster.entry(&kind) else {
+            if self.cluster.entry(&kind).is_none() {
                 let message = format!("{name} is written in {}, which is no longer served", kind.api_version());
                 findings.push(Finding { related: origin, ..error(Rule::Validation, "spec.versions", message) });
                 continue;
-            };
-            let mut versions = items(definition, &["spec", "versions"]).iter();
-            let index = versions.position(|version| version.str_at(&["name"]) == Some(&kind.version));
-            let field = format!("spec.versions[{}].schema", index.unwrap_or_default());
-            let mut problems = Vec::new();
-            let decoded = conform(&entry.row, entry.row.gvk(), object.clone(), &mut problems);
-            // A controller writes the status anew.
-            problems.retain(|problem| !problem.starts_with("unknown field \"status"));
-            match decoded {
-                Ok(decoded) => {
-                    problems.extend(self.errors_as_new(&entry.row, &decoded).iter().map(ToString::to_string))
-                }
-                Err(refusal) => problems.push(refusal.0),
             }
-            for problem in problems.iter().filter(|problem| !errors.contains(*problem)) {
-                let message = format!("{name} is no longer accepted: {}", problem.trim_start_matches("<nil>: "));
-                findings.push(Finding { related: origin, ..error(Rule::Validation, &field, message) });
+            for effect in change.iter().flat_map(|change| change.effects(&object)) {
+                let finding = of_effect(definition, (&name, &kind.version), effect);
+                findings.extend(finding.map(|finding| Finding { related: origin, ..finding }));
             }
         }
         findings
     }
 
-    /// Returns what an updated object gets away with only because the value is older than its CRD.
+    /// Returns what an updated object gets away with only because the value is older than its CRD, and what the
+    /// changed CRD does not store of it.
     pub(super) fn ratcheted(&self, row: &Resource, object: &Value) -> Vec<Finding> {
         let Some(definition) = self.changed.get(&kind_of(object).group_kind()) else { return Vec::new() };
         let finding = |found: FieldError| {
             let message = format!("{}; the changed CustomResourceDefinition no longer accepts this", found.body());
             Finding { related: Some(*definition), ..error(Rule::Validation, found.field.replace("<nil>", ""), message) }
         };
-        self.errors_as_new(row, object).into_iter().map(finding).collect()
+        let mut findings: Vec<_> = self.errors_as_new(row, object).into_iter().map(finding).collect();
+        if let Some(Converter::Rule(rule)) = &row.conversion
+            && !self.converted.contains(&kind_of(object).group_kind())
+        {
+            let storage = &row.storage_version.version;
+            for field in lost_fields(object, &rule.to_storage(object.clone())).iter().filter(|field| !is_status(field))
+            {
+                let message = format!("{field} is lost: the storage version {storage} does not have it");
+                let at = field.split("[*]").next().unwrap_or_default();
+                findings.push(Finding { related: Some(*definition), ..error(Rule::Validation, at, message) });
+            }
+        }
+        findings
     }
 
     /// Returns the note for an object that a cluster would send to a conversion webhook.

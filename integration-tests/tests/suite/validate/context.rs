@@ -131,3 +131,18 @@ fn changed_definitions_must_accept_existing_objects() {
         + " # error: no longer accepts";
     check_files(&[("in.yaml", &new), ("old.yaml", &old)], &["--against=old.yaml"]);
 }
+
+#[test]
+fn new_storage_version_must_keep_fields() {
+    let widget = |name: &str| {
+        format!(
+            "\n---\n{{apiVersion: example.com/v1, kind: Widget, metadata: {{name: {name}}}, spec: {{colour: red}}}}"
+        )
+    };
+    let v1 = widgets("{colour: {type: string}}", "");
+    let v2 = "\n  - {name: v2, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: \
+              {spec: {type: object}}}}} # error: default/left loses spec.colour";
+    let new = v1.replace("storage: true", "storage: false") + v2 + &widget("kept") + " # error: spec.colour is lost";
+    let old = v1 + &widget("left") + &widget("kept");
+    check_files(&[("in.yaml", &new), ("old.yaml", &old)], &["--against=old.yaml"]);
+}

@@ -1,0 +1,254 @@
+//! Warns of what a write to a CRD does to its objects, and refuses it if they are protected and would be harmed.
+//!
+//! Differs: upstream does neither. Without protection, no verdict changes.
+
+mod scan;
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use apimachinery::{
+    Str, Value,
+    codec::json,
+    meta::{Meta, kind_of, status::Status},
+    request::{RequestInfo, Verb},
+};
+use auth::Authorizer;
+use boxed::async_trait;
+use generic_server::offload;
+use registry::{
+    Backing,
+    admission::{Admission, Attributes, Operation, Steps},
+    fields::items,
+};
+
+use self::scan::scan;
+use crate::{
+    definition::{Definition, PROTECT, UNPROTECT},
+    impact::{CrdChange, Impact},
+    serving::idle_lister,
+};
+
+/// The longest time that a request reads objects for the sake of a warning.
+const MAX_WARNING_TIME: Duration = Duration::from_secs(10);
+/// The longest time that it reads protected objects. It is refused afterwards.
+const MAX_PROTECTION_TIME: Duration = Duration::from_secs(30);
+/// The size that an object's annotations may have together, in bytes.
+const ANNOTATIONS_SIZE: usize = 256 << 10;
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// How a server looks after custom resources when their CRD is changed or deleted.
+#[non_exhaustive]
+pub struct Safeguards {
+    /// Decides who is told about objects: those who may list them in all namespaces.
+    pub authorizer: Arc<dyn Authorizer>,
+    /// `--crd-change-warnings`.
+    pub warns: bool,
+    /// `--protect-custom-resources`.
+    pub protects_all: bool,
+}
+
+impl Safeguards {
+    /// Returns the defaults: warnings, and protection for the CRDs that ask for it.
+    pub fn new(authorizer: Arc<dyn Authorizer>) -> Self {
+        Safeguards { authorizer, warns: true, protects_all: false }
+    }
+}
+
+/// The admission of CRDs: the server's chain, and then the safeguards.
+pub(crate) struct Guard {
+    pub(crate) chain: Arc<dyn Admission>,
+    pub(crate) backing: Backing,
+    pub(crate) safeguards: Safeguards,
+}
+
+#[async_trait]
+impl Admission for Guard {
+    fn steps(&self) -> Steps {
+        Steps::Both
+    }
+
+    /// Explains the refusals of validation, which comes between the two steps.
+    async fn mutate(&self, a: &Attributes<'_>, new: &mut Value, warnings: &mut Vec<String>) -> Result<(), Status> {
+        self.chain.mutate(a, new, warnings).await?;
+        if !self.safeguards.warns || !a.subresource.is_empty() || a.operation == Operation::Delete {
+            return Ok(());
+        }
+        if Meta::of(new).annotation(LAST_APPLIED).is_some_and(|copy| LAST_APPLIED.len() + copy.len() > ANNOTATIONS_SIZE)
+        {
+            warnings.push(too_large(new));
+        }
+        if let Some(old) = a.old {
+            warnings.extend(self.dropped_versions(a, old, new).await);
+        }
+        Ok(())
+    }
+
+    async fn validate(&self, a: &Attributes<'_>, new: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
+        self.chain.validate(a, new, warnings).await?;
+        if !a.subresource.is_empty() {
+            return Ok(());
+        }
+        let is_large = |crd: &Value| crd.get("spec").is_some_and(|spec| json::is_longer_than(spec, ANNOTATIONS_SIZE));
+        if self.safeguards.warns && is_large(new) && !a.old.is_some_and(is_large) {
+            warnings.push(too_large(new));
+        }
+        match (a.operation, a.old) {
+            (Operation::Update, Some(old)) => self.update(a, old, new, warnings).await,
+            (Operation::Delete, Some(old)) => self.delete(a, old, warnings).await,
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Guard {
+    async fn update(
+        &self,
+        a: &Attributes<'_>,
+        old: &Value,
+        new: &Value,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Status> {
+        // A manifest that merely lacks the annotation does not lift the protection for its own change.
+        let was_protected = self.safeguards.protects_all || Definition(old).protection() == Some(true);
+        let is_protected = Definition(new).protection().unwrap_or(was_protected);
+        if !is_protected && !self.safeguards.warns || old.get("spec") == new.get("spec") {
+            return Ok(());
+        }
+        let prepare = || {
+            let change = CrdChange::between(old, new, &self.backing.settings.features)?;
+            Some((change, idle_lister(Definition(old), &self.backing)?))
+        };
+        let Some((change, lister)) = offload::once(usize::MAX, prepare) else { return Ok(()) };
+        let may_list = self.may_list(a, old).await;
+        if !may_list && !is_protected {
+            if a.dry_run {
+                warnings.push(not_listed(old));
+            }
+            return Ok(());
+        }
+        let mut impact = Impact::default();
+        let mut visit = |stored: Option<Value>| match stored {
+            Some(stored) => impact.add(&stored, change.effects(&stored)),
+            None => impact.add_unreadable(),
+        };
+        let limit = if is_protected { MAX_PROTECTION_TIME } else { MAX_WARNING_TIME };
+        if let Err(status) = scan(&lister, &a.user.name, limit, &mut visit).await {
+            impact.stop(&status.message);
+        }
+        if is_protected && (impact.loses_data() || !impact.is_complete()) {
+            let harm = if impact.loses_data() { "the change loses data" } else { "not all of them could be checked" };
+            let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };
+            return Err(refusal(a, old, &format!("{harm}{details}")));
+        }
+        if may_list && self.safeguards.warns {
+            warnings.extend(impact.sentences(&format!("{}: ", a.name)));
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, a: &Attributes<'_>, old: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
+        let is_protected = Definition(old).protection().unwrap_or(self.safeguards.protects_all);
+        let warns = a.dry_run && self.safeguards.warns;
+        if !is_protected && !warns {
+            return Ok(());
+        }
+        let Some(lister) = offload::once(usize::MAX, || idle_lister(Definition(old), &self.backing)) else {
+            return Ok(());
+        };
+        let (name, may_list) = (Meta::of(old).name(), self.may_list(a, old).await);
+        if !may_list && !is_protected {
+            warnings.push(not_listed(old));
+            return Ok(());
+        }
+        let objects = match lister.count().await {
+            Ok(0) => return Ok(()),
+            Ok(_) if !may_list => "objects".to_owned(),
+            Ok(1) => "1 object".to_owned(),
+            Ok(count) => format!("{count} objects"),
+            Err(error) => {
+                let message = format!("{name}: its objects could not be counted: {error}");
+                if is_protected {
+                    return Err(Status::service_unavailable(message).with_retry_after(1));
+                }
+                warnings.push(message);
+                return Ok(());
+            }
+        };
+        if is_protected {
+            return Err(refusal(a, old, &format!("deleting it also deletes {objects}")));
+        }
+        warnings.push(format!("{name}: deleting it also deletes {objects}"));
+        Ok(())
+    }
+
+    /// Returns the way on for each version that validation will refuse to drop.
+    async fn dropped_versions(&self, a: &Attributes<'_>, old: &Value, new: &Value) -> Vec<String> {
+        let kept: HashSet<Str> = Definition(new).versions().map(|version| version.name()).collect();
+        let stored = items(old, &["status", "storedVersions"]).iter().filter_map(Value::as_shared_str);
+        let mut counts: BTreeMap<Str, usize> =
+            stored.filter(|version| !kept.contains(*version)).map(|version| (version.clone(), 0)).collect();
+        if counts.is_empty() || Definition(new).storage_version().is_none() {
+            return Vec::new();
+        }
+        let (mut total, mut is_readable, mut is_scanned) = (0, true, false);
+        if self.may_list(a, old).await
+            && let Some(lister) = offload::once(usize::MAX, || idle_lister(Definition(old), &self.backing))
+        {
+            let mut visit = |stored: Option<Value>| {
+                total += 1;
+                is_readable &= stored.is_some();
+                if let Some(count) = stored.and_then(|stored| counts.get_mut(&kind_of(&stored).version)) {
+                    *count += 1;
+                }
+            };
+            is_scanned = scan(&lister, &a.user.name, MAX_WARNING_TIME, &mut visit).await.is_ok();
+        }
+        let is_counted = is_scanned && is_readable;
+        let storage = Definition(old).storage_version().map(|version| version.name()).unwrap_or_default();
+        let advice = |(version, count): (Str, usize)| {
+            let found = if is_counted { format!("{count} of {total} objects are") } else { "objects may be".into() };
+            let first = if version == storage { "make another version the storage version, then " } else { "" };
+            let rewrite = if is_counted && count == 0 { "" } else { "rewrite them with an empty patch, then " };
+            format!(
+                "{}: {found} stored in {version}; {first}{rewrite}remove {version} from status.storedVersions, as a \
+                 server with --migrate-custom-resources does by itself",
+                a.name
+            )
+        };
+        counts.into_iter().map(advice).collect()
+    }
+
+    async fn may_list(&self, a: &Attributes<'_>, definition: &Value) -> bool {
+        let definition = Definition(definition);
+        let info = RequestInfo {
+            is_resource: true,
+            verb: Verb::List,
+            group: definition.group(),
+            version: definition.storage_version().map(|version| version.name()).unwrap_or_default(),
+            resource: definition.asked_names().plural,
+            ..RequestInfo::default()
+        };
+        self.safeguards.authorizer.authorize(&auth::Attributes { user: a.user, info: &info }).await.is_allowed()
+    }
+}
+
+fn refusal(a: &Attributes<'_>, definition: &Value, harm: &str) -> Status {
+    let way_on = format!("to allow it, set the annotation {PROTECT}={UNPROTECT}");
+    a.forbidden(definition, format!("its objects are protected, and {harm}; {way_on}"))
+}
+
+fn not_listed(definition: &Value) -> String {
+    format!("{}: its objects were not checked, because you may not list them", Meta::of(definition).name())
+}
+
+fn too_large(definition: &Value) -> String {
+    format!(
+        "{}: too large for client-side apply, which copies it into an annotation of at most 256 KiB; use kubectl apply \
+         --server-side",
+        Meta::of(definition).name()
+    )
+}

@@ -1,0 +1,285 @@
+//! Finds what a change of a CRD does to one object, by reading and writing it under both definitions.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use apimachinery::{
+    Str, Value,
+    meta::{FieldError, Meta, field_error::BadValue, kind_of},
+    schema,
+};
+use auth::User;
+use registry::{
+    features::Features,
+    resource::{Resource, WriteContext},
+};
+
+use super::difference::{Difference, lost_fields};
+use crate::{definition::Definition, serving::unserved_rows};
+
+/// The most served versions in which an object is examined.
+const MAX_VERSIONS: usize = 16;
+
+/// What can happen to an object, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum EffectKind {
+    /// The version that it is stored in is removed.
+    Stranded,
+    /// A stored field is erased by the next write.
+    Lost,
+    /// A stored field is erased by a write through one served version.
+    LostThrough,
+    /// It was not examined in this version and later ones, because too many have changed.
+    TooManyVersions,
+    /// It was not examined in a version that only a webhook can convert it to.
+    NeedsWebhook,
+    /// It would be refused as a new object.
+    Invalid,
+    /// A field gets a new default.
+    Defaulted,
+    /// A field that was never stored no longer gets a default.
+    Undefaulted,
+}
+
+/// One consequence for an object.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Effect {
+    /// What happens.
+    pub kind: EffectKind,
+    /// The version that causes it.
+    pub version: Str,
+    /// The field, with `[*]` for the items of a list; empty for the whole object.
+    pub field: String,
+    /// The error of an invalid object.
+    pub error: Option<FieldError>,
+}
+
+impl Effect {
+    /// Creates an effect without an error.
+    pub fn new(kind: EffectKind, version: &Str, field: String) -> Self {
+        Effect { kind, version: version.clone(), field, error: None }
+    }
+}
+
+/// A change of a CRD. Judging an object calls no webhook, and may be as slow as validating it.
+pub struct CrdChange {
+    /// `None` to compare with the objects as they are stored.
+    old: Option<Versions>,
+    new: Versions,
+    /// The served versions that may treat an object differently, with the storage version first.
+    changed: Vec<Str>,
+    is_storage_changed: bool,
+    features: Features,
+    user: User,
+}
+
+/// The versions of one state of a CRD.
+struct Versions {
+    rows: HashMap<Str, Resource>,
+    served: HashSet<Str>,
+    storage: Str,
+    has_webhook: bool,
+}
+
+impl CrdChange {
+    /// Compares two valid states of a CRD. Returns `None` if no object could notice the change.
+    pub fn between(old: &Value, new: &Value, features: &Features) -> Option<Self> {
+        let (old, new) = (Definition(old), Definition(new));
+        let is_same_policy = old.has_conversion_webhook() == new.has_conversion_webhook()
+            && old.preserves_unknown_fields() == new.preserves_unknown_fields();
+        let mut removed: HashMap<_, _> = old.versions().map(|version| (version.name(), version)).collect();
+        let (mut changed, mut is_storage_changed, mut is_schema_changed) = (Vec::new(), false, false);
+        for version in new.versions() {
+            let same = removed.remove(&version.name()).filter(|old| is_same_policy && old.schema() == version.schema());
+            is_schema_changed |= same.is_none();
+            let stores_anew = version.is_storage() && same.is_none_or(|old| !old.is_storage());
+            is_storage_changed |= stores_anew;
+            if version.is_served() && (stores_anew || same.is_none_or(|old| !old.is_served())) {
+                changed.insert(if version.is_storage() { 0 } else { changed.len() }, version.name());
+            }
+        }
+        if !is_schema_changed && !is_storage_changed && changed.is_empty() && removed.is_empty() {
+            return None;
+        }
+        Some(CrdChange { old: Some(Versions::of(old)), changed, is_storage_changed, ..Self::pending(new.0, features) })
+    }
+
+    /// Stands for the earlier changes of a CRD: it finds the stored fields that the next write will erase.
+    pub fn pending(definition: &Value, features: &Features) -> Self {
+        CrdChange {
+            old: None,
+            new: Versions::of(Definition(definition)),
+            changed: Vec::new(),
+            is_storage_changed: false,
+            features: features.clone(),
+            user: User::loopback(),
+        }
+    }
+
+    /// Returns what happens to an object, given as it is stored.
+    pub fn effects(&self, stored: &Value) -> Vec<Effect> {
+        let version = kind_of(stored).version;
+        let old = self.old.as_ref().and_then(|old| old.read(stored, &version));
+        let Some(new) = self.new.read(stored, &version) else {
+            return Vec::from_iter(old.map(|_| Effect::new(EffectKind::Stranded, &version, String::new())));
+        };
+        let (mut effects, storage) = (Vec::new(), &self.new.storage);
+        let mut add = |kind, version: &Str, fields: BTreeSet<String>| {
+            effects.extend(fields.into_iter().map(|field| Effect::new(kind, version, field)));
+        };
+        let mut difference = Difference::default();
+        difference.add(stored, old.as_ref().map_or(stored, |old| &old.read), &new.read);
+        let on_read = std::mem::take(&mut difference.lost);
+        if new.reaches(storage) {
+            difference.add(stored, old.as_ref().map_or(stored, |old| &old.rewritten), &new.rewritten);
+        }
+        add(EffectKind::Lost, storage, &difference.lost - &on_read);
+        add(EffectKind::Lost, &version, on_read);
+        let Some(old) = old else { return effects };
+        add(EffectKind::Defaulted, &version, difference.defaulted);
+        add(EffectKind::Undefaulted, &version, difference.undefaulted);
+        if self.is_storage_changed && !new.reaches(storage) && !self.new.served.contains(storage) {
+            effects.push(Effect::new(EffectKind::NeedsWebhook, storage, String::new()));
+        }
+        self.in_served_versions(stored, &old, &new, &mut effects);
+        effects
+    }
+
+    /// Adds what the clients of each changed version would erase or be refused.
+    fn in_served_versions(&self, stored: &Value, old: &Reading<'_>, new: &Reading<'_>, effects: &mut Vec<Effect>) {
+        let mut versions: Vec<&Str> = self.changed.iter().take(MAX_VERSIONS).collect();
+        versions.sort_by_key(|version| **version != new.version);
+        // Versions often share a schema, so each error is reported for the first.
+        let mut known = HashSet::new();
+        for version in versions {
+            if !new.reaches(version) {
+                effects.push(Effect::new(EffectKind::NeedsWebhook, version, String::new()));
+                continue;
+            }
+            let was_served = old.versions.served.contains(version) && old.reaches(version);
+            let mut lost = new.lost_through(stored, version);
+            if was_served && !lost.is_empty() {
+                lost = &lost - &lost_fields(stored, &old.versions.converted(stored, version));
+            }
+            effects.extend(lost.into_iter().map(|field| Effect::new(EffectKind::LostThrough, version, field)));
+
+            let errors = self.errors(new, version);
+            if !errors.is_empty() {
+                let is_new_storage = *version == self.new.storage && *version != old.versions.storage;
+                let earlier = if was_served && !is_new_storage { version } else { &old.version };
+                known.extend(self.errors(old, earlier).iter().map(ToString::to_string));
+            }
+            for error in errors.into_iter().filter(|error| known.insert(error.to_string())) {
+                let effect = Effect::new(EffectKind::Invalid, version, without_indexes(&error.field));
+                effects.push(Effect { error: Some(error), ..effect });
+            }
+        }
+        if let Some(version) = self.changed.get(MAX_VERSIONS) {
+            effects.push(Effect::new(EffectKind::TooManyVersions, version, String::new()));
+        }
+    }
+
+    fn errors(&self, object: &Reading<'_>, version: &Str) -> Vec<FieldError> {
+        let (row, object) = (&object.versions.rows[version], object.versions.converted(&object.read, version));
+        let context = WriteContext {
+            group: &row.group,
+            version,
+            namespace: Meta::of(&object).namespace(),
+            subresource: "",
+            user: &self.user,
+            features: &self.features,
+        };
+        let mut errors = row.strategy.validate(&context, &object);
+        // This one only says that the errors before it have kept the CEL rules from running.
+        if let [_, .., last] = errors.as_slice()
+            && last.field == ROOT
+            && last.value == BadValue::Value(Value::Null)
+        {
+            errors.pop();
+        }
+        errors
+    }
+}
+
+/// An object under one state of its CRD.
+struct Reading<'a> {
+    versions: &'a Versions,
+    /// The version that it is stored in.
+    version: Str,
+    /// What readers of that version see.
+    read: Value,
+    /// What is left after a write. A webhook is taken to keep everything.
+    rewritten: Value,
+}
+
+impl Reading<'_> {
+    /// Returns whether the object can be had in a version without a webhook.
+    fn reaches(&self, version: &Str) -> bool {
+        !self.versions.has_webhook || self.version == *version
+    }
+
+    /// Returns the stored fields that other writes keep, and one through this version does not.
+    fn lost_through(&self, stored: &Value, version: &Str) -> BTreeSet<String> {
+        let mut difference = Difference::default();
+        if *version != self.version {
+            difference.add(stored, &self.rewritten, &self.versions.converted(&self.rewritten, version));
+        }
+        difference.lost
+    }
+}
+
+impl Versions {
+    fn of(definition: Definition<'_>) -> Self {
+        Versions {
+            rows: unserved_rows(definition).into_iter().map(|row| (row.version.clone(), row)).collect(),
+            served: definition.versions().filter(|version| version.is_served()).map(|version| version.name()).collect(),
+            storage: definition.storage_version().map(|version| version.name()).unwrap_or_default(),
+            has_webhook: definition.has_conversion_webhook(),
+        }
+    }
+
+    /// Returns `None` if the CRD lacks the version that the object is stored in.
+    fn read(&self, stored: &Value, version: &Str) -> Option<Reading<'_>> {
+        let read = conformed(self.rows.get(version)?, stored.clone());
+        let rewritten = if self.has_webhook { read.clone() } else { self.converted(&read, &self.storage) };
+        Some(Reading { versions: self, version: version.clone(), read, rewritten })
+    }
+
+    /// Returns an object as if it had been sent in one of these versions.
+    fn converted(&self, object: &Value, version: &Str) -> Value {
+        let (row, mut object) = (&self.rows[version], object.clone());
+        if kind_of(&object).version == *version {
+            return object;
+        }
+        object.set(&["apiVersion"], row.api_version());
+        conformed(row, object)
+    }
+}
+
+/// Prunes and defaults an object.
+fn conformed(row: &Resource, mut object: Value) -> Value {
+    // No schema changes the metadata, and decoding it would take most of the time.
+    let metadata = object.remove_at(&["metadata"]);
+    // Only embedded metadata can fail, after everything else is done. Validation reports it.
+    let _ = schema::read_custom(&row.schema, &mut object);
+    if let Some(metadata) = metadata {
+        object.set(&["metadata"], metadata);
+    }
+    object
+}
+
+/// The path of an error about the whole object.
+const ROOT: &str = "<nil>";
+
+/// Returns an error's path in the form of [`Effect::field`].
+fn without_indexes(field: &str) -> String {
+    if field == ROOT {
+        return String::new();
+    }
+    let general = |part: &str| match part.split_once(']') {
+        Some((index, rest)) if index.parse::<usize>().is_ok() => format!("*]{rest}"),
+        _ => part.to_owned(),
+    };
+    field.split('[').map(general).collect::<Vec<_>>().join("[")
+}

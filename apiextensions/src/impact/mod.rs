@@ -1,0 +1,17 @@
+//! What a change of a CRD does to its stored objects.
+//!
+//! [`CrdChange`] judges one object, [`Impact`] counts and words the results, and [`StoredPages`] reads the objects. The
+//! server's warnings and refusals, `validate`, `check` and the automatic migration all use them. They work on objects as
+//! they are stored, because the watch cache hides fields that the schema lacks and adds defaults that were never written.
+
+mod change;
+mod difference;
+mod pages;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+pub use change::{CrdChange, Effect, EffectKind};
+pub use difference::lost_fields;
+pub use pages::{StoredPages, decode_stored};
+pub use summary::Impact;

@@ -1,0 +1,111 @@
+//! The sentences for changes of a schema.
+
+use apimachinery::{Value, codec::yaml, object};
+use registry::features::Features;
+
+use super::*;
+
+fn parse(text: &str) -> Value {
+    yaml::decode(format!("it: {text}").as_bytes()).expect("YAML").get("it").expect("a value").clone()
+}
+
+/// Returns a CRD whose versions v1, v2 and so on have these properties in `spec`. The last is stored.
+fn crd(versions: &[&str]) -> Value {
+    let version = |(properties, n): (&&str, usize)| {
+        let schema =
+            parse(&format!("{{type: object, properties: {{spec: {{type: object, properties: {{{properties}}}}}}}}}"));
+        let schema = object! { "openAPIV3Schema" => schema };
+        object! { "name" => format!("v{n}"), "served" => true, "storage" => n == versions.len(), "schema" => schema }
+    };
+    let mut crd = parse("{spec: {group: a.test, names: {plural: ws, kind: W}}}");
+    crd.set(&["spec", "versions"], versions.iter().zip(1..).map(version).collect::<Value>());
+    crd
+}
+
+fn with_webhook(mut crd: Value) -> Value {
+    crd.set(&["spec", "conversion", "strategy"], "Webhook");
+    crd
+}
+
+fn impact(old: &Value, new: &Value, version: &str, spec: &str) -> Impact {
+    let stored = parse(&format!("{{apiVersion: a.test/{version}, kind: W, metadata: {{name: w}}, spec: {{{spec}}}}}"));
+    let mut impact = Impact::default();
+    impact.add(&stored, CrdChange::between(old, new, &Features::default()).expect("a change").effects(&stored));
+    impact
+}
+
+#[track_caller]
+fn check(old: &Value, new: &Value, (version, spec): (&str, &str), expect: &str) {
+    let found = impact(old, new, version, spec).sentences("").join("; ");
+    assert_eq!(found.replace("1 of 1 objects ", "").replace(" (such as w)", ""), expect);
+}
+
+const A: &str = "a: {type: integer}";
+const B: &str = "b: {type: integer}";
+
+#[test]
+fn changes_in_one_version() {
+    let (one, two) = ("a: {type: integer, default: 1}", "a: {type: integer, default: 2}");
+    let rule = "a: {type: integer, x-kubernetes-validations: [{rule: self < 5, message: large}]}";
+    let open = "a: {type: object, x-kubernetes-preserve-unknown-fields: true}";
+    let list = |item: &str| format!("a: {{type: array, items: {{type: object, {item}}}}}, c{}", &rule[1..]);
+    let (loose, strict) = (list(&format!("properties: {{{B}}}")), list(&format!("required: [b], properties: {{{B}}}")));
+    for (old, new, spec, expect) in [
+        (A, B, "a: 1", "lose spec.a"),
+        (A, B, "", ""),
+        (B, "", "a: 1", ""),
+        (B, two, "a: 1", ""),
+        (A, one, "", "gain a default for spec.a"),
+        (one, two, "", "gain a default for spec.a"),
+        (one, two, "a: 1", ""),
+        (one, B, "", "no longer get a default for spec.a"),
+        ("a: {type: integer, nullable: true}", A, "a: null", "lose spec.a"),
+        (open, "a: {type: object}", r#"a: {b: 1, "c\n": 2}"#, r"lose spec.a.b, spec.a.c\n"),
+        (&loose, &list("properties: {}"), "a: [{b: 1}, {b: 2}]", "lose spec.a[*].b"),
+        (&loose, &strict, "a: [{}, {}]", "would fail validation in v1 at spec.a[*].b (such as w: Required value)"),
+        (A, rule, "a: 5", "would fail validation in v1 at spec.a (such as w: Invalid value: 5: large)"),
+        (rule, &format!("{rule}, {B}"), "a: 5", ""),
+    ] {
+        check(&crd(&[old]), &crd(&[new]), ("v1", spec), expect);
+    }
+}
+
+#[test]
+fn changes_between_versions() {
+    check(&crd(&[A]), &crd(&[A, A]), ("v1", "a: 1"), "");
+    check(&crd(&[A]), &crd(&[A, B]), ("v1", "a: 1"), "lose spec.a");
+    check(&crd(&[A, B]), &crd(&[A, ""]), ("v1", "a: 1"), "");
+    check(&crd(&[A, A]), &crd(&[B, A]), ("v2", "a: 1"), "lose spec.a when written through v1");
+    check(&crd(&[B, A]), &crd(&["", A]), ("v2", "a: 1"), "");
+    check(&crd(&[A, A]), &crd(&[A]), ("v2", "a: 1"), "become unreadable without version v2");
+}
+
+#[test]
+fn webhook_is_not_guessed() {
+    let converted = with_webhook(crd(&[A, B]));
+    check(&crd(&[A]), &converted, ("v1", "a: 1"), "were not checked in v2, which needs the conversion webhook");
+    check(&converted, &with_webhook(crd(&[B, B])), ("v1", "a: 1"), "lose spec.a");
+    check(&converted, &crd(&[A, B]), ("v1", "a: 1"), "lose spec.a");
+}
+
+#[test]
+fn same_schemas_are_no_change() {
+    let mut new = crd(&[A, B]);
+    new.set(&["spec", "names", "shortNames"], vec!["w"]);
+    assert!(CrdChange::between(&crd(&[A, B]), &new, &Features::default()).is_none());
+}
+
+#[test]
+fn bounds_are_reported() {
+    assert!(!impact(&crd(&[A]), &crd(&[A; 20]), "v1", "a: 1").is_complete());
+
+    let members: Vec<_> = (0..2000).map(|i| format!("k{i}: 1")).collect();
+    let (old, new) = (crd(&["a: {type: object, additionalProperties: {type: integer}}"]), crd(&["a: {type: object}"]));
+    let mut impact = impact(&old, &new, "v1", &format!("a: {{{}}}", members.join(", ")));
+    assert!(impact.loses_data() && impact.is_complete());
+    impact.stop("no time");
+    let sentences = impact.sentences("");
+    assert!(!impact.is_complete() && sentences.concat().len() < 4096);
+    assert_eq!(sentences[0], "the check stopped after 1 objects: no time");
+    assert_eq!(sentences[sentences.len() - 1], "further effects are not shown");
+}
