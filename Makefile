@@ -183,6 +183,17 @@ agreement: deps
 	rm -rf "$(TARGET)/agreement"
 	$(LIFECYCLE) -m agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
 
+.PHONY: crd-releases bench-crd-changes
+# Compares the warnings on CRD changes with what the Go server prunes. Each of PROJECTS has a directory for each release.
+crd-releases: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m crd_changes.releases "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(PROJECTS)
+
+# Measures those warnings at 10,000 and 100,000 objects.
+bench-crd-changes:
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m crd_changes.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+
 # Runs the same workloads on simulated nodes and under the stock controller manager and scheduler, and compares the
 # results (integration-tests/simulation/README.md). SERVER names a binary to use instead of a release build.
 simulation: deps

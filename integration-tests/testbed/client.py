@@ -41,6 +41,8 @@ class Response:
     # The request was never sent, or the server invited a retry, which promises that it had no effect.
     refused: bool = False
     content: bytes = b""
+    # The Warning headers, joined by commas.
+    warnings: str = ""
 
     @property
     def ok(self) -> bool:
@@ -94,7 +96,8 @@ class Client:
         # The Go server also sends Retry-After with timeouts of writes that may still take effect.
         invited = answer.getheader("Retry-After") is not None and not endpoint.is_go
         refused = answer.status == 429 or invited
-        return Response(endpoint, start, time.monotonic(), answer.status, parsed, refused, content)
+        warnings = answer.getheader("Warning", "")
+        return Response(endpoint, start, time.monotonic(), answer.status, parsed, refused, content, warnings)
 
     def close(self) -> None:
         """Closes the connections. A later request opens a new one."""

@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -65,6 +66,12 @@ class Process:
     def log(self) -> str:
         """Returns the end of the program's log."""
         return (self.directory / f"{self.name}.log").read_text(errors="replace")[-3000:]
+
+    def cpu_seconds(self) -> float:
+        """Returns the CPU time that the started program has used."""
+        assert self._child is not None
+        # This is the clock that clock_getcpuclockid(3) returns on Linux.
+        return time.clock_gettime(~self._child.pid << 3 | 2)
 
     def crashed(self) -> bool:
         """Returns whether the program exited by itself. It can then be started again."""
