@@ -21,6 +21,7 @@ use generic_server::{
     table::{TableEntry, Visibility},
 };
 pub use inspect::{Inspection, inspect};
+pub(crate) use inspect::{idle_lister, unserved_rows};
 pub use metrics::ConversionMetrics;
 use outbound::Resolver;
 use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};
