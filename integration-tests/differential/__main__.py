@@ -17,7 +17,7 @@ from .judgment import judge_again
 from .plan import FAMILIES
 from .reach import Reach
 from .run import Run
-from .servers import PROFILES, Servers
+from .servers import COMBINATIONS, PROFILES, Servers
 from .webhook import Webhook
 
 NEWEST = "1.36"
@@ -40,7 +40,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--flag", action="append", default=[], help="another flag for both servers, as --flag=--name=value")
     add("--groups", type=words, help="API groups by their first word, such as core,apps,rbac")
     add("--kinds", type=words, help="such as pods, Service or autoscaling/v1/horizontalpodautoscalers")
-    add("--families", type=words, help=f"of {','.join(FAMILIES)} (default: all, but no scenarios with a selection)")
+    mixed = f"{','.join(FAMILIES)} (default: all, but no scenarios with a selection)"
+    add("--families", type=words, help=f"{COMBINATIONS}, or some of {mixed}")
     add("--seeded-only", action="store_true", help="leave out the cases that no seed changes")
     add("--seeds", type=seed_list, default=[1], help="such as 1,4-6; they share the requests and the seconds")
     add("--requests", type=int, help="start no case after this many (default: 20,000, unless --seconds is given)")
@@ -58,8 +59,12 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_args()
     arguments.requests = arguments.requests or (20_000 if arguments.seconds == 1e9 else 10**12)
     arguments.groups = ["apiextensions"] if arguments.crd_server else arguments.groups
+    if arguments.profile == COMBINATIONS or COMBINATIONS in (arguments.families or ()):
+        if arguments.families not in (None, [COMBINATIONS]) or arguments.profile not in ("default", COMBINATIONS):
+            parser.error(f"the family {COMBINATIONS} runs alone, in the profile of that name")
+        arguments.families, arguments.profile = [COMBINATIONS], COMBINATIONS
     arguments.families = arguments.families or FAMILIES[2 * bool(arguments.groups or arguments.kinds) :]
-    if unknown := set(arguments.families) - set(FAMILIES):
+    if unknown := set(arguments.families) - {*FAMILIES, COMBINATIONS}:
         parser.error(f"no such family: {', '.join(unknown)}")
     if not (arguments.server or arguments.go_against_go or arguments.merge or arguments.judge):
         parser.error("name a server")
@@ -76,7 +81,7 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     ours = None if arguments.go_against_go else [str(arguments.server.resolve()), *flags]
     if ours and version != NEWEST:
         ours.append(f"--emulated-version={version}")
-    servers = Servers(directory, ours, go)
+    servers = Servers(directory, ours, go, arguments.profile)
     if arguments.crd_server:
         crd_server.prepare(servers, directory)
     servers.start()

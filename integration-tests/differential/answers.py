@@ -40,7 +40,7 @@ _LIST_VERSION = re.compile(
 )
 _TIME = re.compile(r"20[2-9]\d-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z| \+0000 UTC)")
 _NOISE = re.compile(r"0x[0-9a-f]{9,12}\b|(?<=current: )\d+")
-_AGE = re.compile(r'"\d\d?s"')
+_AGE = re.compile(r'"(?:\d{1,3}s|\d{1,2}m\d\d?s|[2-9]m(?="\]))"')
 _VARIABLE = re.compile(r"\$([A-Za-z][A-Za-z0-9]*)")
 _STARTED = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
 # What `$now` is in a request. The real time would be the stored one in some runs only.
@@ -57,6 +57,10 @@ class Answer:
     media_type: str = ""
     # The last AdmissionReview that the webhook received for the request.
     review: Any = None
+    # The calls of the case's own webhooks, each as a name and a request.
+    calls: list[Any] = field(default_factory=list)
+    # The object in etcd after the request, if the step names its key.
+    stored: Any = None
 
     @property
     def ok(self) -> bool:
@@ -85,6 +89,16 @@ class Variables:
             # Sorted, so that the same UID is the first on both sides.
             received = json.loads(self._abstract(json.dumps(request, sort_keys=True), step))
         return Answer(reply.status, body, warnings, reply.media_type, received)
+
+    def read_calls(self, calls: list[tuple[str, Any]], step: int) -> list[Any]:
+        """Returns the comparable form of webhooks' requests. Validating webhooks are called at once, in no order."""
+        ordered = sorted(calls, key=lambda it: it[0] if it[0].startswith("validating") else "")
+        text = json.dumps([(name, request | {"uid": "the review's"}) for name, request in ordered], sort_keys=True)
+        return list(self.read_json(text, step))
+
+    def read_json(self, text: str, step: int) -> Any:
+        """Returns the comparable form of a document."""
+        return json.loads(self._abstract(text, step))
 
     def bind(self, expected: Any, found: Any) -> None:
         """Binds the variables of a scenario's expectation."""

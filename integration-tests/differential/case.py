@@ -17,7 +17,7 @@ from .material import Resource
 from .reach import Reach
 from .session import Exchange, Session
 from .shapes import Shape
-from .steps import JSON, PROTOBUF, WEBHOOK_PATCH, YAML, Step
+from .steps import JSON, PROTOBUF, WAIT_FOR, WEBHOOK_PATCH, YAML, Step
 from .values import Values
 from .variations import Variations
 from .webhook import LABEL
@@ -61,6 +61,17 @@ class Case:
     def send(self, method: str, path: str, body: Any = None, query: Json | None = None, **options: Any) -> Answer:
         """Runs a request with the `options` of a `Step`. Ends the case if the servers' states may now differ."""
         return self._send(Step(next(self._numbers), method, _with_query(path, query), body, **options))
+
+    def set_up(self, path: str, body: Json) -> None:
+        """Creates an object that both servers must accept, without comparing their answers."""
+        exchange = self.session.send(Step(next(self._numbers), "POST", path, body, is_setup=True))
+        for answer in (exchange.ours, exchange.go):
+            if not answer.ok:
+                raise ValueError(f"POST {path} failed: {answer.body}")
+
+    def wait_for(self, text: str, path: str, probe: Json, headers: Json | None = None) -> None:
+        """Repeats the dry run of a create until each server's answer has a text."""
+        self.send("POST", path, probe, DRY_RUN, headers={WAIT_FOR: text} | (headers or {}), is_setup=True)
 
     def write(self, resource: Resource, method: str, path: str, body: Any, query: Json, media_type: str = "") -> Answer:
         """Sends an object or a patch, with encodings and options chosen at random. Returns the Go server's answer."""

@@ -31,6 +31,8 @@ def differences(ours: Answer, go: Answer) -> list[Difference]:
     found += walk("body", *bodies)
     found += _unmatched("warning", ours.warnings, go.warnings)
     found += walk("review", ours.review, go.review)
+    found += _other_calls(ours.calls, go.calls)
+    found += walk("stored", ours.stored, go.stored)
     if ours.media_type != go.media_type:
         found.append(Difference("type", ours.media_type, go.media_type))
     return sorted(
@@ -44,6 +46,15 @@ def causes(answer: Answer) -> list[str]:
         return []
     listed = (answer.body.get("details") or {}).get("causes") or []
     return [f"{it.get('field', '')}: {it.get('message', '')} ({it.get('reason', '')})" for it in listed]
+
+
+def _other_calls(ours: list[Any], go: list[Any]) -> Iterator[Difference]:
+    names = [" ".join(name for name, _ in calls) or ABSENT for calls in (ours, go)]
+    if names[0] != names[1]:
+        yield Difference("calls", *names)
+        return
+    for (_, one), (_, other) in zip(ours, go, strict=True):
+        yield from walk("review", one, other)
 
 
 def _is_blank(body: Any) -> bool:

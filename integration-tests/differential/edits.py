@@ -37,6 +37,15 @@ def put(value: Any, path: Path, new: Any) -> Any:
     return members
 
 
+def edited(value: Json, changes: Json) -> Json:
+    """Returns a copy with other values at dotted paths."""
+    for dotted, new in changes.items():
+        path = tuple(dotted.split("."))
+        if new is not NOTHING or at(value, path) is not NOTHING:
+            value = put(value, path, new)
+    return value
+
+
 def merge_patch(old: Any, new: Any) -> Any:
     """Returns the JSON merge patch from one value to another."""
     if not (isinstance(old, dict) and isinstance(new, dict)):

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 
 from . import scenarios
-from .session import Exchange, Pair, Session
+from .session import Exchange, NotReady, Pair, Session
 from .shrinking import shrink
 from .steps import Step
 
@@ -46,6 +46,8 @@ class Finding:
                     exchange.diverged or (step.until and step.is_setup and not exchange.go.ok)
                 ):
                     return False
+        except NotReady:
+            return False
         finally:
             session.close()
         shows = any(difference.signature == self.signature for difference in exchange.unexplained)
@@ -96,6 +98,7 @@ class Findings(dict[str, Finding]):
     def add(self, session: Session, group: str) -> None:
         """Notes the first unexplained difference of the session's last step."""
         *earlier, last = session.exchanges
+        earlier = [it for it in earlier if it.step.bears_on(last.step)]
         # Requests that changed nothing matter only if they bound a variable.
         text = str(last.step)
         kept = [it for it in earlier if it.step.is_setup or (it.step.is_stored and it.go.ok) or _binds(it, text)]

@@ -13,6 +13,7 @@ from testbed.difference import Difference
 
 from .answers import Answer
 from .comparison import causes, differences
+from .inputs import Input
 from .tables import Tables
 
 VERSION = "body.metadata.resourceVersion"
@@ -30,28 +31,31 @@ class Answers:
     request: Callable[[], str]
     ours: Answer
     go: Answer
+    given: Callable[[], Input]
 
     def judge(self, tables: Tables) -> list[tuple[Difference, Line | None]]:
         """Returns each difference, with the line that covers it."""
         is_about_request = applies_to(self.request, causes(self.ours) + self.ours.warnings, causes(self.go))
 
-        def applies(line: Line) -> bool:
+        def applies(difference: Difference, line: Line) -> bool:
             scope = tables.scopes[line.origin]
             return (
                 self.kind in scope.kinds
                 and (line.ends_case or self.ours.ok == self.go.ok)
                 and (scope.category != "version" or self.request().startswith(OLDER_GO))
                 and is_about_request(line)
+                and (scope.premise is None or scope.premise(self.given(), difference))
             )
 
-        found = [(it, tables.find(self._relative(it), applies)) for it in differences(self.ours, self.go)]
+        differing = differences(self.ours, self.go)
+        found = [(it, tables.find(self._relative(it), functools.partial(applies, it))) for it in differing]
         # Where the objects differ, a write may change only one.
         ending = next((line for _, line in found if line and line.ends_case), None)
         return [(it, line or (ending if _is_other_version(it) else None)) for it, line in found]
 
     def append_to(self, file: Path) -> None:
         """Adds the answers to a recording."""
-        record = [self.kind, self.step_number, self.request(), vars(self.ours), vars(self.go)]
+        record = [self.kind, self.step_number, self.request(), vars(self.ours), vars(self.go), vars(self.given())]
         with gzip.open(file, "at", compresslevel=1) as out:
             out.write(f"{json.dumps(record)}\n")
 
@@ -71,8 +75,9 @@ class Answers:
 def recorded(file: Path) -> Iterator[Answers]:
     """Reads a recording."""
     with gzip.open(file, "rt") as lines:
-        for kind, number, request, ours, go in map(json.loads, lines):
-            yield Answers(kind, number, functools.partial(str, request), Answer(**ours), Answer(**go))
+        for kind, number, request, ours, go, given in map(json.loads, lines):
+            both = Answer(**ours), Answer(**go)
+            yield Answers(kind, number, functools.partial(str, request), *both, functools.partial(Input, **given))
 
 
 def judge_again(files: list[Path]) -> bool:

@@ -2,12 +2,12 @@
 
 import json
 import random
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from .answers import as_json
+from .answers import Answer, as_json
 from .edits import NOTHING, at, put
 from .shapes import Path
 from .steps import JSON
@@ -17,6 +17,13 @@ from .wire import Reply
 REQUIRED = 0.98
 MAX_MISSES = 1000
 BESIDE_ACCEPTED = "beside an accepted difference"
+MAX_LEARNED = 50
+# What is added, besides what was learned.
+CAUSE = {"reason": "FieldValueRequired", "message": "Required value", "field": "spec.invented"}
+REFUSAL = {"kind": "Status", "status": "Failure", "message": "is invalid: ", "reason": "Invalid", "code": 422}
+WARNING = '299 - "invented"'
+NAMES = ["invented", "a", "spec", "status", "resources"]
+VALUES: list[Any] = [{}, {}, [], None, "", "a", 0, {"a": 1}]
 
 
 class Mutations:
@@ -26,8 +33,20 @@ class Mutations:
         self._share, self._rng = share, random.Random(0)
         self._made, self._reported = Counter[str](), Counter[str]()
         self.misses: list[str] = []
+        # For each kind, the errors and the warnings that only our server gave, and that a line accepted.
+        self._causes, self._warnings = defaultdict[str, list[Any]](list), defaultdict[str, list[Any]](list)
 
-    def test(self, title: str, reply: Reply, is_reported: Callable[[Reply], bool], *, differs: bool) -> None:
+    def learn(self, kind: str, ours: Answer, go: Answer) -> None:
+        """Keeps what a line accepted for one input, to add it to the responses to others."""
+        if self._share:
+            for kept, own, other in [
+                (self._causes[kind], _causes(ours.body), _causes(go.body)),
+                (self._warnings[kind], ours.warnings, go.warnings),
+            ]:
+                kept.extend(it for it in own[:MAX_LEARNED] if it not in other and it not in kept)
+                del kept[:-MAX_LEARNED]
+
+    def test(self, title: str, kind: str, reply: Reply, is_reported: Callable[[Reply], bool], *, differs: bool) -> None:
         """Spoils a copy of a response in each way that applies. `differs` says that the tables had to excuse it."""
         if self._rng.random() >= self._share:
             return
@@ -38,13 +57,29 @@ class Mutations:
         # A report must come from the mutation, and not from writing the body again.
         if is_reported(_with_body(reply, body)):
             return
-        for way, what, spoiled in _spoil(self._rng, _with_body(reply, body), body):
+        reply = _with_body(reply, body)
+        for way, what, spoiled in [*_spoil(self._rng, reply, body), *self._extend(kind, reply, body)]:
             rows = ["all", way, *[BESIDE_ACCEPTED] * differs]
             self._made.update(rows)
             if is_reported(spoiled):
                 self._reported.update(rows)
             elif len(self.misses) < MAX_MISSES:
                 self.misses.append(f"{title}: {way}: {str(what)[:300]}")
+
+    def _extend(self, kind: str, reply: Reply, body: Any) -> Iterator[tuple[str, Any, Reply]]:
+        """Yields the ways that add something, like `_spoil`."""
+        rng, causes = self._rng, _causes(body)
+        warning = rng.choice([it for it in self._warnings[kind] if it not in reply.warnings] or [WARNING])
+        yield "added warning", warning, replace(reply, warnings=[*reply.warnings, warning])
+        if not isinstance(body, dict):
+            return
+        cause = rng.choice([CAUSE, *(it for it in self._causes[kind] if it not in causes)])
+        refusal = put(body if causes else REFUSAL, ("details", "causes"), [*causes, cause])
+        yield "added error", cause, _with_body(reply if causes else replace(reply, status=422), refusal)
+        parent = rng.choice([(), *(it for it in _fields(body, ()) if isinstance(at(body, it), dict))])
+        field = (*parent, rng.choice([it for it in NAMES if it not in at(body, parent)]))
+        value = rng.choice(VALUES)
+        yield "added field", (field, value), _with_body(reply, put(body, field, value))
 
     @property
     def passes(self) -> bool:
@@ -75,6 +110,11 @@ def _spoil(rng: random.Random, reply: Reply, body: Any) -> Iterator[tuple[str, A
         change = rng.choice([-1, 1])
         spoiled = put(body, ("metadata", "generation"), generation + change)
         yield "changed generation", change, _with_body(reply, spoiled)
+
+
+def _causes(body: Any) -> list[Any]:
+    causes = at(body, ("details", "causes"))
+    return causes if isinstance(causes, list) else []
 
 
 def _fields(value: Any, path: Path) -> Iterator[Path]:

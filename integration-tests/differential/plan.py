@@ -11,8 +11,9 @@ from testbed import TESTS
 
 from . import scenarios, shapes
 from .case import Case
-from .families import custom, edges, objects, sequences
+from .families import combinations, custom, edges, objects, sequences
 from .material import Resource
+from .servers import COMBINATIONS
 from .steps import Step
 
 # The families that are mixed, with their shares of the cases. `fields` is left out once it has tried every field.
@@ -66,6 +67,8 @@ def fixed_cases(families: list[str], resources: list[Resource]) -> Iterator[Plan
 
 def seeded_cases(seed: int, families: list[str], resources: list[Resource]) -> Iterator[Planned]:
     """Yields cases without end, unless `fields` is the only family."""
+    if families == [COMBINATIONS]:
+        yield from _combinations(seed, [it for it in resources if combinations.covers(it)])
     rng = random.Random(seed)
     resources = [resource for resource in resources if resource.samples]
     stored = [resource for resource in resources if "update" in resource.verbs]
@@ -90,6 +93,17 @@ def seeded_cases(seed: int, families: list[str], resources: list[Resource]) -> I
         has_webhook = family in ("creates", "updates", "sequences") and rng.random() < WEBHOOK_SHARE
         title = f"{family} {resource}, seed {seed}, case {number}"
         yield Planned(title, resource.group, resource.plural, run, has_webhook and not resource.is_influential)
+
+
+def _combinations(seed: int, resources: list[Resource]) -> Iterator[Planned]:
+    """Yields cases with a namespace each, to which their webhooks and policies keep."""
+    if not resources:
+        raise SystemExit(f"the family {COMBINATIONS} has no case for the selected resources")
+    rng = random.Random(seed)
+    for number in itertools.count(1):
+        resource = combinations.choose(rng, resources)
+        title = f"{COMBINATIONS} {resource.plural}, seed {seed}, case {number}"
+        yield Planned(title, resource.group, title, functools.partial(combinations.combination, resource=resource))
 
 
 def _weight(resource: Resource) -> float:

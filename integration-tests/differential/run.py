@@ -31,6 +31,7 @@ class Run:
         self._arguments, self._servers = arguments, servers
         self._pair = Pair((servers.ours, servers.go), webhook, Tables.load(), setting)
         self._pair.recording, self._pair.mutations = arguments.record, Mutations(arguments.mutate)
+        self._pair.store = servers.store
         self._material, self._report = Material(), Report(self._pair.accepted, self._pair.mutations, arguments.only)
         self._values = Values(self._material.values)
         self._findings, self._reach, self._counts = self._report.findings, self._report.reach, self._report.counts
@@ -46,6 +47,8 @@ class Run:
                 answers = [("both", exchange.go)] if exchange.ours == exchange.go else []
                 for name, answer in answers or [("ours", exchange.ours), ("Go", exchange.go)]:
                     extras = [*answer.warnings, *([f"review: {json.dumps(answer.review)}"] if answer.review else [])]
+                    extras += [f"{hook}: {json.dumps(request)}" for hook, request in answer.calls]
+                    extras += [f"stored: {json.dumps(answer.stored)}"] if answer.stored else []
                     print(f"  {name}: {answer.status} {json.dumps(answer.body)}", *extras, sep="\n    ")
                 for difference in exchange.unexplained:
                     print(f"  DIFFERS {difference.place}\n    ours: {difference.ours}\n    Go:   {difference.go}")
@@ -169,6 +172,11 @@ class Run:
             successes=sum(it.go.ok and not it.step.is_setup for it in session.exchanges),
             unexplained=sum(bool(it.unexplained) for it in session.exchanges),
         )
+        if self._pair.store:
+            compared = [it for it in session.exchanges if not it.step.is_setup]
+            self._counts["webhook calls"] += sum(len(it.go.calls) for it in compared)
+            self._counts["other verdicts"] += sum(it.ours.ok != it.go.ok for it in compared)
+            self._counts["other stored objects"] += sum(it.stores_differ for it in compared)
         return session
 
     def _confirm_and_shrink(self) -> None:

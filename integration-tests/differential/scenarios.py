@@ -11,7 +11,7 @@ from testbed.difference import ABSENT
 
 from .answers import Answer
 from .session import Exchange
-from .steps import Step, Text
+from .steps import WAIT_FOR, Step, Text
 
 # Above the numbers in the variables of a printed scenario.
 FIRST_NUMBER = 1000
@@ -46,7 +46,7 @@ def _step(number: int, block: list[str]) -> Step:
         headers[header[1]], rest = header[2], rest[1:]
     body = Text(_TIMES.sub(_repeated, "\n".join(rest[1:] if rest[:1] == ["|"] else rest)))
     expected = json.loads("\n".join(block[arrow:])[7:] or "null")
-    step = Step(number, method, path, body, headers, expected=expected)
+    step = Step(number, method, path, body, headers, expected=expected, is_setup=WAIT_FOR in headers)
     return replace(step, pause=1 if any(group in path for group in SLOW_GROUPS) else 0.03) if step.is_stored else step
 
 
@@ -56,8 +56,7 @@ def _repeated(found: re.Match[str]) -> str:
 
 def write(title: str, exchanges: list[Exchange]) -> str:
     """Returns a scenario that expects the Go server's answers. The lines above its title show the differences."""
-    # A replay has pauses in place of the steps that only wait or save waiting.
-    exchanges = [it for it in exchanges if not it.step.is_setup or (it.step.is_stored and not it.step.pause)]
+    exchanges = [it for it in exchanges if _is_replayed(it.step)]
     lines = [f"# {title}"]
     for difference in exchanges[-1].unexplained[:6]:
         same = len(commonprefix([difference.ours, difference.go]))
@@ -75,6 +74,11 @@ def write(title: str, exchanges: list[Exchange]) -> str:
     # A CRD needs a group of its own, because the Go server may still be deleting that of the previous scenario.
     text = "\n".join(lines).replace("$name.example.com", "$ns.example.com")
     return text.replace("$name", "one").encode(errors="backslashreplace").decode()
+
+
+def _is_replayed(step: Step) -> bool:
+    """A replay has pauses in place of the steps that only wait briefly, or save waiting."""
+    return not step.is_setup or WAIT_FOR in step.headers or (step.is_stored and not step.pause)
 
 
 def _line(text: str) -> str:

@@ -79,7 +79,6 @@ SCALARS: dict[str, list[Any]] = {
     "boolean": [True, False],
 }
 MARKS = {
-    "defaults an object": r'"default": \{"',
     "has a set of objects": r'"x-kubernetes-map-type": "atomic"\}, [^{}]*"x-kubernetes-list-type": "set"',
     "has a map list": r'"x-kubernetes-list-type": "map"',
 }

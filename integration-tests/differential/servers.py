@@ -12,6 +12,7 @@ from typing import Any
 from testbed.client import HOST
 from testbed.processes import Process, write_server_files
 
+from . import store
 from .steps import JSON, Step
 from .wire import Connection, Reply
 
@@ -32,12 +33,19 @@ FLAGS = [
 ]
 # For a Service without a name, the Go server tries every address of the first range.
 _GENEROUS = ["--service-cluster-ip-range=10.96.0.0/24,fd00:96::/112", "--allow-privileged"]
+# The profile of the family with this name.
+COMBINATIONS = "combinations"
 PROFILES = {
     "default": _GENEROUS,
     "all": [*_GENEROUS, "--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true"],
     "least": ["--service-cluster-ip-range=10.96.0.0/24", "--feature-gates=AllBeta=false"],
+    COMBINATIONS: [
+        *_GENEROUS,
+        "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
+        "--feature-gates=MutatingAdmissionPolicy=true",
+    ],
 }
-ETCD_URL = f"http://{HOST}:20010"
+ETCD_URL = f"http://{HOST}:{store.PORT}"
 GODEBUG = "madvdontneed=0,asyncpreemptoff=1,gcshrinkstackoff=1"
 # For requests that are sent together.
 CONNECTIONS = 25
@@ -85,7 +93,7 @@ class Server(Process):
 class Servers:
     """Our server, or without one a second Go server, and the Go server with its etcd."""
 
-    def __init__(self, directory: Path, ours: list[str] | None, go: list[str]) -> None:
+    def __init__(self, directory: Path, ours: list[str] | None, go: list[str], profile: str) -> None:
         write_server_files(directory)
         # Go programs spend less CPU time with fewer collections and no idle threads.
         os.environ.update(GOGC="600", GOMEMLIMIT="1500MiB", GOMAXPROCS="1", GODEBUG=GODEBUG)
@@ -95,7 +103,13 @@ class Servers:
         self._etcd.arguments += [f"--listen-client-urls={ETCD_URL}", f"--advertise-client-urls={ETCD_URL}"]
         self._etcd.arguments += ["--snapshot-count=5000", "--backend-batch-interval=2s"]
         go = [*go, f"--etcd-servers={ETCD_URL}"]
-        first = [*ours, "--data-dir=data"] if ours else [*go, "--etcd-prefix=/second"]
+        prefix, self.store = f"--etcd-prefix={store.PREFIXES[0]}", None
+        if profile == COMBINATIONS:
+            self.store = store.Store()
+            # With a cache that lags, the Go server admits a write twice, first against an older object.
+            go.append("--watch-cache=false")
+            ours = ours and [*ours, f"--etcd-servers={ETCD_URL}", prefix]
+        first = [*ours, "--data-dir=data"] if ours else [*go, prefix]
         self.ours, self.go = Server("ours", directory, 20001, first), Server("Go", directory, 20002, go)
 
     def start(self) -> None:
@@ -114,8 +128,10 @@ class Servers:
             (self._directory / f"{process.name}.log").unlink(missing_ok=True)
         for connection in self.ours.connections + self.go.connections:
             connection.close()
-        for store in ("data", "etcd"):
-            shutil.rmtree(self._directory / store, ignore_errors=True)
+        if self.store:
+            self.store.close()
+        for name in ("data", "etcd"):
+            shutil.rmtree(self._directory / name, ignore_errors=True)
 
     def cpu_seconds(self) -> dict[str, float]:
         """Returns the time of this program, and of the others up to the last stop."""

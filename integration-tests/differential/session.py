@@ -13,21 +13,24 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from testbed.difference import Difference
+from testbed.difference import Difference, walk
 
 from . import comparison, schemas
 from .answers import Answer, Variables
 from .edits import NOTHING, at, put
+from .inputs import Input, requested
 from .judgment import Answers
 from .mutations import Mutations
-from .owners import empties_object
 from .servers import CONNECTIONS, STALL_SECONDS, Server
-from .steps import APPLY, JSON, MERGE, WEBHOOK_PATCH, Step
+from .steps import APPLY, JSON, MERGE, STORED_AT, WAIT_FOR, WEBHOOK_PATCH, WEBHOOK_REPLIES, Step
+from .store import Store
 from .tables import Tables, kind_of
 from .webhook import Webhook
 from .wire import Reply
 
 WAIT = 5
+# The time in which a configuration must take effect, on a busy machine.
+LOAD_SECONDS = 90
 # A walk of a small Go map starts at one of eight places, and a fault may lie in nested maps.
 MAP_ORDERS = 100
 # What a stored object may hold that changes the Go server's answer to a later request.
@@ -36,6 +39,10 @@ HOLDS = {
     "nested managedFields": r'"spec": .*"fieldsV1"',
     "parameters": r'"parameters": \{"',
 }
+
+
+class NotReady(ValueError):
+    """A configuration did not take effect."""
 
 
 @dataclass
@@ -49,6 +56,11 @@ class Exchange:
     # The servers' states may differ from here on.
     diverged: bool = False
 
+    @property
+    def stores_differ(self) -> bool:
+        """Whether the servers were seen to hold different objects."""
+        return any(walk("stored", self.ours.stored, self.go.stored))
+
 
 class Pair:
     """What all cases share."""
@@ -60,6 +72,8 @@ class Pair:
         # The file that receives the answers that differ.
         self.recording: Path | None = None
         self.mutations = Mutations(0)
+        # Set if both servers keep their objects in etcd.
+        self.store: Store | None = None
         self.names = (f"n{number:07}" for number in itertools.count())
         self._namespaces: dict[str, str] = {}
 
@@ -88,6 +102,8 @@ class Session:
         self._pair, self._last_answer = pair, time.monotonic()
         name, namespace = next(pair.names), pair.namespace(purpose)
         self._variables = [Variables(name, namespace) for _ in pair.servers]
+        for side, variables in enumerate(self._variables):
+            variables.values |= pair.webhook.variables(side)
         self._created: list[dict[str, None]] = [{} for _ in pair.servers]
 
     def send(self, step: Step) -> Exchange:
@@ -95,8 +111,11 @@ class Session:
         (step, requests), webhook = self._encode(step), self._pair.webhook
         patch = step.headers.get(WEBHOOK_PATCH, "")
         webhook.patches = {side: variables.fill(patch) for side, variables in enumerate(self._variables)}
-        webhook.reviews.clear()
+        webhook.replies = json.loads(step.headers.get(WEBHOOK_REPLIES, "{}"))
+        webhook.forget()
         sides = list(zip(self._pair.servers, requests, strict=True))
+        if WAIT_FOR in step.headers:
+            return self._record(step, [_await_configuration(server, step, request) for server, request in sides])
         for server, request in sides:
             server.connection.send(request)
         exchange = self._record(step, [_await(server, step, request) for server, request in sides])
@@ -114,13 +133,13 @@ class Session:
                     connection.send(requests[side])
             replies = [[connection.receive() for connection in connections] for connections in sides]
             for (step, _), *both in zip(encoded, *replies, strict=True):
-                self._pair.webhook.reviews.clear()
+                self._pair.webhook.forget()
                 yield self._record(step, both)
 
     def close(self) -> None:
         """Deletes the objects that the case made."""
         # A delete fails if the webhook answers it with a patch.
-        self._pair.webhook.patches = {}
+        self._pair.webhook.patches, self._pair.webhook.replies = {}, {}
         for server, paths in zip(self._pair.servers, self._created, strict=True):
             for path in reversed(paths):
                 _remove(server, path)
@@ -135,18 +154,30 @@ class Session:
             return step, [step.encode(body, variables.fill) for variables in self._variables]
 
     def _record(self, step: Step, replies: list[Reply]) -> Exchange:
-        self.has_stalled |= time.monotonic() - self._last_answer > STALL_SECONDS
+        # The cases that read the store have no short timeouts.
+        self.has_stalled |= time.monotonic() - self._last_answer > STALL_SECONDS and not self._pair.store
         self._last_answer = time.monotonic()
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
+        if STORED_AT in step.headers and step.method != "GET":
+            self._read_store(exchange)
         # If only one server takes an update of the setup, what follows would differ for no reason of its own.
         if not step.is_setup or (step.method in ("PUT", "PATCH") and exchange.ours.ok != exchange.go.ok):
             exchange.go = self._closest_refusal(exchange)
             answers = self._judge(exchange)
             if not exchange.unexplained:
                 is_reported = functools.partial(self._is_reported, answers)
-                self._pair.mutations.test(self.title, replies[0], is_reported, differs=exchange.ours != exchange.go)
+                mutations, differs = self._pair.mutations, exchange.ours != exchange.go
+                mutations.test(self.title, answers.kind, replies[0], is_reported, differs=differs)
+                mutations.learn(answers.kind, exchange.ours, exchange.go)
         self.exchanges.append(exchange)
         return exchange
+
+    def _read_store(self, exchange: Exchange) -> None:
+        if not self._pair.store:
+            raise SystemExit(f"{STORED_AT} needs --profile=combinations")
+        texts = self._pair.store.read(self._variables[0].fill(exchange.step.headers[STORED_AT]))
+        for answer, variables, text in zip((exchange.ours, exchange.go), self._variables, texts, strict=True):
+            answer.stored = variables.read_json(text, exchange.step.number)
 
     def _closest_refusal(self, exchange: Exchange) -> Answer:
         """Asks the Go server again while its error differs, since it reports the first fault in a map's order."""
@@ -155,17 +186,17 @@ class Session:
             return exchange.go
         go = exchange.go
         for _ in range(MAP_ORDERS):
-            context = functools.partial(self._context, replace(exchange, go=go))
-            if go.ok or not self._is_finding(Answers(kind_of(step.path), step.number, context, ours, go)):
+            if go.ok or not self._is_finding(self._answers(replace(exchange, go=go))):
                 return go
+            self._pair.webhook.calls[1].clear()
             server.connection.send(self._encode(step)[1][1])
-            go = self._read(1, step, server.connection.receive())
+            go = replace(self._read(1, step, server.connection.receive()), stored=go.stored)
         return exchange.go
 
     def _is_reported(self, answers: Answers, reply: Reply) -> bool:
         """Returns whether it would have been a finding if our server had sent this reply instead."""
         ours = copy.deepcopy(self._variables[0]).read(reply, b"", answers.step_number)
-        ours = replace(ours, media_type=answers.ours.media_type, review=answers.ours.review)
+        ours = replace(answers.ours, status=ours.status, body=ours.body, warnings=ours.warnings)
         return self._is_finding(replace(answers, ours=ours))
 
     def _is_finding(self, answers: Answers) -> bool:
@@ -178,6 +209,8 @@ class Session:
         if not reply.status and server.crashed():
             raise SystemExit(f"{server.name} exited in {self.title}:\n{step}\n{server.log()}")
         answer = variables.read(reply, self._pair.webhook.reviews.get(side, b""), step.number)
+        if calls := self._pair.webhook.calls[side]:
+            answer.calls = variables.read_calls(calls, step.number)
         if step.expected is not None:
             variables.bind(step.expected, answer.body)
         if answer.status == 201 and step.is_stored and isinstance(answer.body, dict):
@@ -193,9 +226,8 @@ class Session:
         """Returns the text in which an accepted difference's request is searched."""
         outcome = " ".join(comparison.outcome(exchange.go)[:200].split())
         mark = " (repeats a key)" * exchange.step.repeats_key()
-        writes = [it for it in self.exchanges if it.step.is_stored and it.go.ok]
+        writes = [it for it in self.exchanges if it.step.is_stored and it.go.ok and it.step.bears_on(exchange.step)]
         stored = [it.go.body for it in writes]
-        mark = " (empties an object)" * empties_object(exchange.step, stored) + mark
         mark = _sameness(exchange.go.body, stored) + mark
         last = json.dumps(stored[-1:])
         mark = "".join(f" (holds {name})" for name, pattern in HOLDS.items() if re.search(pattern, last)) + mark
@@ -209,9 +241,31 @@ class Session:
             mark = schemas.marks(stored) + mark
         return f"{self._pair.setting} {self.title}{mark} => {outcome}\n{exchange.step}"
 
+    def _input(self, exchange: Exchange) -> Input:
+        given, step, objects = Input(), exchange.step, {}
+        for earlier in (it for it in self.exchanges if it.step.is_stored):
+            written = earlier.go.body if earlier.go.ok else None
+            kind, name = at(written, ("kind",)), at(written, ("metadata", "name"))
+            if kind != "Scale" and name in step.path.partition("?")[0].split("/"):
+                given.before = earlier.go.stored or written
+            if kind == "CustomResourceDefinition":
+                given.definition = written
+            elif STORED_AT in earlier.step.headers:
+                objects[earlier.step.headers[STORED_AT]] = earlier.go.stored
+            elif name is not NOTHING and kind != "Scale" and kind_of(earlier.step.path) == "custom":
+                objects[name] = written
+        given.objects = [it for it in objects.values() if it]
+        given.requested = requested(step, given.before) + [exchange.go.body] * exchange.go.ok
+        return given
+
+    def _answers(self, exchange: Exchange) -> Answers:
+        context = functools.cache(lambda: self._context(exchange))
+        given = functools.cache(lambda: self._input(exchange))
+        return Answers(kind_of(exchange.step.path), exchange.step.number, context, exchange.ours, exchange.go, given)
+
     def _judge(self, exchange: Exchange) -> Answers:
         ours, go, step = exchange.ours, exchange.go, exchange.step
-        answers = Answers(kind_of(step.path), step.number, functools.cache(lambda: self._context(exchange)), ours, go)
+        answers = self._answers(exchange)
         judged = answers.judge(self._pair.accepted)
         if judged and self._pair.recording:
             answers.append_to(self._pair.recording)
@@ -221,6 +275,7 @@ class Session:
             changes_state = line.ends_case if line else difference.place.startswith("body")
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
+        exchange.diverged |= exchange.stores_differ
         return answers
 
 
@@ -254,6 +309,17 @@ def _await(server: Server, step: Step, request: bytes) -> Reply:
         if reply.status == 404 and "/customresourcedefinitions/" in step.path:
             break
         time.sleep(delay := delay * 1.5)
+        server.connection.send(request)
+    return reply
+
+
+def _await_configuration(server: Server, step: Step, request: bytes) -> Reply:
+    deadline, delay = time.monotonic() + LOAD_SECONDS, 0.01
+    server.connection.send(request)
+    while step.headers[WAIT_FOR].encode() not in (reply := server.connection.receive()).content:
+        if time.monotonic() > deadline:
+            raise NotReady(f"{server.name} still answers {reply.content!r} to {step}")
+        time.sleep(delay := min(delay * 1.5, 0.2))
         server.connection.send(request)
     return reply
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from .steps import APPLY, JSON_PATCH, MERGE, STRATEGIC, WEBHOOK_PATCH, Step
+from .steps import APPLY, JSON_PATCH, MERGE, STORED_AT, STRATEGIC, WAIT_FOR, WEBHOOK_PATCH, WEBHOOK_REPLIES, Step
 
 PATCH_TYPES = (APPLY, JSON_PATCH, MERGE, STRATEGIC)
 
@@ -14,9 +14,14 @@ def shrink(steps: list[Step], shows: Callable[[list[Step]], bool]) -> list[Step]
     """Returns fewer and smaller steps for which `shows` holds. It bounds the work by returning false."""
     steps = _fewer(steps, shows)
     for index in reversed(range(len(steps))):
-        if not steps[index].is_setup:
+        if not _is_fixed(steps[index], steps):
             steps[index] = _smaller_step(steps, index, shows)
     return _fewer(steps, shows)
+
+
+def _is_fixed(step: Step, steps: list[Step]) -> bool:
+    """Returns whether a step sets the case up. Without the configuration that it awaits, a wait would time out."""
+    return step.is_setup or (STORED_AT not in step.headers and any(WAIT_FOR in it.headers for it in steps))
 
 
 def _fewer(steps: list[Step], shows: Callable[[list[Step]], bool]) -> list[Step]:
@@ -24,7 +29,7 @@ def _fewer(steps: list[Step], shows: Callable[[list[Step]], bool]) -> list[Step]
         return steps[-1:]
     for step in reversed(steps[:-1]):
         rest = [other for other in steps if other is not step]
-        if not step.is_setup and shows(rest):
+        if not _is_fixed(step, steps) and shows(rest):
             steps = rest
     return list(steps)
 
@@ -36,19 +41,19 @@ def _smaller_step(steps: list[Step], index: int, shows: Callable[[list[Step]], b
     step = steps[index]
     while plainer := next(filter(holds, _plainer(step)), None):
         step = plainer
-    if WEBHOOK_PATCH in step.headers:
+    for header in step.headers.keys() & {WEBHOOK_PATCH, WEBHOOK_REPLIES}:
 
-        def with_patch(patch: Any) -> Step:
-            return replace(step, headers=step.headers | {WEBHOOK_PATCH: json.dumps(patch)})
+        def with_patch(patch: Any, step: Step = step, header: str = header) -> Step:
+            return replace(step, headers=step.headers | {header: json.dumps(patch)})
 
-        step = with_patch(smaller(json.loads(step.headers[WEBHOOK_PATCH]), lambda patch: holds(with_patch(patch))))
+        step = with_patch(smaller(json.loads(step.headers[header]), lambda patch: holds(with_patch(patch))))
     return replace(step, body=smaller(step.body, lambda body: holds(replace(step, body=body))))
 
 
 def _plainer(step: Step) -> Iterator[Step]:
     """Yields the step without one header or parameter. A dry run stays one, since its object may be harmful."""
     for name, value in step.headers.items():
-        if value not in PATCH_TYPES:
+        if value not in PATCH_TYPES and name != STORED_AT:
             yield replace(step, headers={other: text for other, text in step.headers.items() if other != name})
     path, _, query = step.path.partition("?")
     parameters = query.split("&") if query else []

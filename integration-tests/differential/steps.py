@@ -18,8 +18,12 @@ MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
 APPLY = "application/apply-patch+yaml"
-# The servers ignore this header. It holds the JSON patch with which the mutating webhook answers.
+# These headers are for this tool, and are not sent. README.md describes them.
 WEBHOOK_PATCH = "Webhook-Patch"
+WEBHOOK_REPLIES = "Webhook-Replies"
+STORED_AT = "Stored-At"
+WAIT_FOR = "Wait-For"
+_UNSENT = (WEBHOOK_PATCH, WEBHOOK_REPLIES, STORED_AT, WAIT_FOR)
 # What Python's values cannot express: a key that ends in AGAIN repeats a key, and a string after RAW is not quoted.
 AGAIN = "<again>"
 RAW = "<raw>"
@@ -54,6 +58,11 @@ class Step:
         """Whether the step changes the server's state if it succeeds."""
         return self.method != "GET" and "dryRun=All" not in self.path
 
+    def bears_on(self, later: "Step") -> bool:
+        """Returns whether the step may matter to a later one, which it does not if they name different objects."""
+        keys = self.headers.get(STORED_AT), later.headers.get(STORED_AT)
+        return None in keys or keys[0] == keys[1]
+
     def body_text(self) -> str:
         """Returns the body as text. That of a protobuf request is JSON."""
         if self.body is None or isinstance(self.body, Text):
@@ -86,7 +95,7 @@ class Step:
             content = _as_protobuf(fill(body))
         else:
             content = fill(body).encode(errors="surrogatepass")
-        lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if name != WEBHOOK_PATCH)
+        lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if name not in _UNSENT)
         head = f"{self.method} {self.path} HTTP/1.1\r\nHost: server\r\n{lines}Content-Length: {len(content)}\r\n\r\n"
         return fill(head).encode() + content
 

@@ -8,6 +8,9 @@ from pathlib import Path
 from testbed import TESTS, accepted
 from testbed.difference import ABSENT
 
+from .premises import PREMISES, Premise
+
+IF = "If: "
 DIRECTORY = Path(__file__).with_name("accepted")
 CLASSES = {
     "version": "changes between versions",
@@ -36,10 +39,11 @@ _PER_KIND = ("body.metadata.generation", "body.metadata.resourceVersion")
 
 @dataclass(frozen=True)
 class Scope:
-    """The kinds that a line is about, and the class of its reason."""
+    """The kinds that a line is about, the class of its reason, and what its input must be like."""
 
     kinds: frozenset[str]
     category: str
+    premise: Premise | None
 
 
 class Tables(accepted.Accepted):
@@ -77,7 +81,10 @@ class Tables(accepted.Accepted):
         kinds = frozenset(kind for name in names for kind in SETS.get(name, [name]))
         if unknown := sorted(it for it in kinds - _BUILT_IN - {"custom"} if not it.startswith("/")):
             raise ValueError(f"no such kind: {', '.join(unknown)}")
-        line = accepted.parse_line(origin, columns[1:6] + columns[7:])
+        premise = None
+        if columns[8:] and columns[8].startswith(IF) and not (premise := PREMISES.get(columns[8].removeprefix(IF))):
+            raise ValueError("no such premise")
+        line = accepted.parse_line(origin, columns[1:6] + columns[7 : 8 if premise else 9])
         if any(map(line.place.fullmatch, _NO_PLACES)):
             raise ValueError("the place matches any field")
         if "@built-in" in names and any(map(line.place.fullmatch, _PER_KIND)):
@@ -87,8 +94,10 @@ class Tables(accepted.Accepted):
                 raise ValueError(f"{side} answer matches any text")
         if not line.is_mask and line.ours.search(ABSENT) and line.go.search(ABSENT):
             raise ValueError("the line does not say which server lacks the text")
+        if not line.is_mask and line.go.search(ABSENT) and line.request.search("") and not columns[8:]:
+            raise ValueError("the line accepts a text that only our server has, whatever the input")
         self.lines.append(line)
-        self.scopes[origin] = Scope(kinds, columns[6])
+        self.scopes[origin] = Scope(kinds, columns[6], premise)
 
 
 def kind_of(path: str) -> str:

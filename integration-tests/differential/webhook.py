@@ -1,4 +1,4 @@
-"""A mutating webhook, which answers with the patch that the current step chose, and keeps each server's last review."""
+"""The admission and conversion webhooks. They answer as the current step chose, and keep each server's reviews."""
 
 import base64
 import contextlib
@@ -11,18 +11,27 @@ from typing import Any
 
 from testbed.client import HOST, Json
 
+from .conversion import convert
+from .edits import NOTHING, edited, json_patch
+
 # The webhook is called for objects with this label.
 LABEL = "differential-webhook"
 
 
 class Webhook(ThreadingHTTPServer):
-    """Serves on threads of its own. Server number N calls the path `/N`."""
+    """Serves on threads of its own. Server number N calls `/N`, or `/N/NAME` for a case's own webhook."""
+
+    request_queue_size = 128
 
     def __init__(self, directory: Path) -> None:
         super().__init__((HOST, 0), _Handler)
         self.patches: dict[int, str] = {}
         self.reviews: dict[int, bytes] = {}
-        self._certificate = (directory / "tls.crt").read_bytes()
+        self.replies: Json = {}
+        # The names of the webhooks that each server called, with the requests.
+        self.calls: tuple[list[tuple[str, Json]], ...] = ([], [])
+        self._url = f"https://{HOST}:{self.server_port}"
+        self._authority = base64.b64encode((directory / "tls.crt").read_bytes()).decode()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(directory / "tls.crt", directory / "tls.key")
         self.socket = context.wrap_socket(self.socket, server_side=True)
@@ -30,16 +39,47 @@ class Webhook(ThreadingHTTPServer):
 
     def configuration(self, server: int) -> Json:
         """Returns a server's MutatingWebhookConfiguration."""
-        client = {"url": f"https://{HOST}:{self.server_port}/{server}"}
         hook = {
             "name": "differential.example.com",
-            "clientConfig": client | {"caBundle": base64.b64encode(self._certificate).decode()},
+            "clientConfig": {"url": f"{self._url}/{server}", "caBundle": self._authority},
             "rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"]}],
             "objectSelector": {"matchExpressions": [{"key": LABEL, "operator": "Exists"}]},
             "sideEffects": "None",
             "admissionReviewVersions": ["v1"],
         }
         return {"metadata": {"name": "differential"}, "webhooks": [hook]}
+
+    def variables(self, server: int) -> dict[str, str]:
+        """Returns the variables with which a case configures webhooks of its own."""
+        return {"webhook": self._url, "side": str(server), "authority": self._authority}
+
+    def forget(self) -> None:
+        """Drops the requests that it has received."""
+        self.reviews, self.calls = {}, ([], [])
+
+    def patch(self, server: int, review: bytes, request: Json) -> Json:
+        """Answers as the webhook that all cases share."""
+        # The Go server asks again between marking an object and removing it.
+        if request["operation"] != "DELETE" or server not in self.reviews:
+            self.reviews[server] = review
+        return _allowed(self.patches.get(server, ""))
+
+    def reply(self, server: int, name: str, request: Json) -> Json:
+        """Answers as one of a case's own webhooks."""
+        if request["operation"] != "DELETE" or name not in dict(self.calls[server]):
+            self.calls[server].append((name, request))
+        reply = self.replies.get(name, {})
+        if "deny" in reply:
+            return {"allowed": False, "status": {"message": reply["deny"]}}
+        changes = reply.get("set", {}) | dict.fromkeys(reply.get("remove", ()), NOTHING)
+        patch = json_patch(request["object"], edited(request["object"], changes)) if request.get("object") else []
+        return _allowed(json.dumps(patch) if patch else "") | ({"warnings": [reply["warn"]]} if "warn" in reply else {})
+
+
+def _allowed(patch: str) -> Json:
+    if not patch:
+        return {"allowed": True}
+    return {"allowed": True, "patchType": "JSONPatch", "patch": base64.b64encode(patch.encode()).decode()}
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -54,14 +94,17 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         review = self.rfile.read(int(self.headers["Content-Length"]))
-        request, side = json.loads(review)["request"], int(self.path[1])
-        # The Go server asks again between marking an object and removing it.
-        if request["operation"] != "DELETE" or side not in self.server.reviews:
-            self.server.reviews[side] = review
-        response = {"uid": request["uid"], "allowed": True}
-        if patch := self.server.patches.get(side):
-            response |= {"patchType": "JSONPatch", "patch": base64.b64encode(patch.encode()).decode()}
-        body = json.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
+        asked = json.loads(review)
+        request = asked.pop("request")
+        first, _, name = self.path[1:].partition("?")[0].partition("/")
+        if first == "convert":
+            objects = [convert(name, it, request["desiredAPIVersion"]) for it in request["objects"]]
+            response = {"result": {"status": "Success"}, "convertedObjects": objects}
+        elif name:
+            response = self.server.reply(int(first), name, request)
+        else:
+            response = self.server.patch(int(first), review, request)
+        body = json.dumps(asked | {"response": response | {"uid": request["uid"]}})
         self.send_response_only(200)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))

@@ -75,7 +75,7 @@ def custom(case: Case, resource: Resource) -> None:
     if case.rng.random() < 0.5:
         _tighten(case, resource, crd, versions[0])
     else:
-        _install(case, resource, crd)
+        install(case, resource, crd)
     for served in versions:
         case.send("GET", served.path, until="ThingList", is_setup=True)
         valid = [it for it in served.samples if case.send("POST", served.path, it, DRY_RUN).ok]
@@ -100,7 +100,8 @@ def _accepted(case: Case, resource: Resource) -> Json:
     raise Ended
 
 
-def _install(case: Case, resource: Resource, crd: Json) -> None:
+def install(case: Case, resource: Resource, crd: Json) -> None:
+    """Creates a CRD, and waits until it is established."""
     objects.store(case, resource, crd)
     # The Go server delays each create by two seconds while the CRD was established less than five seconds ago.
     conditions = [
@@ -120,7 +121,7 @@ def _tighten(case: Case, resource: Resource, crd: Json, served: Resource) -> Non
     strict = versions[0]["schema"]["openAPIV3Schema"]
     loose = schemas.loosened(rng, strict)
     first = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": loose}}
-    _install(case, resource, put(crd, ("spec", "versions"), [first]))
+    install(case, resource, put(crd, ("spec", "versions"), [first]))
     case.send("GET", served.path, until="ThingList", is_setup=True)
     names = [f"$name-{number}" for number in range(4)]
     for name in names:

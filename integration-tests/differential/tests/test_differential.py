@@ -53,7 +53,7 @@ def unexplained(table, ours, go, path="/api/v1/namespaces/a/pods/b/status"):
 
 class Comparison(unittest.TestCase):
     def test_every_part_is_compared(self):
-        go = Answer(200, {"a": [{"b": 1}]}, ["w"], "t", {"c": 1})
+        go = Answer(200, {"a": [{"b": 1}]}, ["w"], "t", {"c": 1}, [["m", {"d": 1}]], {"e": 1})
         for change, place in [
             ({"status": 201}, "status"),
             ({"body": {"a": [{"b": 2}]}}, "body.a[].b"),
@@ -61,6 +61,9 @@ class Comparison(unittest.TestCase):
             ({"warnings": []}, "warning"),
             ({"media_type": "u"}, "type"),
             ({"review": {"c": 2}}, "review.c"),
+            ({"calls": [["m", {"d": 2}]]}, "review.d"),
+            ({"calls": [["m", {"d": 1}]] * 2}, "calls"),
+            ({"stored": {}}, "stored.e"),
         ]:
             self.assertEqual(places(Answer(**vars(go) | change), go), [place])
 
@@ -168,6 +171,8 @@ class Tables(unittest.TestCase):
             *((row("cause", "^a", text), "any text") for text in ("*", ".", r"^(?!5\d\d)", r"^\[", "a|")),
             (row("cause", ".+", "a", "mask"), "any text"),
             (row("cause", "x|absent", "y|absent"), "which server"),
+            (row("cause", "^a", "-"), "whatever the input"),
+            (row("cause", "^a", "-", "end", "If: it rains"), "no such premise"),
             (row("cause", "^a", "^b", kinds="*"), "no such kind"),
             (row("body.metadata.generation", "^N$", "^N.1$", kinds="@built-in"), "list its kinds"),
             (row("cause", "^a", "^b").removesuffix("newer"), "a reason"),
@@ -223,13 +228,23 @@ class ProjectTables(unittest.TestCase):
 
 
 class Spoiling(unittest.TestCase):
+    def test_accepted_error_is_tried_elsewhere(self):
+        mutations = Mutations(1)
+        mutations.learn("pods", invalid(("a", "excused")), Answer(200, {}))
+        for _ in range(20):
+            reply = Reply(200, "application/json", [], b"{}")
+            mutations.test(
+                "t", "pods", reply, lambda it, real=reply: it != real and b"excused" not in it.content, differs=False
+            )
+        self.assertEqual({it.split(": ")[1] for it in mutations.misses}, {"added error"})
+
     def test_unreported_mutation_fails_the_run(self):
         body = {"metadata": {"generation": 1, "managedFields": [1]}, "details": {"causes": [1]}}
         reply = Reply(200, "application/json", ["w"], json.dumps(body, separators=(",", ":")).encode())
         sharp, blind = Mutations(1), Mutations(1)
-        sharp.test("t", reply, lambda it: it != reply, differs=False)
-        blind.test("t", reply, lambda it: it != reply and bool(it.warnings), differs=False)
-        self.assertEqual(sharp.summary()[0], "Reported 6 of 6 mutations (100.0%): all.")
+        sharp.test("t", "pods", reply, lambda it: it != reply, differs=False)
+        blind.test("t", "pods", reply, lambda it: it != reply and bool(it.warnings), differs=False)
+        self.assertIn("Reported 9 of 9 mutations (100.0%): all.", sharp.summary())
         self.assertEqual((sharp.passes, blind.passes, blind.misses), (True, False, ["t: dropped warning: w"]))
         self.assertFalse(Mutations(1).passes)
 

@@ -1,0 +1,139 @@
+"""The premises that read the schemas of a CRD."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from testbed.client import Json
+from testbed.difference import Difference
+
+from .edits import NOTHING, at
+from .inputs import Input, nodes
+
+BOUNDS = {"Minimum": "minimum", "Maximum": "maximum", "MultipleOf": "multipleOf"}
+_EFFECT = re.compile(r": (?P<count>\d+) of (?P<total>\d+) objects? (?P<what>.*?) \(such as (?:\S+/)?(?P<name>[^:)]+)")
+
+
+def has_unfit_number(given: Input, difference: Difference) -> bool:
+    """The bound that the error names, or else a value, is no number of the type and format that it names."""
+    found = re.search(r"(\w+)(?: boundary)? value must be of type (\w+) (?:with format (\w+))?", difference.ours)
+    if not found:
+        return False
+    documents = [given.requested, given.before, given.definition]
+    values = (it.get(BOUNDS[found[1]]) for it in nodes(documents)) if found[1] in BOUNDS else _scalars(documents)
+    limit = {"int32": 2**31, "float": 3.4e38}.get(found[3], 2**63 - 1024)
+    numbers = (it for it in values if isinstance(it, int | float))
+    return any(not -limit <= it < limit or (found[2] == "integer" and it % 1) for it in numbers)
+
+
+def has_named_bound(given: Input, difference: Difference) -> bool:
+    """An int32 has the keyword that the warning names, with a number that is no int32."""
+    keyword = re.findall(r": (\w+) \S+ does not fit", difference.ours)[0]
+    schemas = [it for it in nodes([given.requested, given.before]) if it.get("format") == "int32"]
+    bounds = (it.get(keyword) for it in nodes(schemas))
+    return any(isinstance(it, int | float) and (not -(2**31) <= it < 2**31 or it % 1) for it in bounds)
+
+
+def meets_upstream_fault(given: Input, difference: Difference) -> bool:
+    """The schema of the field that the Go server refuses has what one of its faults needs (docs/compatibility.md)."""
+    field, _, message = difference.go.partition(": ")
+    if junctor := re.search(r'"([^"]*)" must (not )?validate ', message):
+        field = junctor[1]
+    chains = [_schemas_along(it, field) for it in _schemas(given.definition).values()]
+    if junctor or "must be positive: 0" in message:
+        return any(0 < it.get("multipleOf", 0) < 1 for it in nodes([chain[-1] for chain in chains]))
+    return any(
+        rule.get("optionalOldSelf") or (_has_odd_set(node) and re.search(r"==|\+| in ", rule["rule"]))
+        for chain in chains
+        for node in chain
+        for rule in node.get("x-kubernetes-validations", ())
+        if node is chain[-1] or "fieldPath" in rule
+    )
+
+
+def has_named_manager(given: Input, difference: Difference) -> bool:
+    """A manager used the version that the warning names."""
+    api_version = re.findall(r"the schema of (\S+),", difference.ours)[0]
+    return any(it.get("apiVersion") == api_version for it in Input(given.before).items("managedFields"))
+
+
+def affects_objects(given: Input, difference: Difference) -> bool:
+    """A warning about a change of a CRD counts its objects, names one of them, and fits the two schemas."""
+    found, new = _EFFECT.search(difference.ours), given.requested[-1]
+    if not found or not 0 < int(found["count"]) <= int(found["total"]) == len(given.objects):
+        return False
+    if found["name"] not in [it["metadata"]["name"] for it in given.objects]:
+        return False
+    before, after = _schemas(given.definition), _schemas(new)
+    what, _, through = found["what"].partition(" when written through ")
+    if what.startswith("were not checked"):
+        return any(at(it, ("spec", "conversion", "strategy")) == "Webhook" for it in (new, given.definition))
+    if failing := re.fullmatch(r"would fail validation in (\S+) at .*", what):
+        return failing[1] in after and any(it != after[failing[1]] for it in before.values())
+    if not (listed := re.fullmatch(r"(lose|gain a default for|no longer get a default for) (.*?)( and .*)?", what)):
+        return False
+    fields = listed[2].split(", ")
+    if listed[1] != "lose":
+        return all(_is_defaulted(after if what.startswith("gain") else before, it) for it in fields)
+    pruning = [after[through]] if through in after else list(after.values())
+    return all(
+        (_holds(given.objects, field) or _is_defaulted(before, field))
+        and any(_prunes(root, field, given.objects) for root in pruning)
+        for field in fields
+    )
+
+
+def _schemas(crd: Any) -> dict[str, Json]:
+    versions = at(crd, ("spec", "versions"))
+    return {it["name"]: at(it, ("schema", "openAPIV3Schema")) for it in ([] if versions is NOTHING else versions)}
+
+
+def _steps(field: str) -> list[str]:
+    """Splits a field's path. The one generated name with a dot is `x.y`."""
+    return re.findall(r"x\.y|[^.\[\]\"\\]+", field.removeprefix("<nil>"))
+
+
+def _schemas_along(root: Json, field: str) -> list[Json]:
+    """Returns the schemas from the root to a field, with `{}` for each undeclared step."""
+    chain = [root]
+    for step in _steps(field):
+        node = chain[-1]
+        below = node.get("properties", {}).get(step) or node.get("items") or node.get("additionalProperties")
+        chain.append(below if isinstance(below, dict) else {})
+    return chain
+
+
+def _holds(values: list[Any], field: str) -> list[Any]:
+    for step in _steps(field):
+        if step == "*":
+            lists = (list(it.values()) if isinstance(it, dict) else it for it in values)
+            values = [item for it in lists if isinstance(it, list) for item in it]
+        else:
+            values = [it[step] for it in values if isinstance(it, dict) and step in it]
+    return values
+
+
+def _prunes(root: Json, field: str, objects: list[Any]) -> bool:
+    chain = _schemas_along(root, field)
+    if chain[-1]:
+        return not chain[-1].get("nullable") and None in _holds(objects, field)
+    parent = chain[chain.index({}) - 1]
+    is_metadata = parent.get("x-kubernetes-embedded-resource") and ".metadata." in field
+    return bool(is_metadata) or not parent.get("x-kubernetes-preserve-unknown-fields")
+
+
+def _is_defaulted(schemas: dict[str, Json], field: str) -> bool:
+    return any("default" in it for root in schemas.values() for it in _schemas_along(root, field))
+
+
+def _has_odd_set(schema: Json) -> bool:
+    sets = (it for it in nodes(schema) if it.get("x-kubernetes-list-type") == "set")
+    return any(it["items"].get("type") in ("object", "array", "number") for it in sets)
+
+
+def _scalars(value: Any) -> Iterator[Any]:
+    if isinstance(value, dict | list):
+        for it in value.values() if isinstance(value, dict) else value:
+            yield from _scalars(it)
+    else:
+        yield value
