@@ -1,20 +1,30 @@
-"""What the conversion webhook does. A result keeps all of its input, so that a wrong input shows."""
+"""What the conversion webhook does."""
 
 import json
 from collections.abc import Callable
 
 from testbed.client import Json
 
+from .edits import NOTHING, edited
+
 STASH = "example.com/stash"
 STASHED = ("onDelete", "limits")
 
 
 def convert(converter: str, value: Json, api_version: str) -> Json:
-    """Converts an object in place. It may be invalid, or only a manager's part of one."""
-    was_first, is_first = (it.endswith("/v1") for it in (value["apiVersion"], api_version))
-    if was_first != is_first and isinstance(value.get("spec"), dict):
-        upward, downward = CONVERTERS[converter]
-        (downward if is_first else upward)(value)
+    """Converts an object in place. It may be invalid, or only a manager's part of one.
+
+    The converter is one of `CONVERTERS`. With `/VERSION:PATH,PATH` for each version, it acts like a typed program,
+    which drops the fields that a version lacks and always writes metadata.
+    """
+    name, *typed = converter.split("/")
+    source, target = (it.rpartition("/")[2] for it in (value["apiVersion"], api_version))
+    if "v1" in (source, target) and isinstance(value.get("spec"), dict):
+        upward, downward = CONVERTERS[name]
+        (downward if target == "v1" else upward)(value)
+    if typed:
+        lacking = dict(it.split(":") for it in typed)[target].split(",")
+        value = {"metadata": {}} | edited(value, dict.fromkeys(lacking, NOTHING))
     return value | {"apiVersion": api_version}
 
 

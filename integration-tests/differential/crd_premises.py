@@ -11,6 +11,15 @@ from .edits import NOTHING, at
 from .inputs import Input, nodes
 
 BOUNDS = {"Minimum": "minimum", "Maximum": "maximum", "MultipleOf": "multipleOf"}
+TYPES: dict[str, tuple[type, ...]] = {
+    "object": (dict,),
+    "array": (list,),
+    "string": (str,),
+    "integer": (int, float),
+    "number": (int, float),
+    "boolean": (bool,),
+    "int-or-string": (int, float, str),
+}
 _EFFECT = re.compile(r": (?P<count>\d+) of (?P<total>\d+) objects? (?P<what>.*?) \(such as (?:\S+/)?(?P<name>[^:)]+)")
 
 
@@ -51,6 +60,12 @@ def meets_upstream_fault(given: Input, difference: Difference) -> bool:
     )
 
 
+def is_untypable(given: Input, _: Difference) -> bool:
+    """The old or the new object has a value that field management cannot read by a schema of the CRD."""
+    schemas = _schemas(given.definition).values()
+    return any(_misfits(root, it) for root in schemas for it in [given.before, *given.requested])
+
+
 def has_named_manager(given: Input, difference: Difference) -> bool:
     """A manager used the version that the warning names."""
     api_version = re.findall(r"the schema of (\S+),", difference.ours)[0]
@@ -88,6 +103,27 @@ def _schemas(crd: Any) -> dict[str, Json]:
     return {it["name"]: at(it, ("schema", "openAPIV3Schema")) for it in ([] if versions is NOTHING else versions)}
 
 
+def _misfits(schema: Json, value: Any) -> bool:
+    if value is None:
+        return False
+    sort = "int-or-string" if schema.get("x-kubernetes-int-or-string") else schema.get("type", "")
+    if sort in TYPES and type(value) not in TYPES[sort]:
+        return True
+    if isinstance(value, dict):
+        return any(_misfits(_below(schema, name), it) for name, it in value.items())
+    if not isinstance(value, list):
+        return False
+    keys = schema.get("x-kubernetes-list-map-keys", ())
+    if schema.get("x-kubernetes-list-type") == "set" and any(it is None or isinstance(it, dict | list) for it in value):
+        return True
+    return any(_misfits(_below(schema, "*"), it) or any(at(it, (key,)) is NOTHING for key in keys) for it in value)
+
+
+def _below(schema: Json, name: str) -> Json:
+    below = schema.get("properties", {}).get(name) or schema.get("items") or schema.get("additionalProperties")
+    return below if isinstance(below, dict) else {}
+
+
 def _steps(field: str) -> list[str]:
     """Splits a field's path. The one generated name with a dot is `x.y`."""
     return re.findall(r"x\.y|[^.\[\]\"\\]+", field.removeprefix("<nil>"))
@@ -97,9 +133,7 @@ def _schemas_along(root: Json, field: str) -> list[Json]:
     """Returns the schemas from the root to a field, with `{}` for each undeclared step."""
     chain = [root]
     for step in _steps(field):
-        node = chain[-1]
-        below = node.get("properties", {}).get(step) or node.get("items") or node.get("additionalProperties")
-        chain.append(below if isinstance(below, dict) else {})
+        chain.append(_below(chain[-1], step))
     return chain
 
 

@@ -49,6 +49,9 @@ class Answers:
 
         differing = differences(self.ours, self.go)
         found = [(it, tables.find(self._relative(it), functools.partial(applies, it))) for it in differing]
+        # A stored object may differ exactly as the response does.
+        lines = {replace(it, place=it.place.replace("body", "stored", 1)): line for it, line in found if line}
+        found = [(it, line or lines.get(it)) for it, line in found]
         # Where the objects differ, a write may change only one.
         ending = next((line for _, line in found if line and line.ends_case), None)
         return [(it, line or (ending if _is_other_version(it) else None)) for it, line in found]
@@ -94,4 +97,5 @@ def judge_again(files: list[Path]) -> bool:
 
 
 def _is_other_version(difference: Difference) -> bool:
-    return difference.place == VERSION and difference.ours.startswith("$rv") and difference.go.startswith("$rv")
+    is_version = difference.place in (VERSION, "stored.metadata.resourceVersion")
+    return is_version and difference.ours.startswith("$rv") and difference.go.startswith("$rv")

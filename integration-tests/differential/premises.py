@@ -104,6 +104,7 @@ PREMISES: dict[str, Premise] = {
     "the bound does not fit int32": crd_premises.has_named_bound,
     "the field's schema meets the fault": crd_premises.meets_upstream_fault,
     "the change affects such objects": crd_premises.affects_objects,
+    "the object has a value of another type": crd_premises.is_untypable,
     "a manager used that version": crd_premises.has_named_manager,
     "the spec is over 256 KiB": lambda given, _: any(len(json.dumps(it)) > 256 * 1024 for it in given.values("spec")),
 }

@@ -175,8 +175,10 @@ class Session:
     def _read_store(self, exchange: Exchange) -> None:
         if not self._pair.store:
             raise SystemExit(f"{STORED_AT} needs --profile=combinations")
-        texts = self._pair.store.read(self._variables[0].fill(exchange.step.headers[STORED_AT]))
-        for answer, variables, text in zip((exchange.ours, exchange.go), self._variables, texts, strict=True):
+        key = self._variables[0].fill(exchange.step.headers[STORED_AT])
+        for answer, variables, text in zip(
+            (exchange.ours, exchange.go), self._variables, self._pair.store.read(key), strict=True
+        ):
             answer.stored = variables.read_json(text, exchange.step.number)
 
     def _closest_refusal(self, exchange: Exchange) -> Answer:

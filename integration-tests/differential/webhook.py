@@ -5,9 +5,8 @@ import contextlib
 import json
 import ssl
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
+from socketserver import StreamRequestHandler, ThreadingTCPServer
 
 from testbed.client import HOST, Json
 
@@ -18,9 +17,10 @@ from .edits import NOTHING, edited, json_patch
 LABEL = "differential-webhook"
 
 
-class Webhook(ThreadingHTTPServer):
+class Webhook(ThreadingTCPServer):
     """Serves on threads of its own. Server number N calls `/N`, or `/N/NAME` for a case's own webhook."""
 
+    daemon_threads = True
     request_queue_size = 128
 
     def __init__(self, directory: Path) -> None:
@@ -30,7 +30,7 @@ class Webhook(ThreadingHTTPServer):
         self.replies: Json = {}
         # The names of the webhooks that each server called, with the requests.
         self.calls: tuple[list[tuple[str, Json]], ...] = ([], [])
-        self._url = f"https://{HOST}:{self.server_port}"
+        self._url = f"https://{HOST}:{self.server_address[1]}"
         self._authority = base64.b64encode((directory / "tls.crt").read_bytes()).decode()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(directory / "tls.crt", directory / "tls.key")
@@ -82,21 +82,27 @@ def _allowed(patch: str) -> Json:
     return {"allowed": True, "patchType": "JSONPatch", "patch": base64.b64encode(patch.encode()).decode()}
 
 
-class _Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
+class _Handler(StreamRequestHandler):
+    """Reads HTTP itself, because the standard library's parser costs more than all the rest of a call."""
+
     disable_nagle_algorithm = True
-    wbufsize = 65536
     server: Webhook
 
     def handle(self) -> None:
         with contextlib.suppress(OSError):
-            super().handle()
+            while first := self.rfile.readline():
+                length = 0
+                while line := self.rfile.readline().rstrip().lower():
+                    if line.startswith(b"content-length:"):
+                        length = int(line.partition(b":")[2])
+                body = self._answer(first.split()[1].decode(), self.rfile.read(length))
+                head = f"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+                self.wfile.write((head + body).encode())
 
-    def do_POST(self) -> None:
-        review = self.rfile.read(int(self.headers["Content-Length"]))
+    def _answer(self, path: str, review: bytes) -> str:
         asked = json.loads(review)
         request = asked.pop("request")
-        first, _, name = self.path[1:].partition("?")[0].partition("/")
+        first, _, name = path[1:].partition("?")[0].partition("/")
         if first == "convert":
             objects = [convert(name, it, request["desiredAPIVersion"]) for it in request["objects"]]
             response = {"result": {"status": "Success"}, "convertedObjects": objects}
@@ -104,12 +110,4 @@ class _Handler(BaseHTTPRequestHandler):
             response = self.server.reply(int(first), name, request)
         else:
             response = self.server.patch(int(first), review, request)
-        body = json.dumps(asked | {"response": response | {"uid": request["uid"]}})
-        self.send_response_only(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body.encode())
-
-    def log_message(self, format: str, *arguments: Any) -> None:
-        pass
+        return json.dumps(asked | {"response": response | {"uid": request["uid"]}})

@@ -3,6 +3,7 @@
 import contextlib
 import io
 import socket
+import ssl
 import time
 from dataclasses import dataclass, field
 
@@ -24,8 +25,8 @@ class Reply:
 class Connection:
     """A persistent connection, which is opened again after a failure."""
 
-    def __init__(self, port: int) -> None:
-        self._port, self._used = port, 0.0
+    def __init__(self, port: int, tls: ssl.SSLContext | None = TLS) -> None:
+        self._port, self._tls, self._used = port, tls, 0.0
         self._open: tuple[socket.socket, io.BufferedIOBase] | None = None
 
     def send(self, request: bytes) -> None:
@@ -38,8 +39,8 @@ class Connection:
             if self._open is None:
                 plain = socket.create_connection((HOST, self._port), TIMEOUT)
                 plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                secure = TLS.wrap_socket(plain)
-                self._open = secure, secure.makefile("rb")
+                stream = self._tls.wrap_socket(plain) if self._tls else plain
+                self._open = stream, stream.makefile("rb")
             self._open[0].sendall(request)
 
     def receive(self, last_line: bytes = b"") -> Reply:

@@ -127,9 +127,13 @@ class Admission:
             version = rng.choice(self._versions)
             changes = rng.choices([*_scalars(version), ("metadata.labels.team", '"c"')], k=rng.randint(1, 2))
             condition = f"request.name.matches('[{digits}]$') && request.kind.kind == '{version.kind}'"
+            match = self._match(version, "resourceRules", ["CREATE", "UPDATE"])
+            if not version.is_custom:
+                # The Go server fails to convert a policy's result between two built-in versions.
+                match["matchPolicy"] = "Exact"
             specs.append(
                 {
-                    "matchConstraints": self._match(version, "resourceRules", ["CREATE", "UPDATE"]),
+                    "matchConstraints": match,
                     "matchConditions": [{"name": "chosen", "expression": condition}],
                     "mutations": [rng.choice([_json_patch, _apply])(*it) for it in changes],
                     "failurePolicy": rng.choice(["Fail", "Ignore"]),

@@ -87,7 +87,7 @@ def draw(rng: random.Random) -> Json:
         "names": {"plural": "things", "kind": "Thing"},
         "scope": rng.choice(["Namespaced", "Namespaced", "Cluster"]),
         "versions": _with_storage(rng, listed),
-        "conversion": _conversion(rng),
+        "conversion": _conversion(rng, listed),
     }
     identity = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
     return identity | {"metadata": {"name": f"things.{GROUP}"}, "spec": spec}
@@ -103,7 +103,9 @@ def changed(rng: random.Random, crd: Json) -> Json:
     if rng.random() < 0.15:
         rng.choice(listed)["served"] = False
     spec = {"versions": _with_storage(rng, listed) if rng.random() < 0.7 else listed}
-    return crd | {"spec": crd["spec"] | spec | ({"conversion": _conversion(rng)} if rng.random() < 0.2 else {})}
+    return crd | {
+        "spec": crd["spec"] | spec | {"conversion": _conversion(rng, listed, crd["spec"]["conversion"]["strategy"])}
+    }
 
 
 def marker(crd: Json) -> str:
@@ -119,7 +121,7 @@ def versions(crd: Json) -> list[Version]:
 def _version(listed: Json, scope: str) -> Version:
     version = Version(f"{GROUP}/{listed['name']}", "Thing", "things", f"{GROUP}/things", {"spec": {"id": "a"}}, {})
     version.subresources, version.is_namespaced = list(listed["subresources"]), scope == "Namespaced"
-    version.fields["spec.id"] = ["b", "a"]
+    version.fields.update({"spec.id": ["b", "a"], "status.id": ["b", "a"]})
     for path, values in VALUES.items():
         is_declared = at(listed, (*ROOT, *path.replace(".", ".properties.").split("."))) is not NOTHING
         (version.fields if is_declared else version.foreign)[path] = values
@@ -153,9 +155,12 @@ def _with_storage(rng: random.Random, listed: list[Json]) -> list[Json]:
     return [it | {"storage": it is stored} for it in listed]
 
 
-def _conversion(rng: random.Random) -> Json:
-    if rng.random() < 0.5:
+def _conversion(rng: random.Random, listed: list[Json], earlier: str = "") -> Json:
+    if rng.random() < {"": 0.5, "None": 0.85, "Webhook": 0.15}[earlier]:
         return {"strategy": "None", "webhook": None}
-    client = {"url": f"$webhook/convert/{rng.choice(list(CONVERTERS))}", "caBundle": "$authority"}
+    converter = rng.choice(list(CONVERTERS))
+    if rng.random() < 0.6:
+        converter += "".join(f"/{it['name']}:{','.join(_version(it, '').foreign)}" for it in listed)
+    client = {"url": f"$webhook/convert/{converter}", "caBundle": "$authority"}
     reviews = [rng.choice(["v1", "v1", "v1beta1"])]
     return {"strategy": "Webhook", "webhook": {"clientConfig": client, "conversionReviewVersions": reviews}}

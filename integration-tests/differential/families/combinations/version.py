@@ -66,9 +66,12 @@ class Version:
         changes = {}
         for _ in range(count):
             choices = self.foreign if self.foreign and rng.random() < 0.06 else self.fields
-            # Before 1.36, a write of the status owns the metadata that it sends in vain.
-            choices = choices if subresource == "status" else choices | METADATA
+            choices = choices | METADATA
             fitting = [it for it in choices if it.startswith("status.") == (subresource == "status")]
-            path = rng.choice(fitting if fitting and rng.random() < 0.9 else list(choices))
+            # In 1.34, a write of a custom status changes the owners of the other fields, which it sends in vain.
+            may_stray = not (self.is_custom and subresource) and rng.random() < 0.1
+            if not (paths := list(choices) if may_stray else fitting):
+                continue
+            path = rng.choice(paths)
             changes[path] = rng.choices([rng.choice(choices[path]), NOTHING, None, True], [85, 11, 3, 1])[0]
         return changes
