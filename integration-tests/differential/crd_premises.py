@@ -1,11 +1,12 @@
 """The premises that read the schemas of a CRD."""
 
+import json
 import re
 from collections.abc import Iterator
 from typing import Any
 
 from testbed.client import Json
-from testbed.difference import Difference
+from testbed.difference import ABSENT, Difference, as_text, walk
 
 from .edits import NOTHING, at
 from .inputs import Input, nodes
@@ -66,6 +67,32 @@ def is_untypable(given: Input, _: Difference) -> bool:
     return any(_misfits(root, it) for root in schemas for it in [given.before, *given.requested])
 
 
+def keeps_stored_value(given: Input, difference: Difference) -> bool:
+    """Our text is that of the earlier object, as the schema of its own version reads it."""
+    read = _as_read(_schemas(given.definition)[_version(given.before)], given.before)
+    place = difference.place.partition(".")[2].removeprefix("items[].")
+    if (key := place.removeprefix("metadata.annotations.")) != place:
+        return difference.ours == as_text(at(read, ("metadata", "annotations", key)))
+    parent, _, name = place.replace("[]", "[*]").rpartition(".")
+    return difference.ours in ([as_text(it.get(name, NOTHING)) for it in _holds([read], parent)] or [ABSENT])
+
+
+def has_narrower_manager(given: Input, _: Difference) -> bool:
+    """The stored object has a manager whose version may not fit: its schema differs, or a webhook fills it."""
+    schemas = _schemas(given.definition)
+    used = [schemas.get(_version(it)) for it in Input(given.before).items("managedFields")]
+    has_webhook = at(given.definition, ("spec", "conversion", "strategy")) == "Webhook"
+    return any(has_webhook or one != other for one in used for other in schemas.values())
+
+
+def keeps_managers(given: Input, difference: Difference) -> bool:
+    """Our managedFields are those of the earlier object, and one of their versions has another schema."""
+    stored = at(given.before, ("metadata", "managedFields"))
+    return not any(walk(".managedFields", json.loads(difference.ours), stored)) and has_narrower_manager(
+        given, difference
+    )
+
+
 def has_named_manager(given: Input, difference: Difference) -> bool:
     """A manager used the version that the warning names."""
     api_version = re.findall(r"the schema of (\S+),", difference.ours)[0]
@@ -101,6 +128,27 @@ def affects_objects(given: Input, difference: Difference) -> bool:
 def _schemas(crd: Any) -> dict[str, Json]:
     versions = at(crd, ("spec", "versions"))
     return {it["name"]: at(it, ("schema", "openAPIV3Schema")) for it in ([] if versions is NOTHING else versions)}
+
+
+def _version(value: Json) -> str:
+    return str(value["apiVersion"]).rpartition("/")[2]
+
+
+def _as_read(schema: Json, value: Any) -> Any:
+    """Prunes and defaults a value. The metadata of a resource stays as it is."""
+    if isinstance(value, list):
+        return [_as_read(_below(schema, "*"), it) for it in value]
+    if not (schema and isinstance(value, dict)):
+        return value
+    read = {name: it["default"] for name, it in schema.get("properties", {}).items() if "default" in it}
+    for name, member in value.items():
+        if below := _below(schema, name):
+            is_kept = member is not None or below.get("nullable")
+        else:
+            is_kept = name in ("apiVersion", "kind", "metadata") or schema.get("x-kubernetes-preserve-unknown-fields")
+        if is_kept:
+            read[name] = member
+    return {name: _as_read(_below(schema, name), it) for name, it in read.items()}
 
 
 def _misfits(schema: Json, value: Any) -> bool:

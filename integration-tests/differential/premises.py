@@ -77,6 +77,12 @@ def _has_named_format(given: Input, difference: Difference) -> bool:
     return any(re.split(r"[^ -~]|[\"\\]", it)[0][:50] in difference.ours for it in odd)
 
 
+def _repeats_raw_extension(given: Input, _: Difference) -> bool:
+    """The request has the value of a stored raw extension, or leaves it to a patch."""
+    old, new = (Input(it).values("data", "parameters") for it in (given.before, given.requested))
+    return bool(old) and (not new or any(it in old for it in new))
+
+
 def _breaks(pattern: str, texts: list[Any]) -> bool:
     return not all(re.fullmatch(pattern, str(it)) for it in texts)
 
@@ -105,6 +111,10 @@ PREMISES: dict[str, Premise] = {
     "the field's schema meets the fault": crd_premises.meets_upstream_fault,
     "the change affects such objects": crd_premises.affects_objects,
     "the object has a value of another type": crd_premises.is_untypable,
+    "a raw extension is sent again": _repeats_raw_extension,
+    "our value is the one that was stored": crd_premises.keeps_stored_value,
+    "a manager's version has another schema": crd_premises.has_narrower_manager,
+    "the managers are the stored ones, of another schema": crd_premises.keeps_managers,
     "a manager used that version": crd_premises.has_named_manager,
     "the spec is over 256 KiB": lambda given, _: any(len(json.dumps(it)) > 256 * 1024 for it in given.values("spec")),
 }

@@ -249,13 +249,14 @@ class Session:
             written = earlier.go.body if earlier.go.ok else None
             kind, name = at(written, ("kind",)), at(written, ("metadata", "name"))
             if kind != "Scale" and name in step.path.partition("?")[0].split("/"):
-                given.before = earlier.go.stored or written
+                given.before = written
             if kind == "CustomResourceDefinition":
                 given.definition = written
             elif STORED_AT in earlier.step.headers:
                 objects[earlier.step.headers[STORED_AT]] = earlier.go.stored
             elif name is not NOTHING and kind != "Scale" and kind_of(earlier.step.path) == "custom":
                 objects[name] = written
+        given.before = objects.get(step.headers.get(STORED_AT, ""), given.before)
         given.objects = [it for it in objects.values() if it]
         given.requested = requested(step, given.before) + [exchange.go.body] * exchange.go.ok
         return given

@@ -90,9 +90,11 @@ class Tables(accepted.Accepted):
         if "@built-in" in names and any(map(line.place.fullmatch, _PER_KIND)):
             raise ValueError("a line about a generation or a version must list its kinds")
         for side, pattern in (("our", line.ours), ("the Go server's", line.go)):
-            if any(pattern.sub("", it) != it if line.is_mask else pattern.search(it) for it in _NO_TEXTS):
+            if not premise and any(
+                pattern.sub("", it) != it if line.is_mask else pattern.search(it) for it in _NO_TEXTS
+            ):
                 raise ValueError(f"{side} answer matches any text")
-        if not line.is_mask and line.ours.search(ABSENT) and line.go.search(ABSENT):
+        if not (line.is_mask or premise) and line.ours.search(ABSENT) and line.go.search(ABSENT):
             raise ValueError("the line does not say which server lacks the text")
         if not line.is_mask and line.go.search(ABSENT) and line.request.search("") and not columns[8:]:
             raise ValueError("the line accepts a text that only our server has, whatever the input")

@@ -68,14 +68,14 @@ def walk(place: str, ours: Any, go: Any) -> Iterator[Difference]:
             # Servers sort the entries by their time.
             ours, go = (sorted(entries, key=_manager) for entries in (ours, go))
             if list(map(_manager, ours)) != list(map(_manager, go)):
-                yield Difference(place, _text(ours), _text(go))
+                yield Difference(place, as_text(ours), as_text(go))
                 return
         elif place in UNORDERED:
-            ours, go = (sorted(entries, key=_text) for entries in (ours, go))
+            ours, go = (sorted(entries, key=as_text) for entries in (ours, go))
         for pair in zip(ours, go, strict=True):
             yield from walk(f"{place}[]", *pair)
     elif not (isinstance(ours, str) and isinstance(go, str) and _is_equivalent(place, ours, go)):
-        yield Difference(place, _text(ours), _text(go))
+        yield Difference(place, as_text(ours), as_text(go))
 
 
 def _other_owners(place: str, ours: Any, go: Any) -> list[Difference]:
@@ -132,7 +132,8 @@ def _is_equivalent(place: str, ours: str, go: str) -> bool:
     return False
 
 
-def _text(value: Any) -> str:
+def as_text(value: Any) -> str:
+    """Returns a value as a difference shows it."""
     if value is ...:
         return ABSENT
     return value if isinstance(value, str) and value else json.dumps(value, ensure_ascii=False, sort_keys=True)

@@ -26,6 +26,7 @@ class Admission:
 
     def __init__(self, case: Case, versions: list[Version]) -> None:
         self._case, self._rng, self._versions = case, case.rng, versions
+        self._mutable = [it for it in versions if it.is_mutable]
         # The version that each webhook names.
         self._hooks: dict[str, Version] = {}
         self._sentinels: list[str] = []
@@ -70,6 +71,8 @@ class Admission:
             "operations": operations if rng.random() < 0.8 else rng.sample(operations, len(operations) - 1),
             "resources": rng.choice([[plural], [plural, *below], [plural, rng.choice(below)], [f"{plural}/*"]]),
         }
+        if self._mutable != self._versions:
+            rule["apiVersions"] = [name]
         selector: list[Json] = [{"key": "probe", "operator": "DoesNotExist"}]
         if rng.random() < 0.15:
             selector.append({"key": "team", "operator": "NotIn", "values": ["a"]})
@@ -87,7 +90,7 @@ class Admission:
     def _add_webhooks(self, sort: str, count: int) -> None:
         rng, hooks = self._rng, {}
         for name in (f"{sort}{number}" for number in range(count)):
-            version = self._hooks[name] = rng.choice(self._versions)
+            version = self._hooks[name] = rng.choice(self._mutable if sort == "mutating" else self._versions)
             hook = hooks[name] = self._match(version, "rules", ["CREATE", "UPDATE", "DELETE"])
             hook["failurePolicy"] = rng.choice(["Fail", "Fail", "Ignore"])
             if sort == "mutating":
@@ -124,7 +127,7 @@ class Admission:
         """Adds policies for different objects, because the Go server runs several in a map's order."""
         rng, specs = self._rng, list[Json]()
         for digits in ("036", "147", "258"):
-            version = rng.choice(self._versions)
+            version = rng.choice(self._mutable)
             changes = rng.choices([*_scalars(version), ("metadata.labels.team", '"c"')], k=rng.randint(1, 2))
             condition = f"request.name.matches('[{digits}]$') && request.kind.kind == '{version.kind}'"
             match = self._match(version, "resourceRules", ["CREATE", "UPDATE"])

@@ -3,6 +3,8 @@ horizontalpodautoscalers:
 - &autoscaler
   api_version: autoscaling/v1
   kind: HorizontalPodAutoscaler
+  # The Go server mixes the metrics from before and after a mutation of this version (docs/compatibility.md).
+  is_mutable: false
   subresources: [status]
   required: {spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 5}}
   fields:
@@ -12,6 +14,7 @@ horizontalpodautoscalers:
     status.currentCPUUtilizationPercentage: [10, 20]
 - <<: *autoscaler
   api_version: autoscaling/v2
+  is_mutable: true
   fields:
     spec.minReplicas: [2, 1, 3, 9]
     spec.metrics:

@@ -36,6 +36,8 @@ class Version:
     # The bodies for subresources that take a create.
     posts: dict[str, Json] = field(default_factory=dict)
     is_namespaced: bool = True
+    # Whether mutating webhooks and policies may name it.
+    is_mutable: bool = True
 
     @property
     def is_custom(self) -> bool:
@@ -73,5 +75,8 @@ class Version:
             if not (paths := list(choices) if may_stray else fitting):
                 continue
             path = rng.choice(paths)
-            changes[path] = rng.choices([rng.choice(choices[path]), NOTHING, None, True], [85, 11, 3, 1])[0]
+            value = rng.choices([rng.choice(choices[path]), NOTHING, None, True], [85, 11, 3, 1])[0]
+            # The Go server may store a custom resource's metadata undecoded (docs/compatibility.md).
+            is_malformed = self.is_custom and path in METADATA and value in (None, True)
+            changes[path] = NOTHING if is_malformed else value
         return changes
