@@ -62,7 +62,10 @@ def meets_upstream_fault(given: Input, difference: Difference) -> bool:
 
 
 def is_untypable(given: Input, _: Difference) -> bool:
-    """The old or the new object has a value that field management cannot read by a schema of the CRD."""
+    """The old or the new object has a kind or a value that field management cannot read by the CRD."""
+    kind = at(given.definition, ("spec", "names", "kind"))
+    if any(at(it, ("kind",)) not in (kind, NOTHING) for it in given.requested):
+        return True
     schemas = _schemas(given.definition).values()
     return any(_misfits(root, it) for root in schemas for it in [given.before, *given.requested])
 

@@ -1,4 +1,4 @@
-"""What a request worked on. None of it comes from our server, so a fault cannot justify itself."""
+"""What a request worked on. None of it comes from our answer to it, so a fault cannot justify itself."""
 
 import contextlib
 import json
@@ -16,7 +16,7 @@ from .steps import WEBHOOK_PATCH, Step
 class Input:
     """The input of one step. Its documents may have any shape."""
 
-    # The object as the Go server last stored it, or returned it from a write.
+    # The object in our store if the case reads that, or else as the Go server last returned it from a write.
     before: Any = None
     # The object that the step asks for: as sent, after the webhook's patch, and as the Go server returned it.
     requested: list[Any] = field(default_factory=list)

@@ -253,7 +253,7 @@ class Session:
             if kind == "CustomResourceDefinition":
                 given.definition = written
             elif STORED_AT in earlier.step.headers:
-                objects[earlier.step.headers[STORED_AT]] = earlier.go.stored
+                objects[earlier.step.headers[STORED_AT]] = earlier.ours.stored
             elif name is not NOTHING and kind != "Scale" and kind_of(earlier.step.path) == "custom":
                 objects[name] = written
         given.before = objects.get(step.headers.get(STORED_AT, ""), given.before)

@@ -4,7 +4,7 @@ import unittest
 
 from differential.answers import Answer
 from differential.session import Exchange, Pair, Session
-from differential.steps import APPLY, MERGE, Step
+from differential.steps import APPLY, MERGE, STORED_AT, Step
 from differential.tables import Tables
 
 PAIR = Pair((), None, Tables.load(), "go=1.34 emulated=1.34 profile=default")
@@ -73,6 +73,20 @@ class Premises(unittest.TestCase):
         self.assertTrue(
             is_reported(THING, [old], {}, Answer(200, named(a=1)), Answer(200, named() | {"spec": None}), APPLY)
         )
+
+    def test_marked_object_keeps_its_values(self):
+        def stored(**spec):
+            return Answer(200, {}, stored=named(**spec) | {"apiVersion": "a.example.com/v1"})
+
+        for ours, expected in [(stored(a="x"), False), (stored(a="y"), True), (stored(a="x", b="y"), True)]:
+            session, crd = Session(PAIR, "title", "purpose"), Answer(201, definition(a=TEXT, b=TEXT))
+            session.exchanges.append(Exchange(Step(1, "POST", CRD), crd, crd))
+            session.exchanges.append(
+                Exchange(Step(2, "PUT", THING, {}, {STORED_AT: "a"}), stored(a="x"), stored(a="x"))
+            )
+            exchange = Exchange(Step(3, "DELETE", THING, None, {STORED_AT: "a"}), ours, stored())
+            session._judge(exchange)
+            self.assertEqual(bool(exchange.unexplained), expected)
 
     def test_change_warning_must_be_true(self):
         stored = [definition(a=TEXT, b=TEXT, c=TEXT), named(a="x", b="y")]
