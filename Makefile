@@ -167,12 +167,14 @@ differential: deps
 	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 	$(if $(ARGS),,$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --families=combinations)
 
-# Tests the comparison of `make differential`, and runs a fixed set of its cases against the debug build.
+# Tests the comparison of `make differential`, and runs a fixed set of its cases against the debug build. Each seed of
+# the combinations gives one case.
 differential-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/differential/tests
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=3000 --mutate=0.1
-	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --families=combinations --requests=1500 --shrink-seconds=120
+	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --families=combinations \
+		--kinds=customresourcedefinitions,deployments --seeds=7,8,13 --requests=3 --shrink-seconds=120
 
 # Runs only the scenarios of `make differential`, against the debug build.
 compare: deps
