@@ -17,6 +17,7 @@ mod repair;
 mod restore;
 mod retention;
 mod schedule;
+mod scratch;
 mod socket;
 mod source;
 mod verify;
@@ -43,6 +44,7 @@ use pki::Pki;
 pub use preflight::{KeyReview, refuse_missing_store};
 pub use repair::{REPAIR_STAGING, Repair};
 pub use restore::{Existing, Restored, refuse_interrupted_restore, restore};
+pub use scratch::ScratchFile;
 pub use source::{FilesDigest, Source};
 use storage::{
     embedded::{Embedded, Snapshot},

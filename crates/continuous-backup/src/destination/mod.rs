@@ -6,6 +6,7 @@ mod s3;
 mod transport;
 
 use std::{
+    fmt,
     io::{self, Read, Write},
     ops::Range,
     path::{Path, PathBuf},
@@ -64,13 +65,24 @@ pub(crate) fn open(url: &str) -> Result<Box<dyn Destination>> {
     }
 }
 
+/// The context of an error that several attempts to read this object have met. A store with checksums reports damage
+/// in this way, and so does one that has archived the object, but it may also be an outage.
+#[derive(Debug)]
+pub(crate) struct Unreadable(String);
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot read {}", self.0)
+    }
+}
+
 impl dyn Destination {
-    /// Copies an object to `out`, and returns its hash, or `None` if it does not exist.
+    /// Copies an object to `out`, and returns its hash, or `None` if it does not exist. The error may be [`Unreadable`].
     pub(crate) fn download(&self, name: &str, size: u64, out: &mut dyn Write) -> Result<Option<Hash>> {
         let mut sum = Context::new(&SHA256);
         for start in (0..size).step_by(PART as usize) {
             let part = retried(&mut || self.get(name, start..size.min(start + PART)));
-            let Some(part) = part.with_context(|| format!("cannot read {name}"))? else { return Ok(None) };
+            let Some(part) = part.with_context(|| Unreadable(name.to_owned()))? else { return Ok(None) };
             sum.update(&part);
             out.write_all(&part).context("cannot write a temporary file")?;
         }
