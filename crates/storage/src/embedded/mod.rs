@@ -83,8 +83,8 @@ pub use self::{
     restore::{Restored, restore_into},
     shipping::LogEntry,
     snapshot::{
-        Fork, Log, LogVisitor, Salvaged, Snapshot, holds_store, roll_back, roll_forward, salvage_snapshot,
-        scan_snapshot, start_from, verify,
+        Fork, Log, LogVisitor, Salvaged, Snapshot, holds_store, roll_back, roll_back_to, roll_forward,
+        salvage_snapshot, scan_snapshot, start_from, verify, write_times,
     },
     times::{Difference, Differences},
     transfer::Import,
