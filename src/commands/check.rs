@@ -1,5 +1,7 @@
 //! The `check` subcommand: makes a dry run of a start, reads the store, and reports everything that it finds.
 
+#[cfg(feature = "continuous-backup")]
+mod continuous;
 mod objects;
 mod report;
 mod start;
@@ -24,7 +26,8 @@ pub(super) const COMMAND: Command = Command {
     description: "Give it the flags that you would start the server with, and run it as the server's user. With \
         no flag but --data-dir, it uses those of the last start. It reports \
         all errors and warnings at once, and exits with status 1 if there is an error. It writes nothing and opens no \
-        port, so it can run next to a live server. Only a bucket in --backup-url gets a small object, for a moment.\n\n\
+        port, so it can run next to a live server. Only a bucket in --backup-url gets a small object, for a moment. \
+        That destination is also compared with what the store has uploaded.\n\n\
         It reads, decrypts and decodes every stored object, and compiles the CEL expressions of \
         CustomResourceDefinitions, admission policies and webhooks. With the flags of a Go kube-apiserver, it tells \
         whether this server can take over that etcd.\n\n  \
@@ -80,6 +83,8 @@ fn run(given: &Parsed) -> Result<()> {
         runtime.block_on(start::check(&config, &mut report))
     });
     logged.iter().for_each(|warning| report.warning(warning));
+    #[cfg(feature = "continuous-backup")]
+    continuous::check(&config, &mut report);
     let is_etcd = config.storage.etcd.is_some();
     // Only the runtime's threads have the stack for the most deeply nested objects.
     let read = runtime.spawn(async move {

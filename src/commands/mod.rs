@@ -8,6 +8,8 @@ mod kubeconfig;
 #[cfg(feature = "etcd")]
 mod migrate;
 mod progress;
+#[cfg(feature = "continuous-backup")]
+mod prune;
 mod reference;
 mod repair;
 mod restore;
@@ -51,6 +53,8 @@ pub(crate) static COMMANDS: &[Command] = &[
     kubeconfig::COMMAND,
     backup::COMMAND,
     restore::COMMAND,
+    #[cfg(feature = "continuous-backup")]
+    prune::COMMAND,
     repair::COMMAND,
     #[cfg(feature = "etcd")]
     migrate::COMMAND,

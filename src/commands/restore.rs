@@ -1,7 +1,7 @@
 //! The `restore` subcommand.
 
 #[cfg(feature = "continuous-backup")]
-mod remote;
+pub(super) mod remote;
 
 use std::{
     io::Write as _,
@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use backup::{Existing, Keys, Restored};
 use configuration::{
     flags::{Flag, Parsed, ValueKind},
-    record::command_line,
+    record::{Record, command_line},
 };
 use generic_server::logging::escaped;
 
@@ -43,6 +43,7 @@ pub(super) const COMMAND: Command = Command {
         Flag::new("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
         Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of a backup. Repeatable."),
         Flag::new("at", ValueKind::String, "", "With a URL: the time to restore, such as 2026-01-02T15:04:05Z."),
+        Flag::new("revision", ValueKind::String, "", "With a URL: the resourceVersion to restore, in place of --at."),
         Flag::new("generation", ValueKind::String, "", "With a URL that has forks: the one to restore, from --list."),
         Flag::new(
             "list",
@@ -69,7 +70,7 @@ fn run(flags: &Parsed) -> Result<()> {
         #[cfg(not(feature = "continuous-backup"))]
         bail!("a URL needs a build with the feature continuous-backup");
     }
-    for flag in ["at", "generation", "list"] {
+    for flag in ["at", "revision", "generation", "list"] {
         ensure!(!flags.is_given(flag), "--{flag} needs a URL, such as s3://BUCKET/PREFIX or file:///PATH");
     }
     #[cfg(feature = "continuous-backup")]
@@ -106,14 +107,29 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path) -> Res
         for file in manifest.listing.all() {
             say(&format!("{} is now {}", file.path.display(), data_dir.join(&file.name).display()));
         }
-        say("Start the server with its old flags, after checking any addresses in them:");
-        say(&format!("  kube-apiserver {}", command_line(&record, &data_dir)));
+        say_how_to_start(&record, &data_dir);
     }
     warn(&verified);
     if let Keys::Wrong(why) = &verified.keys {
         warning(&format!("{why}; start the server with the original file"));
     }
     Ok(())
+}
+
+/// Prints the old command line without its `--backup-url`, since the old server may still be using that.
+fn say_how_to_start(record: &Record, data_dir: &Path) {
+    const URL: &str = "backup-url";
+    let flags = record.parsed();
+    let url = flags.text(URL);
+    say("Start the server with its old flags, after checking any addresses in them:");
+    if url.is_empty() {
+        return say(&format!("  kube-apiserver {}", command_line(record, data_dir)));
+    }
+    let drill =
+        flags.with_arguments(record.arguments().map(|(flag, value)| (flag, if flag == URL { "" } else { value })));
+    say(&format!("  kube-apiserver {}", command_line(&Record::of(&drill), data_dir)));
+    say("That command has continuous backup turned off, so it is safe for a drill.");
+    say(&format!("If the old server is gone for good, turn it on again: add --{URL}={url}"));
 }
 
 fn warning(text: &str) {

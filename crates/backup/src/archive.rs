@@ -66,6 +66,19 @@ pub(super) const NO_RECORD: &str =
     "the files of any server flags that `backup` was not given, because the data directory has no flags.json";
 
 impl Manifest {
+    pub(super) fn new(record: Record, listing: Listing, created: Timestamp) -> Self {
+        Manifest {
+            kind: KIND.to_owned(),
+            format: FORMAT,
+            version: configuration::VERSION.to_owned(),
+            created: format!("{created:.0}"),
+            host: configuration::host::name().to_owned(),
+            flags: record.shown(),
+            record: Some(record),
+            listing,
+        }
+    }
+
     /// Returns whether the command line is the server's, and not just what `backup` happened to be given.
     pub(super) fn has_flags(&self) -> bool {
         let authorizes = |(flag, _): (&str, &str)| ["authorization-mode", "authorization-config"].contains(&flag);
@@ -87,16 +100,7 @@ impl Manifest {
 /// Streams a backup to `out`. Blocks.
 pub(super) fn write(out: &mut dyn Write, files: Files, mut snapshot: Snapshot, observe: Observer<'_>) -> Result<()> {
     let now = Timestamp::now();
-    let manifest = Manifest {
-        kind: KIND.to_owned(),
-        format: FORMAT,
-        version: configuration::VERSION.to_owned(),
-        created: format!("{now:.0}"),
-        host: configuration::host::name().to_owned(),
-        flags: files.record.shown(),
-        record: Some(files.record),
-        listing: files.listing,
-    };
+    let manifest = Manifest::new(files.record, files.listing, now);
     let mut writer = Writer { out, sums: String::new(), time: now.as_second().try_into().unwrap_or(0) };
     writer.add(MANIFEST, &serde_json::to_vec_pretty(&manifest)?)?;
     for (name, content) in &files.contents {

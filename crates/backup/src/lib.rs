@@ -31,7 +31,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-pub use archive::rewrite::replace_snapshot;
+pub use archive::rewrite::{replace_parts, replace_snapshot};
 use configuration::{
     config::{Backups, Config, ContinuousBackup},
     record::{self, Record},

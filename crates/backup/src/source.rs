@@ -21,10 +21,25 @@ pub struct Source(pub(super) Arc<Server>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilesDigest(Vec<u8>);
 
+impl FilesDigest {
+    /// Returns the SHA-256.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 impl Source {
     /// Returns the store.
     pub fn store(&self) -> &Embedded {
         &self.0.store
+    }
+
+    /// Returns the manifest that a backup would have now, with the digest of its files. Blocks.
+    pub fn manifest(&self) -> Result<(Vec<u8>, FilesDigest)> {
+        let files = self.0.files()?;
+        let digest = digest(&files);
+        let manifest = archive::Manifest::new(files.record, files.listing, jiff::Timestamp::now());
+        Ok((serde_json::to_vec(&manifest)?, digest))
     }
 
     /// Returns the digest of the files that a backup would have now. Blocks.

@@ -1,12 +1,12 @@
-//! What a destination holds, by the names of its objects: generations, their descent, and the times of their chains.
+//! What a destination holds, by the names of its objects: generations, their descent, and their chains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 use crate::{
     destination::{Destination, retried},
-    names::{Base, ChainId, GenerationId, Moment, Name, Parent, Segment, format_of},
+    names::{After, Base, ChainId, FORMAT, GenerationId, Hash, Jump, Moment, Name, Parent, Writer, format_of},
     time::Time,
 };
 
@@ -14,29 +14,44 @@ use crate::{
 pub(crate) struct Catalog {
     pub(crate) generations: BTreeMap<GenerationId, Generation>,
     /// The newest format that has objects.
-    pub(crate) format: u32,
+    format: u32,
+    /// The number of names that were listed.
+    pub(crate) listed: usize,
 }
 
 #[derive(Default)]
 pub(crate) struct Generation {
     pub(crate) parent: Option<Parent>,
+    /// Whether it has a [`Name::Fork`].
+    pub(crate) is_fork: bool,
     pub(crate) chains: BTreeMap<u32, Chain>,
 }
 
-/// The objects of a chain, with their sizes.
-pub(crate) struct Chain {
-    pub(crate) id: ChainId,
-    pub(crate) base: Option<(Base, u64)>,
-    pub(crate) segments: BTreeMap<u32, (Segment, u64)>,
-    /// The times of its [`Name::Expired`].
-    pub(crate) expired: Vec<Time>,
+/// A base, an `after` object or a segment.
+#[derive(Clone, Copy)]
+pub(crate) struct Object {
+    pub(crate) name: Name,
+    pub(crate) moment: Moment,
+    pub(crate) hash: Hash,
+    pub(crate) size: u64,
 }
 
-/// The times for which a chain should have the state of a lineage.
-pub(crate) struct Span<'a> {
-    pub(crate) chain: &'a Chain,
-    pub(crate) from: Time,
-    pub(crate) to: Time,
+pub(crate) struct Chain {
+    pub(crate) id: ChainId,
+    /// The segments by their numbers, and as number 0 the base or the `after` object.
+    pub(crate) objects: BTreeMap<u32, Object>,
+    /// The base that it builds on, unless an object from there to its beginning is missing.
+    pub(crate) root: Option<Base>,
+    pub(crate) jump: Option<Jump>,
+    pub(crate) writer: Option<Writer>,
+    /// The times of its [`Name::Expired`].
+    pub(crate) expired: Vec<Time>,
+    /// The names and sizes of the files of unfinished uploads.
+    pub(crate) partial: Vec<(String, u64)>,
+    /// The names of its other objects.
+    pub(crate) others: Vec<String>,
+    /// Whether two objects have one number, as when a machine was cloned with its memory.
+    pub(crate) has_rivals: bool,
 }
 
 impl Catalog {
@@ -46,24 +61,115 @@ impl Catalog {
             let mut catalog = Catalog::default();
             destination.list(directory, &mut |name, size| catalog.add(name, size)).map(|()| catalog)
         };
-        retried(&mut list).context("cannot list")
+        let mut catalog = retried(&mut list).context("cannot list")?;
+        catalog.find_roots();
+        Ok(catalog)
     }
 
-    pub(crate) fn add(&mut self, name: &str, size: u64) {
-        self.format = self.format.max(format_of(name).filter(|_| name.ends_with(".age")).unwrap_or(0));
-        match Name::parse(name) {
-            Some(Name::Parent(id, parent)) => self.generations.entry(id).or_default().parent = Some(parent),
-            Some(Name::Base(id, base)) => self.chain(id).base = Some((base, size)),
-            Some(Name::Segment(id, segment)) => self.chain(id).segments.extend([(segment.number, (segment, size))]),
-            Some(Name::Expired(id, time)) => self.chain(id).expired.push(time),
-            None => {}
+    /// Lists a whole destination for a command. Fails if it has no backup that this version can read.
+    pub(crate) fn of_backup(destination: &dyn Destination, url: &str) -> Result<Self> {
+        let catalog = Catalog::read(destination, "").with_context(|| url.to_owned())?;
+        let format = catalog.format;
+        ensure!(
+            format <= FORMAT,
+            "a newer version wrote to {url} (format {format}, this version reads up to {FORMAT}); upgrade kube-apiserver"
+        );
+        ensure!(!catalog.heads().is_empty(), "{url} holds no backup; pass the server's --backup-url");
+        Ok(catalog)
+    }
+
+    fn add(&mut self, text: &str, size: u64) {
+        self.listed += 1;
+        if text.ends_with(".age") {
+            self.format = self.format.max(format_of(text).unwrap_or(0));
+        }
+        let Some(name) = Name::parse(text) else { return self.add_other(text, size) };
+        let object = |moment, hash| Object { name, moment, hash, size };
+        match name {
+            Name::Parent(id, parent) => self.generations.entry(id).or_default().parent = Some(parent),
+            Name::Fork(id) => self.generations.entry(id).or_default().is_fork = true,
+            Name::Clock(id, jump) => {
+                self.entry(id).jump = Some(jump);
+                self.entry(id).others.push(text.to_owned());
+            }
+            Name::Base(id, base) => self.entry(id).insert(0, object(base.moment, base.hash)),
+            Name::After(id, after) => self.entry(id).insert(0, object(after.moment, after.hash)),
+            Name::Segment(id, segment) => self.entry(id).insert(segment.number, object(segment.moment, segment.hash)),
+            Name::Expired(id, time) => self.entry(id).expired.push(time),
         }
     }
 
-    /// Returns a chain, which is empty if it has no objects.
-    pub(crate) fn chain(&mut self, id: ChainId) -> &mut Chain {
-        let empty = || Chain { id, base: None, segments: BTreeMap::new(), expired: Vec::new() };
-        self.generations.entry(id.generation).or_default().chains.entry(id.number).or_insert_with(empty)
+    fn add_other(&mut self, text: &str, size: u64) {
+        let Some((id, file)) = ChainId::split(text) else { return };
+        if let Some(writer) = Writer::parse(file) {
+            let chain = self.entry(id);
+            chain.writer = chain.writer.take().max(Some(writer));
+            chain.others.push(text.to_owned());
+        } else if file.ends_with(".partial") {
+            self.entry(id).partial.push((text.to_owned(), size));
+        }
+    }
+
+    fn entry(&mut self, id: ChainId) -> &mut Chain {
+        self.generations.entry(id.generation).or_default().chains.entry(id.number).or_insert_with(|| Chain {
+            id,
+            objects: BTreeMap::new(),
+            root: None,
+            jump: None,
+            writer: None,
+            expired: Vec::new(),
+            partial: Vec::new(),
+            others: Vec::new(),
+            has_rivals: false,
+        })
+    }
+
+    fn find_roots(&mut self) {
+        let mut earlier = BTreeMap::<ChainId, (Base, usize)>::new();
+        for chain in self.generations.values_mut().flat_map(|generation| generation.chains.values_mut()) {
+            chain.root = chain.base();
+            if let Some(after) = chain.after()
+                && let Some((root, unbroken)) = earlier.get(&after.chain)
+                && *unbroken > after.segments as usize
+            {
+                chain.root = Some(*root);
+            }
+            if let Some(root) = chain.root {
+                earlier.insert(chain.id, (root, chain.unbroken().count()));
+            }
+        }
+    }
+
+    /// Reads the value of `--generation`.
+    pub(crate) fn find(&self, text: &str) -> Result<GenerationId> {
+        let known = GenerationId::parse(text).filter(|id| self.generations.contains_key(id));
+        known.context("--generation: there is no such one; see `restore --list`")
+    }
+
+    pub(crate) fn chain(&self, id: ChainId) -> Option<&Chain> {
+        self.generations.get(&id.generation)?.chains.get(&id.number)
+    }
+
+    /// Returns all chains. One that continues another comes after it.
+    pub(crate) fn chains(&self) -> impl DoubleEndedIterator<Item = &Chain> {
+        self.generations.values().flat_map(|generation| generation.chains.values())
+    }
+
+    /// Returns the objects from a base up to a segment of a chain. If one is missing, it returns those before it, and
+    /// names it.
+    pub(crate) fn path(&self, id: ChainId, segments: u32) -> (Vec<Object>, Option<String>) {
+        let before = |(id, _): &(ChainId, u32)| self.chain(*id)?.after().map(|after| (after.chain, after.segments));
+        let parts: Vec<_> = std::iter::successors(Some((id, segments)), before).collect();
+        let mut path = Vec::new();
+        for (id, segments) in parts.into_iter().rev() {
+            for number in 0..=segments {
+                match self.chain(id).and_then(|chain| chain.objects.get(&number)) {
+                    Some(object) => path.push(*object),
+                    None => return (path, Some(missing(id, number as usize))),
+                }
+            }
+        }
+        (path, None)
     }
 
     /// Returns a generation and its ancestors, newest first.
@@ -73,96 +179,118 @@ impl Catalog {
     }
 
     /// Returns whether a generation has writes that its child lacks.
-    fn went_on(&self, parent: Parent) -> bool {
+    pub(crate) fn went_on(&self, parent: Parent) -> bool {
         let end = self.generations.get(&parent.generation).and_then(Generation::end);
         end.is_some_and(|end| end.revision > parent.moment.revision)
     }
 
-    /// Returns the generations whose last state no other continues. Several are forks.
-    pub(crate) fn heads(&self) -> Vec<GenerationId> {
-        let filled = self.generations.iter().filter(|(_, generation)| generation.end().is_some()).map(|(id, _)| *id);
-        let (mut seen, mut continued) = (BTreeSet::new(), BTreeSet::new());
-        for id in filled.clone() {
-            let parents = self.lineage(id).take_while(|(id, _)| seen.insert(*id)).filter_map(|(_, it)| it.parent);
-            continued.extend(parents.filter(|parent| !self.went_on(*parent)).map(|parent| parent.generation));
-        }
-        filled.filter(|id| !continued.contains(id)).collect()
+    /// Returns the generation whose place a child takes.
+    pub(crate) fn replaced_by(&self, child: &Generation) -> Option<GenerationId> {
+        let parent = child.parent?;
+        (!child.is_fork && !self.went_on(parent)).then_some(parent.generation)
     }
 
-    /// Returns the spans of a generation and its ancestors, newest first.
-    pub(crate) fn spans(&self, id: GenerationId) -> Vec<Span<'_>> {
-        let (mut spans, mut handed_over, mut forked) = (Vec::new(), None::<Moment>, Time(u64::MAX));
-        for (_, generation) in self.lineage(id) {
-            for chain in generation.retained().rev() {
-                let Some((from, end)) = chain.start().zip(chain.end()) else { continue };
-                // An idle server uploads nothing, so only its successor can say for how long nothing changed.
-                let end = handed_over.filter(|last| last.revision == end.revision).map_or(end, |last| last.max(end));
-                spans.extend((from <= forked).then_some(Span { chain, from, to: end.time.min(forked) }));
-            }
-            handed_over = generation.parent.map(|parent| parent.moment);
-            if let Some(parent) = generation.parent.filter(|parent| self.went_on(*parent)) {
-                forked = forked.min(parent.moment.time);
-            }
+    /// Returns the generations whose last state no other continues. Several are forks.
+    pub(crate) fn heads(&self) -> Vec<GenerationId> {
+        self.heads_with(None)
+    }
+
+    /// Returns what the heads will be once a generation has a chain.
+    pub(crate) fn heads_with(&self, new: Option<GenerationId>) -> Vec<GenerationId> {
+        let filled = self.generations.iter().filter(|(_, generation)| generation.end().is_some()).map(|(id, _)| *id);
+        let filled: BTreeSet<_> = filled.chain(new).collect();
+        let (mut seen, mut replaced) = (BTreeSet::new(), BTreeSet::new());
+        for id in &filled {
+            let unseen = self.lineage(*id).take_while(|(id, _)| seen.insert(*id));
+            replaced.extend(unseen.filter_map(|(_, generation)| self.replaced_by(generation)));
         }
-        spans
+        filled.difference(&replaced).copied().collect()
+    }
+
+    /// Names a generation with its host, its number of objects and its end.
+    pub(crate) fn describe(&self, id: GenerationId) -> String {
+        let of_store = self.lineage(id).take_while(|(other, _)| other.store == id.store);
+        let writer = of_store.flat_map(|(_, it)| it.chains.values().rev()).find_map(|chain| chain.writer.as_ref());
+        let writer = match writer {
+            Some(Writer { host, objects, .. }) => format!("host {host}, about {objects} objects"),
+            None => "host unknown".to_owned(),
+        };
+        match self.generations.get(&id).and_then(Generation::end) {
+            Some(end) => format!("{id} ({writer}, up to {})", end.time),
+            None => format!("{id} ({writer})"),
+        }
     }
 }
 
 impl Generation {
-    /// Returns the chains that have not expired, oldest first.
-    pub(crate) fn retained(&self) -> impl DoubleEndedIterator<Item = &Chain> {
-        self.chains.values().filter(|chain| chain.expired.is_empty())
-    }
-
+    /// Returns the moment with the last revision in the chains that have not expired.
     pub(crate) fn end(&self) -> Option<Moment> {
-        self.retained().filter_map(Chain::end).max()
+        let retained = self.chains.values().filter(|chain| chain.expired.is_empty());
+        retained.filter_map(Chain::end).max_by_key(|end| end.revision)
     }
 }
 
 impl Chain {
-    fn start(&self) -> Option<Time> {
-        let first = self.segments.values().next().map(|(segment, _)| segment.moment.time);
-        self.base.map(|(base, _)| base.since).or(first)
+    fn insert(&mut self, number: u32, object: Object) {
+        if let Some(rival) = self.objects.insert(number, object).filter(|rival| rival.name != object.name) {
+            self.others.push(rival.name.to_string());
+            self.has_rivals = true;
+        }
+    }
+
+    pub(crate) fn base(&self) -> Option<Base> {
+        if let Name::Base(_, base) = self.objects.get(&0)?.name { Some(base) } else { None }
+    }
+
+    pub(crate) fn after(&self) -> Option<After> {
+        if let Name::After(_, after) = self.objects.get(&0)?.name { Some(after) } else { None }
+    }
+
+    /// Returns the moment of the first object.
+    pub(crate) fn start(&self) -> Option<Moment> {
+        self.objects.values().next().map(|object| object.moment)
     }
 
     /// Returns the moment of the last object.
     pub(crate) fn end(&self) -> Option<Moment> {
-        let last = self.segments.values().next_back().map(|(segment, _)| segment.moment);
-        last.or(self.base.map(|(base, _)| base.moment))
+        self.objects.values().next_back().map(|object| object.moment)
     }
 
-    /// Returns the segments before the first that is missing.
-    pub(crate) fn unbroken(&self) -> impl Iterator<Item = (Segment, u64)> {
-        (1..).map_while(|number| self.segments.get(&number).copied())
+    /// Returns its own objects before the first that is missing.
+    pub(crate) fn unbroken(&self) -> impl Iterator<Item = &Object> {
+        (0..).map_while(|number| self.objects.get(&number))
     }
 
-    /// Returns the moment of the last object before the first that is missing.
-    pub(crate) fn unbroken_end(&self) -> Option<Moment> {
-        self.base.map(|(base, _)| self.unbroken().last().map_or(base.moment, |(segment, _)| segment.moment))
+    /// Returns whether all objects are listed that a restore of its end needs.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.root.is_some() && self.unbroken().count() == self.objects.len()
     }
 
-    /// Names the first object that is missing, although a later one exists.
+    /// Says why it is not whole.
     pub(crate) fn missing(&self) -> Option<String> {
-        let (directory, unbroken) = (self.id.directory(), self.unbroken().count());
-        match self.base {
-            None => Some(format!("the base of {directory} is missing, or its upload was not finished")),
-            Some(_) => {
-                (unbroken < self.segments.len()).then(|| format!("segment {} of {directory} is missing", unbroken + 1))
-            }
+        if self.is_whole() {
+            None
+        } else if self.root.is_none() && self.after().is_some() {
+            Some("a part of what it continues is missing".to_owned())
+        } else {
+            Some(missing(self.id, self.unbroken().count()))
         }
     }
 
-    /// Returns the names and sizes of the base and the segments.
-    pub(crate) fn objects(&self) -> impl Iterator<Item = (Name, u64)> {
-        let segments = self.segments.values().map(|(segment, size)| (Name::Segment(self.id, *segment), *size));
-        self.base.map(|(base, size)| (Name::Base(self.id, base), size)).into_iter().chain(segments)
+    pub(crate) fn size(&self) -> u64 {
+        self.objects.values().map(|object| object.size).sum()
     }
 }
 
-impl Span<'_> {
-    /// Returns the last time that needs no missing object.
-    pub(crate) fn restorable_to(&self) -> Option<Time> {
-        let end = self.chain.unbroken_end()?;
-        Some(if Some(end) == self.chain.end() { self.to } else { end.time.min(self.to) })
+fn missing(chain: ChainId, number: usize) -> String {
+    match number {
+        0 => format!("the base of {} is missing, or its upload was not finished", chain.directory()),
+        _ => format!("segment {number} of {} is missing", chain.directory()),
     }
+}
+
+/// Formats a number of bytes.
+pub(crate) fn shown_size(bytes: u64) -> String {
+    let (unit, name) = if bytes < 1 << 20 { (1 << 10, "KiB") } else { (1 << 20, "MiB") };
+    format!("{:.1} {name}", bytes as f64 / f64::from(unit))
 }

@@ -4,17 +4,25 @@
 //! This crate is a part of the binary, and not a supported interface.
 
 mod catalog;
+mod clock;
+mod comparison;
 mod destination;
 mod encryption;
 mod file;
 mod names;
 mod position;
+mod prune;
 mod restore;
 mod retention;
 mod segment;
+#[cfg(test)]
+mod tests;
 mod time;
+mod timeline;
 mod upload;
 
+pub use comparison::Finding;
 pub use file::{is_encrypted, read_encrypted, write_encrypted};
+pub use prune::{Outdated, prune};
 pub use restore::{Fetched, Remote};
 pub use upload::Backup;

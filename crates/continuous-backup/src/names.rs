@@ -22,10 +22,15 @@ pub(crate) fn random() -> Result<u32> {
     Ok(u32::from_le_bytes(bytes))
 }
 
+/// Returns a short hash, which tells apart what differs by accident.
+pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
+    Hash::of(bytes).0.first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
 /// One run of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GenerationId {
-    /// Random, and new in a new or restored store.
+    /// Random, and new in a new, restored or copied store.
     pub(crate) store: u32,
     /// One more than the parent's.
     pub(crate) number: u32,
@@ -41,7 +46,11 @@ impl GenerationId {
     }
 
     pub(crate) fn directory(self) -> String {
-        format!("v{FORMAT}/{:08x}/{self}", self.store)
+        format!("{}/{self}", self.store_directory())
+    }
+
+    pub(crate) fn store_directory(self) -> String {
+        format!("v{FORMAT}/{:08x}", self.store)
     }
 }
 
@@ -51,14 +60,21 @@ impl fmt::Display for GenerationId {
     }
 }
 
-/// A base with the segments that follow it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A [`Base`] or an [`After`], with the segments that follow it. Within a store, ancestors sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChainId {
     pub(crate) generation: GenerationId,
     pub(crate) number: u32,
 }
 
 impl ChainId {
+    /// Splits the name of any object in a chain's directory.
+    pub(crate) fn split(name: &str) -> Option<(Self, &str)> {
+        let [_, _, generation, number, file] = name.split('/').collect::<Vec<_>>()[..] else { return None };
+        let id = ChainId { generation: GenerationId::parse(generation)?, number: number.parse().ok()? };
+        name.starts_with(&format!("{}/", id.directory())).then_some((id, file))
+    }
+
     pub(crate) fn directory(self) -> String {
         format!("{}/{:06}", self.generation.directory(), self.number)
     }
@@ -146,6 +162,48 @@ pub(crate) struct Base {
     pub(crate) hash: Hash,
 }
 
+/// Begins a chain that needs no base, because it continues another of the same store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct After {
+    pub(crate) chain: ChainId,
+    /// The number of that chain's segments that come first.
+    pub(crate) segments: u32,
+    /// The revision that they lead to. The new chain has only later times than this.
+    pub(crate) moment: Moment,
+    pub(crate) hash: Hash,
+}
+
+/// Says that the server's clock was set before a chain began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Jump {
+    /// The latest time that it can have shown before.
+    pub(crate) from: Time,
+    /// The earliest time that it can have shown afterwards.
+    pub(crate) to: Time,
+}
+
+/// What tells forks apart for a person.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Writer {
+    pub(crate) revision: Revision,
+    pub(crate) objects: usize,
+    pub(crate) host: String,
+}
+
+impl Writer {
+    pub(crate) fn parse(file: &str) -> Option<Self> {
+        let parts: Vec<_> = file.strip_suffix(".age")?.split('_').collect();
+        let ["writer", revision, objects, host] = parts[..] else { return None };
+        Some(Writer { revision: revision.parse().ok()?, objects: objects.parse().ok()?, host: host.to_owned() })
+    }
+
+    pub(crate) fn name(&self, chain: ChainId) -> String {
+        let plain = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' };
+        let host: String = self.host.chars().map(plain).take(64).collect();
+        format!("{}/writer_{}_{}_{host}.age", chain.directory(), self.revision, self.objects)
+    }
+}
+
 /// The writes since the previous object of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Segment {
@@ -160,7 +218,11 @@ pub(crate) struct Segment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
     Parent(GenerationId, Parent),
+    /// Says that a generation does not take its parent's place.
+    Fork(GenerationId),
+    Clock(ChainId, Jump),
     Base(ChainId, Base),
+    After(ChainId, After),
     Segment(ChainId, Segment),
     /// Announces that a chain will be deleted.
     Expired(ChainId, Time),
@@ -170,17 +232,17 @@ impl Name {
     /// Accepts only what `Display` writes.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let name = match text.split('/').collect::<Vec<_>>()[..] {
+            [_, _, generation, "fork.age"] => Name::Fork(GenerationId::parse(generation)?),
             [_, _, generation, file] => {
                 let parent = Parent::parse(file.strip_prefix("parent_")?.strip_suffix(".age")?)?;
                 let generation = GenerationId::parse(generation)?;
                 // This rules out cycles.
                 (parent.generation.number < generation.number).then_some(Name::Parent(generation, parent))?
             }
-            [_, _, generation, number, file] => {
-                let chain = ChainId { generation: GenerationId::parse(generation)?, number: number.parse().ok()? };
+            _ => {
+                let (chain, file) = ChainId::split(text)?;
                 Self::in_chain(chain, file.strip_suffix(".age")?)?
             }
-            _ => return None,
         };
         (name.to_string() == text).then_some(name)
     }
@@ -195,6 +257,17 @@ impl Name {
             ["segment", number, time, revision, hash] => {
                 let (number, moment) = (number.parse().ok()?, Moment::parse(time, revision)?);
                 Name::Segment(chain, Segment { number, moment, hash: Hash::parse(hash)? })
+            }
+            ["after", generation, number, segments, time, revision, hash] => {
+                let earlier = ChainId { generation: GenerationId::parse(generation)?, number: number.parse().ok()? };
+                if earlier >= chain || earlier.generation.store != chain.generation.store {
+                    return None;
+                }
+                let (segments, moment) = (segments.parse().ok()?, Moment::parse(time, revision)?);
+                Name::After(chain, After { chain: earlier, segments, moment, hash: Hash::parse(hash)? })
+            }
+            ["clock", from, to] => {
+                Name::Clock(chain, Jump { from: Time::parse(from).ok()?, to: Time::parse(to).ok()? })
             }
             ["expired", time] => Name::Expired(chain, Time::parse(time).ok()?),
             _ => return None,
@@ -212,6 +285,13 @@ impl fmt::Display for Name {
             }
             Name::Segment(chain, Segment { number, moment, hash }) => {
                 write!(f, "{}/segment_{number:06}_{moment}_{hash}.zst.age", chain.directory())
+            }
+            Name::After(chain, After { chain: ChainId { generation, number }, segments, moment, hash }) => {
+                write!(f, "{}/after_{generation}_{number:06}_{segments:06}_{moment}_{hash}.age", chain.directory())
+            }
+            Name::Fork(generation) => write!(f, "{}/fork.age", generation.directory()),
+            Name::Clock(chain, Jump { from, to }) => {
+                write!(f, "{}/clock_{}_{}.age", chain.directory(), from.compact(), to.compact())
             }
             Name::Expired(chain, time) => write!(f, "{}/expired_{}.age", chain.directory(), time.compact()),
         }

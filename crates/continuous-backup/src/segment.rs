@@ -17,7 +17,8 @@ const MAX_STRING: u32 = 64 << 20;
 /// Compresses into memory.
 pub(crate) type Encoder = zstd::Encoder<'static, Vec<u8>>;
 
-fn first_line(previous: &Name) -> String {
+/// Returns the line that a segment or an `after` object begins with.
+pub(crate) fn first_line(previous: &Name) -> String {
     format!("kube-apiserver segment after {previous}\n")
 }
 

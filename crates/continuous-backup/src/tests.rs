@@ -1,13 +1,23 @@
 //! Which moments a listing offers, and which of them retention leaves. Times are in hours.
 
-use std::time::Duration;
+mod generated;
 
-use super::{choice::choose, listing::times};
+use std::{io::Read, ops::Range, sync::Mutex, time::Duration};
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+
 use crate::{
     catalog::Catalog,
+    destination::Destination,
     names::{Base, ChainId, GenerationId, Hash, Moment, Name, Parent, Segment},
-    retention::plan,
+    restore::{
+        choice::{Target, candidates, choose},
+        listing,
+    },
+    retention::{self, Window, plan},
     time::Time,
+    timeline::Timeline,
 };
 
 const FIRST: GenerationId = GenerationId { store: 1, number: 1, nonce: 0 };
@@ -33,24 +43,86 @@ fn link(child: GenerationId, generation: GenerationId, revision: u64, at: u64) -
     vec![Name::Parent(child, Parent { generation, moment: Moment { revision, time: hour(at) } })]
 }
 
-fn catalog(names: &[Name]) -> Catalog {
-    let mut catalog = Catalog::default();
-    for name in names {
-        assert_eq!(Name::parse(&name.to_string()), Some(*name));
-        catalog.add(&name.to_string(), 1);
+/// A destination that has only names.
+struct Names(Mutex<Vec<Name>>);
+
+impl Destination for Names {
+    fn put(&self, name: &str, _: &mut dyn Read, _: u64) -> Result<()> {
+        self.0.lock().unwrap().push(Name::parse(name).unwrap());
+        Ok(())
     }
-    catalog
+
+    fn get(&self, name: &str, _: Range<u64>) -> Result<Option<Bytes>> {
+        bail!("{name} has no content")
+    }
+
+    fn list(&self, _: &str, visit: &mut dyn FnMut(&str, u64)) -> Result<()> {
+        self.0.lock().unwrap().iter().for_each(|name| visit(&name.to_string(), 1));
+        Ok(())
+    }
+
+    fn delete(&self, names: Vec<String>) -> Result<()> {
+        let names: Vec<_> = names.iter().map(|name| Name::parse(name).unwrap()).collect();
+        self.0.lock().unwrap().retain(|name| !names.contains(name));
+        Ok(())
+    }
+}
+
+fn catalog(names: &[Name]) -> Catalog {
+    Catalog::read(&Names(Mutex::new(names.to_vec())), "").unwrap()
+}
+
+fn times(catalog: &Catalog, head: GenerationId) -> Vec<(Time, Time)> {
+    listing::times(&Timeline::of(catalog, head))
 }
 
 fn refusal(names: &[Name], at: Option<u64>) -> String {
-    choose(&catalog(names), None, at.map(hour)).err().map(|error| error.to_string()).unwrap_or_default()
+    match choose(&catalog(names), None, at.map(hour).map_or(Target::Newest, Target::Time)) {
+        Ok(choice) if choice.is_ambiguous => "ambiguous".to_owned(),
+        Ok(_) => String::new(),
+        Err(error) => error.to_string(),
+    }
 }
 
 /// Applies a retention of ten hours.
-fn retain(names: &mut Vec<Name>, generation: GenerationId, number: u32, now: u64) {
-    let plan = plan(&catalog(names), ChainId { generation, number }, hour(now), Duration::from_secs(36_000));
-    names.extend(plan.expire.iter().map(|chain| Name::Expired(*chain, hour(now))));
-    names.retain(|name| !plan.delete.concat().contains(name));
+fn retain(names: &mut Vec<Name>, head: GenerationId, now: u64) {
+    let (catalog, destination) = (catalog(names), Names(Mutex::new(names.clone())));
+    let plan =
+        plan(&catalog, head, None, Window { length: Duration::from_secs(36_000), now: hour(now), clock_set: Time(0) });
+    let due = plan.expire(hour(now), &|name| destination.put(name, &mut std::io::empty(), 0)).unwrap();
+    plan.revive(&destination).unwrap();
+    due.iter().for_each(|chain| retention::delete_chain(&destination, chain).unwrap());
+    retention::delete_emptied(&destination, &catalog, head, &due).unwrap();
+    *names = destination.0.into_inner().unwrap();
+}
+
+#[test]
+fn unannounced_step_is_ambiguous() {
+    let mut slow = chain(SECOND, 1, &[2, 9]);
+    if let Name::Base(_, base) = &mut slow[0] {
+        base.moment.revision = 7;
+    }
+    let names = [chain(FIRST, 1, &[1, 4, 6]), link(SECOND, FIRST, 6, 6), slow].concat();
+    assert_eq!([Some(1), Some(5), Some(8), None].map(|at| refusal(&names, at)), ["", "ambiguous", "", ""]);
+}
+
+#[test]
+fn disordered_history_has_several_candidates() {
+    let history: Vec<_> = (1..).zip([5, 7, 2, 9]).map(|(revision, at)| Moment { revision, time: hour(at) }).collect();
+    for (at, expected) in [(1, &[][..]), (3, &[3]), (6, &[1, 3]), (8, &[2, 3]), (9, &[4])] {
+        let found: Vec<_> = candidates(&history, hour(at)).iter().map(|write| write.revision).collect();
+        assert_eq!(found, expected, "{at}");
+    }
+}
+
+#[test]
+fn corrected_clock_revives_chains() {
+    let all = [chain(FIRST, 1, &[1, 3]), chain(FIRST, 2, &[3, 5])].concat();
+    let mut names = all.clone();
+    retain(&mut names, FIRST, 1000);
+    assert_ne!(names, all);
+    retain(&mut names, FIRST, 6);
+    assert_eq!(names, all);
 }
 
 #[test]
@@ -85,14 +157,12 @@ fn retention_keeps_its_window_and_deletes_in_two_steps() {
     let kept = [link(THIRD, SECOND, 5, 5), chain(THIRD, 1, &[5, 20]), chain(THIRD, 2, &[20])].concat();
     let all = [chain(FIRST, 1, &[1, 3]), link(SECOND, FIRST, 3, 3), chain(SECOND, 1, &[3, 5]), kept.clone()].concat();
     let mut names = all.clone();
-    retain(&mut names, THIRD, 3, 20);
-    assert_eq!(names, all, "the newest chain is not listed");
     for _ in 0..2 {
-        retain(&mut names, THIRD, 2, 20);
+        retain(&mut names, THIRD, 20);
         assert!(names.starts_with(&all));
         assert_eq!(times(&catalog(&names), THIRD), [(hour(5), hour(20))]);
     }
-    retain(&mut names, THIRD, 2, 21);
+    retain(&mut names, THIRD, 21);
     assert_eq!(names, kept);
 }
 
@@ -108,12 +178,18 @@ fn retention_spares_other_stores_forks_and_better_bases() {
         (SECOND, names)
     };
     let copied = [child(SECOND, 3), child(COPY, 3)].concat();
-    for (id, rest) in
-        [(restored, child(restored, 3)), (SECOND, child(SECOND, 2)), (SECOND, copied), changed(1, 0), changed(0, 1)]
-    {
+    let disowned = [child(SECOND, 3), vec![Name::Fork(SECOND)]].concat();
+    for (id, rest) in [
+        (SECOND, disowned),
+        (restored, child(restored, 3)),
+        (SECOND, child(SECOND, 2)),
+        (SECOND, copied),
+        changed(1, 0),
+        changed(0, 1),
+    ] {
         let all = [chain(FIRST, 1, &[1, 2, 3]), rest].concat();
         let mut names = all.clone();
-        retain(&mut names, id, 1, 100);
+        retain(&mut names, id, 100);
         assert_eq!(names, all);
     }
 }

@@ -32,6 +32,14 @@ impl Time {
         self.to_string().replace(['-', ':'], "")
     }
 
+    pub(crate) fn plus(self, duration: Duration) -> Time {
+        Time(self.0.saturating_add(duration.as_micros() as u64))
+    }
+
+    pub(crate) fn minus(self, duration: Duration) -> Time {
+        Time(self.0.saturating_sub(duration.as_micros() as u64))
+    }
+
     /// Returns the time since `earlier`, or zero if that is later.
     pub(crate) fn since(self, earlier: Time) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))

@@ -7,8 +7,19 @@ use std::{
 
 use integration_tests::binary;
 
-const COMMANDS: [&str; 10] =
-    ["validate", "run-as", "check", "kubeconfig", "backup", "restore", "repair", "migrate", "completion", "reference"];
+const COMMANDS: [&str; 11] = [
+    "validate",
+    "run-as",
+    "check",
+    "kubeconfig",
+    "backup",
+    "restore",
+    "prune",
+    "repair",
+    "migrate",
+    "completion",
+    "reference",
+];
 
 fn run(arguments: &[&str]) -> Output {
     Command::new(binary()).args(arguments).env_remove("COLUMNS").output().expect("it runs")

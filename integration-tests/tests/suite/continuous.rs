@@ -1,5 +1,6 @@
 //! `--backup-url` and `restore URL`, with a directory as the destination.
 
+mod mistakes;
 mod programs;
 
 use std::{
@@ -57,12 +58,7 @@ impl Remote {
 
     /// Runs `restore`. Returns its output, as an error if it failed.
     fn command(&self, flags: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(binary());
-        let output =
-            command.args(["restore", &self.url(), "--identity", IDENTITY]).args(flags).output().expect("it runs");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
-        if output.status.success() { Ok(text) } else { Err(text) }
+        run(&[&["restore", &self.url(), "--identity", IDENTITY], flags].concat())
     }
 
     /// Returns a restored server, before its start.
@@ -91,6 +87,14 @@ impl Remote {
     fn at_end(&self) -> String {
         format!("--at={}", word_after(&self.command(&["--list"]).expect("listed"), " to "))
     }
+}
+
+/// Runs a subcommand. Returns its output, as an error if it failed.
+fn run(arguments: &[&str]) -> Result<String, String> {
+    let output = Command::new(binary()).args(arguments).output().expect("it runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
+    if output.status.success() { Ok(text) } else { Err(text) }
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
@@ -252,10 +256,8 @@ fn outage_beyond_compaction_ends_with_a_new_base() {
 
     // An emptied destination is noticed too.
     fs::rename(&dir, aside.join("again")).unwrap();
-    server.in_the_end("another base", || {
-        server.made(MAPS, json!({"metadata": {"generateName": "d"}}));
-        !remote.objects(dir.to_str().unwrap()).iter().all(|path| path.to_string_lossy().contains("segment_"))
-    });
+    server.in_the_end("another base", || remote.objects("base_").iter().any(|path| path.starts_with(&dir)));
+    assert_has(&server.log(), "begins anew");
     remote.command(&["--verify-only"]).unwrap();
 }
 
@@ -274,6 +276,12 @@ fn new_key_is_uploaded_with_what_it_encrypts() {
     let flag = format!("--encryption-provider-config={}", path.display());
     let server = remote.start(&[&flag, "--encryption-provider-config-automatic-reload"]);
     upload(&server, "old");
+    // No write follows this moment before the key changes.
+    let now = || String::from_utf8(Command::new("date").args(["-u", "+--at=%FT%TZ"]).output().unwrap().stdout).unwrap();
+    let written = now();
+    server.in_the_end("the next second", || now() != written);
+    let before = now();
+    wait_for_upload(&server);
     use_keys(&[2, 1]);
     server.in_the_end("a new base", || server.log().contains("keys or configuration files changed"));
     upload(&server, "new");
@@ -282,6 +290,11 @@ fn new_key_is_uploaded_with_what_it_encrypts() {
     new.set_arguments(&[&format!("--encryption-provider-config={}", restored.display())]);
     new.run();
     assert_eq!(maps(&new), ["new", "old"]);
+
+    let earlier = remote.restore(&[before.trim()]);
+    let keys =
+        fs::read_to_string(earlier.data().join("flag-files/encryption-provider-config/encryption.json")).unwrap();
+    assert_eq!(keys.matches("secret").count(), 1, "{keys}");
 }
 
 #[test]

@@ -4,24 +4,20 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use configuration::flags::Parsed;
-use continuous_backup::Remote;
+use continuous_backup::{Fetched, Remote};
 
 use super::{progress, restore_file, say, warning};
 
 pub(super) fn run(flags: &Parsed, url: &str, data_dir: &Path) -> Result<()> {
     let remote = Remote::open(url)?;
     if flags.bool("list") {
-        for flag in ["at", "generation", "verify-only", "force"] {
+        for flag in ["at", "revision", "generation", "verify-only", "force"] {
             ensure!(!flags.is_given(flag), "--list cannot be combined with --{flag}");
         }
         remote.describe().iter().for_each(|line| say(line));
         return Ok(());
     }
-    // An empty value, as from an unset variable, must not mean the newest.
-    let [generation, at] = ["generation", "at"].map(|flag| flags.is_given(flag).then(|| flags.text(flag)));
-    let fetched = remote.fetch(&flags.list("identity"), generation.as_deref(), at.as_deref(), &mut progress::phases());
-    let fetched = fetched.with_context(|| format!("cannot restore {url}"))?;
-    fetched.warnings().iter().for_each(|text| warning(text));
+    let fetched = fetch(flags, &remote, None).with_context(|| format!("cannot restore {url}"))?;
     restore_file(flags, fetched.file(), &fetched.describe(), data_dir)?;
     if !flags.bool("verify-only")
         && let Err(error) = fetched.note_origin(data_dir)
@@ -29,4 +25,27 @@ pub(super) fn run(flags: &Parsed, url: &str, data_dir: &Path) -> Result<()> {
         warning(&format!("{error:#}; this server's backups will be a fork"));
     }
     Ok(())
+}
+
+/// Fetches the moment that `--generation`, and `--at` or `--revision`, select, and prints its warnings.
+pub(in crate::commands) fn fetch(
+    flags: &Parsed,
+    remote: &Remote,
+    default_generation: Option<String>,
+) -> Result<Fetched> {
+    // An empty value, as from an unset variable, must not mean the newest.
+    let [generation, at, revision] =
+        ["generation", "at", "revision"].map(|flag| flags.is_given(flag).then(|| flags.text(flag)));
+    let (identities, generation) = (flags.list("identity"), generation.or(default_generation));
+    let fetched = match revision {
+        Some(text) => {
+            ensure!(at.is_none(), "--revision cannot be combined with --at");
+            let revision =
+                text.parse().ok().with_context(|| format!("--revision: {text:?} is not a resourceVersion"))?;
+            remote.fetch_revision(&identities, generation.as_deref(), revision, &mut progress::phases())?
+        }
+        None => remote.fetch(&identities, generation.as_deref(), at.as_deref(), &mut progress::phases())?,
+    };
+    fetched.warnings().iter().for_each(|text| warning(text));
+    Ok(fetched)
 }

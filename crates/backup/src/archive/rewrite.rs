@@ -14,7 +14,21 @@ use super::{MANIFEST, PIECE, SNAPSHOT, SUMS, Writer, read};
 
 /// Writes a copy of a backup that has the snapshot in another file, and was `created` at another time. Blocks.
 pub fn replace_snapshot(backup: &Path, snapshot: &Path, created: Timestamp, out: &mut dyn Write) -> Result<()> {
+    replace_parts(backup, None, snapshot, created, out)
+}
+
+/// Like [`replace_snapshot`]. It also takes the `Source::manifest` of a later run with the same files.
+pub fn replace_parts(
+    backup: &Path,
+    later: Option<&[u8]>,
+    snapshot: &Path,
+    created: Timestamp,
+    out: &mut dyn Write,
+) -> Result<()> {
     let mut manifest = read(File::open(backup)?, None, &mut |_, _| Ok(()))?.manifest;
+    if let Some(later) = later {
+        manifest = serde_json::from_slice(later)?;
+    }
     manifest.created = format!("{created:.0}");
     let mut writer = Writer { out, sums: String::new(), time: created.as_second().try_into().unwrap_or(0) };
     for entry in tar::Archive::new(File::open(backup)?).entries()? {

@@ -1,26 +1,29 @@
-//! Downloads and verifies one chain, and then applies its segments to its base.
+//! Downloads and verifies the objects that a moment needs, and then applies the segments to the base.
 
 use std::{
     fmt,
-    fs::{self, File},
-    io::{self, BufReader, Seek as _, Write as _},
+    fs::File,
+    io::{self, BufReader, Seek as _, Write},
     os::unix::fs::FileExt as _,
-    path::Path,
     thread,
 };
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use backup::ScratchFile;
 use storage::embedded::{self, LogVisitor};
 
-use super::{Fetched, Observer};
+use super::{
+    Observer,
+    choice::{self, Target},
+};
 use crate::{
-    catalog::Chain,
-    destination::Destination,
+    catalog::{Catalog, Object},
+    destination::{Destination, Unreadable},
     encryption::Identities,
-    file::private_directory,
-    names::{Base, Hash, Moment, Name, Parent, Segment},
-    segment::Decoder,
+    names::{Moment, Name},
+    segment::{self, Decoder},
     time::Time,
+    timeline::{Span, Timeline},
 };
 
 /// The number of segments that are downloaded at a time.
@@ -28,12 +31,20 @@ const CONCURRENCY: usize = 16;
 /// The largest segment that is read, in bytes. A server's are less than half of it.
 const MAX_SEGMENT: u64 = 32 << 20;
 
-/// A fault of the chain itself, as opposed to one of the network, the keys or this machine.
+/// A fault of the chain itself, as opposed to one of the identity or of this machine.
 #[derive(Debug)]
 pub(super) struct Damage {
     pub(super) what: String,
-    /// The last time that the chain has without it.
-    pub(super) intact_to: Option<Time>,
+    /// The last moment that the chain has without it.
+    pub(super) intact_to: Option<Moment>,
+    /// Whether the destination did not hand out an object, which may also be an outage.
+    pub(super) may_pass: bool,
+}
+
+impl Damage {
+    fn new(what: String, intact_to: Option<Moment>) -> Self {
+        Damage { what, intact_to, may_pass: false }
+    }
 }
 
 impl fmt::Display for Damage {
@@ -44,116 +55,234 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// Makes the backup file of a time that the chain spans, or of its end. The error may be a [`Damage`].
-pub(super) fn fetch(
-    destination: &(dyn Destination + 'static),
-    identities: &Identities,
-    chain: &Chain,
-    at: Option<Time>,
-    observe: Observer<'_>,
-) -> Result<Fetched> {
-    let missing = |intact_to| Damage { what: chain.missing().unwrap_or_default(), intact_to };
-    let (base, size) = chain.base.ok_or_else(|| missing(None))?;
-    let dir = private_directory()?;
-    let [original, snapshot, file] = ["base.tar", "store.snapshot", "backup.tar"].map(|name| dir.path().join(name));
-    let (spool, last) = (tempfile::tempfile()?, Name::Base(chain.id, base));
-    let mut download = Download { destination, identities, chain, spool, spooled: Vec::new(), last, end: base.moment };
-
-    observe("downloading the base", 0)?;
-    download.base(base, size, &original)?;
-    let (mut reached, is_short) = (base.moment.time, |reached: Time| at.is_none_or(|at| reached < at));
-    let is_needed = |(segment, _): &(Segment, u64)| is_short(std::mem::replace(&mut reached, segment.moment.time));
-    for batch in chain.unbroken().take_while(is_needed).collect::<Vec<_>>().chunks(CONCURRENCY) {
-        observe("downloading segments", batch.iter().map(|(_, size)| size).sum())?;
-        download.segments(batch)?;
-    }
-    if is_short(download.end.time) && chain.missing().is_some() {
-        bail!(missing(Some(download.end.time)));
-    }
-
-    observe("applying the writes", 0)?;
-    let (time, mut out) = (at.unwrap_or(download.end.time), File::create(&snapshot)?);
-    let revision = match time < base.moment.time {
-        true => embedded::roll_back(&original, time.0, &mut out)?,
-        false => embedded::roll_forward(&original, &|visit| download.replay(time, visit), &mut out)?,
-    };
-    backup::replace_snapshot(&original, &snapshot, time.timestamp(), &mut File::create(&file)?)?;
-    [original, snapshot].iter().try_for_each(fs::remove_file)?;
-    // The rest of a commit that was uploaded in part is no fork.
-    let moment = if at.is_some() { Moment { revision, time } } else { download.end };
-    Ok(Fetched { file, parent: Parent { generation: chain.id.generation, moment }, warnings: Vec::new(), _dir: dir })
-}
-
-struct Download<'a> {
-    destination: &'a (dyn Destination + 'static),
-    identities: &'a Identities,
-    chain: &'a Chain,
-    /// The decrypted segments, one after the other, and for each its size and the object before it.
-    spool: File,
-    spooled: Vec<(usize, Name)>,
-    /// The last object so far.
-    last: Name,
-    end: Moment,
+pub(super) struct Download<'a> {
+    pub(super) destination: &'a (dyn Destination + 'static),
+    pub(super) identities: &'a Identities,
+    pub(super) catalog: &'a Catalog,
+    pub(super) timeline: &'a Timeline<'a>,
 }
 
 impl Download<'_> {
-    fn base(&self, base: Base, size: u64, path: &Path) -> Result<()> {
-        let (name, mut encrypted) = (Name::Base(self.chain.id, base), tempfile::tempfile()?);
-        check(&name, self.destination.download(&name.to_string(), size, &mut encrypted)?, base.hash, None)?;
-        encrypted.rewind()?;
-        let decrypted = self.identities.decrypt(&mut BufReader::new(encrypted), &mut File::create(path)?);
-        decrypted.context("cannot decrypt the base")
+    /// Makes the backup file of a target that a span has, and returns it with its moment. The error may be a [`Damage`].
+    pub(super) fn fetch(
+        &self,
+        span: &Span<'_>,
+        target: Target,
+        observe: Observer<'_>,
+    ) -> Result<(ScratchFile, Moment)> {
+        let objects = &span.chain.objects;
+        let last = objects.iter().find(|(_, object)| !target.is_after(object.moment)).or(objects.last_key_value());
+        let (path, missing) = self.catalog.path(span.chain.id, last.map_or(0, |(number, _)| *number));
+        let Some((first, rest)) = path.split_first() else { bail!(Damage::new(missing.unwrap_or_default(), None)) };
+        observe("downloading the base", 0)?;
+        let base = self.base(first)?;
+        if span.chain.base().is_some() && target.is_before(first.moment) {
+            return self.roll_back(span, &base, target, observe);
+        }
+
+        let mut log = Log::after(*first)?;
+        for batch in rest.chunks(CONCURRENCY) {
+            observe("downloading segments", batch.iter().map(|object| object.size).sum())?;
+            self.append(&mut log, batch)?;
+        }
+        if let Some(missing) = missing {
+            bail!(Damage::new(missing, Some(log.last.moment)));
+        }
+        observe("applying the writes", 0)?;
+        let (snapshot, end) = (ScratchFile::new()?, log.last.moment);
+        let until = if target == Target::Newest { Target::Time(end.time) } else { target };
+        let replay = |visit: LogVisitor<'_>| log.replay(until, visit).map(drop);
+        let revision = embedded::roll_forward(base.path(), &replay, &mut File::create(snapshot.path())?)?;
+        let moment = match until {
+            Target::Time(time) if time != end.time => Moment { revision, time },
+            Target::Revision(_) => log.replay(until, &mut |_| Ok(()))?,
+            // The rest of a commit that was uploaded in part is no fork.
+            _ => end,
+        };
+        Ok((assemble(&base, log.manifest.as_deref(), &snapshot, moment)?, moment))
     }
 
-    fn segments(&mut self, batch: &[(Segment, u64)]) -> Result<()> {
-        let (destination, chain) = (self.destination, self.chain.id);
-        let get = |(segment, size): (Segment, u64)| {
-            let (name, mut encrypted) = (Name::Segment(chain, segment), Vec::new());
-            let hash = destination.download(&name.to_string(), size.min(MAX_SEGMENT), &mut encrypted)?;
-            anyhow::Ok((segment, name, hash, encrypted))
+    /// Returns the last write of a span up to a time, or its start. It downloads at most one segment.
+    pub(super) fn moment_at(&self, span: &Span<'_>, time: Time) -> Moment {
+        let objects = &span.chain.objects;
+        let Some((number, before)) = objects.iter().rfind(|(_, it)| it.moment.time <= time) else { return span.start };
+        let within = |next: &Object| {
+            let mut log = Log::after(*before).ok()?;
+            self.append(&mut log, &[*next]).ok()?;
+            log.replay(Target::Time(time), &mut |_| Ok(())).ok()
+        };
+        objects.get(&number.saturating_add(1)).and_then(within).unwrap_or(before.moment).min(span.end)
+    }
+
+    /// Takes a target from the history in a base.
+    fn roll_back(
+        &self,
+        span: &Span<'_>,
+        base: &ScratchFile,
+        target: Target,
+        observe: Observer<'_>,
+    ) -> Result<(ScratchFile, Moment)> {
+        observe("going back in the base's history", 0)?;
+        let history = embedded::write_times(base.path())?
+            .into_iter()
+            .map(|(revision, time)| Moment { revision, time: Time(time) });
+        let history: Vec<_> = history.take_while(|write| write.revision <= span.end.revision).collect();
+        let found = match target {
+            Target::Time(time) => match choice::candidates(&history, time)[..] {
+                [] => None,
+                [write] => Some(Moment { time, ..write }),
+                ref several => return Err(choice::ambiguous(time, several)),
+            },
+            _ => history.iter().find(|write| target == Target::Revision(write.revision)).copied(),
+        };
+        let lacks = |what| Damage::new(format!("the base of {} lacks {what}", span.chain.id.directory()), None);
+        let (moment, snapshot) = (found.ok_or_else(|| lacks("that moment"))?, ScratchFile::new()?);
+        embedded::roll_back_to(base.path(), moment.revision, &mut File::create(snapshot.path())?)?;
+
+        // The keys may have changed between the moment and this base. Those of the chain before then fit.
+        let earlier = self.timeline.retained().take_while(|it| it.chain.id != span.chain.id);
+        let previous = earlier.filter(|it| it.chain.base().is_some()).last();
+        let known =
+            [Some(*span), previous].iter().flatten().filter_map(|it| it.chain.root).map(|it| it.unreadable).max();
+        let mut with_keys_of = |base: &ScratchFile| {
+            let file = assemble(base, None, &snapshot, moment)?;
+            let unreadable = backup::verify(file.path(), None, &mut *observe)?.findings.unreadable;
+            anyhow::Ok((unreadable, file))
+        };
+        let (mut unreadable, mut file) = with_keys_of(base)?;
+        if unreadable > 0
+            && let Some(previous) = previous
+            && let Ok(other) = self.base(&previous.chain.objects[&0]).and_then(|base| with_keys_of(&base))
+            && other.0 < unreadable
+        {
+            (unreadable, file) = other;
+        }
+        if Some(unreadable) > known && matches!(target, Target::Time(_)) {
+            bail!(
+                "no base has the keys of {}, so {unreadable} objects would be unreadable. Pass {} for the next base, or \
+                 --revision={} if you have those keys",
+                moment.time,
+                self.timeline.flag(span.start),
+                moment.revision
+            );
+        }
+        Ok((file, moment))
+    }
+
+    fn base(&self, object: &Object) -> Result<ScratchFile> {
+        let (plain, mut encrypted) = (ScratchFile::new()?, tempfile::tempfile()?);
+        get(self.destination, object, &mut encrypted)?;
+        encrypted.rewind()?;
+        let decrypted = self.identities.decrypt(&mut BufReader::new(encrypted), &mut File::create(plain.path())?);
+        decrypted.context("cannot decrypt the base").map(|()| plain)
+    }
+
+    fn append(&self, log: &mut Log, batch: &[Object]) -> Result<()> {
+        let destination = self.destination;
+        let download = |object: Object| {
+            let mut encrypted = Vec::new();
+            get(destination, &Object { size: object.size.min(MAX_SEGMENT), ..object }, &mut encrypted)
+                .map(|()| encrypted)
         };
         let downloads: Vec<_> = thread::scope(|scope| {
-            let threads: Vec<_> = batch.iter().map(|segment| scope.spawn(move || get(*segment))).collect();
+            let threads: Vec<_> = batch.iter().map(|object| scope.spawn(move || download(*object))).collect();
             threads.into_iter().map(|thread| thread.join()).collect()
         });
-        for download in downloads {
-            let (segment, name, hash, encrypted) = download.map_err(|_| anyhow!("a download panicked"))??;
-            let (intact_to, mut content) = (Some(self.end.time), Vec::new());
-            check(&name, hash, segment.hash, intact_to)?;
-            let decrypted = self.identities.decrypt(&mut &encrypted[..], &mut content);
-            let linked = decrypted.and_then(|()| Ok(Decoder::new(&content, &self.last).map(drop)?));
-            linked.map_err(|why| Damage { what: format!("{name} is invalid: {why}"), intact_to })?;
-            self.spool.write_all(&content).context("cannot write a temporary file")?;
-            self.spooled.push((content.len(), self.last));
-            (self.last, self.end) = (name, segment.moment);
+        for (object, download) in batch.iter().zip(downloads) {
+            let (intact_to, mut content) = (Some(log.last.moment), Vec::new());
+            let encrypted = match download.map_err(|_| anyhow!("a download panicked"))? {
+                Ok(encrypted) => encrypted,
+                Err(error) => bail!(Damage { intact_to, ..error.downcast()? }),
+            };
+            let invalid = |why: &dyn fmt::Display| Damage::new(format!("{} is invalid: {why}", object.name), intact_to);
+            self.identities.decrypt(&mut &encrypted[..], &mut content).map_err(|why| invalid(&why))?;
+            if let Name::After(..) = object.name {
+                let manifest = content.strip_prefix(segment::first_line(&log.last.name).as_bytes());
+                log.manifest =
+                    Some(manifest.ok_or_else(|| invalid(&"it does not follow the previous object"))?.to_vec());
+                if object.moment != log.last.moment {
+                    log.untimed = log.spooled.len();
+                }
+            } else {
+                Decoder::new(&content, &log.last.name).map_err(|why| invalid(&why))?;
+                log.spool.write_all(&content).context("cannot write a temporary file")?;
+                log.spooled.push((content.len(), log.last.name));
+            }
+            log.last = *object;
         }
         Ok(())
     }
+}
 
-    /// Passes on the writes up to a time.
-    fn replay(&self, until: Time, visit: LogVisitor<'_>) -> Result<(), storage::Error> {
-        let (mut offset, mut content) = (0, Vec::new());
-        for (size, previous) in &self.spooled {
+/// The objects after a base.
+struct Log {
+    start: Moment,
+    /// The decrypted segments, one after the other, and for each its size and the object before it.
+    spool: File,
+    spooled: Vec<(usize, Name)>,
+    /// The number of segments before the clock was last set. Their times say nothing about later ones.
+    untimed: usize,
+    /// The flags of the last start.
+    manifest: Option<Vec<u8>>,
+    last: Object,
+}
+
+impl Log {
+    fn after(last: Object) -> Result<Self> {
+        Ok(Log {
+            start: last.moment,
+            spool: tempfile::tempfile()?,
+            spooled: Vec::new(),
+            untimed: 0,
+            manifest: None,
+            last,
+        })
+    }
+
+    /// Passes on the writes up to a target, and returns the moment of the last.
+    fn replay(&self, until: Target, visit: LogVisitor<'_>) -> Result<Moment, storage::Error> {
+        let (mut offset, mut content, mut reached) = (0, Vec::new(), self.start);
+        for (index, (size, previous)) in self.spooled.iter().enumerate() {
             let invalid = |error: io::Error| storage::Error::Corrupt(format!("the segment after {previous}: {error}"));
             content.resize(*size, 0);
             self.spool.read_exact_at(&mut content, offset).map_err(invalid)?;
             offset += *size as u64;
             let mut decoder = Decoder::new(&content, previous).map_err(invalid)?;
             while let Some(entry) = decoder.next_entry().map_err(invalid)? {
-                if entry.time > until.0 {
-                    return Ok(());
+                let moment = Moment { revision: entry.revision, time: Time(entry.time) };
+                if index >= self.untimed && until.is_before(moment) {
+                    return Ok(reached);
                 }
+                reached = moment;
                 visit(entry)?;
             }
         }
-        Ok(())
+        Ok(reached)
     }
 }
 
-fn check(name: &Name, found: Option<Hash>, expected: Hash, intact_to: Option<Time>) -> Result<(), Damage> {
-    match found {
-        Some(hash) if hash == expected => Ok(()),
-        Some(_) => Err(Damage { what: format!("{name} is damaged"), intact_to }),
-        None => Err(Damage { what: format!("{name} is missing"), intact_to }),
+/// Copies an object, and checks its hash.
+fn get(destination: &(dyn Destination + 'static), object: &Object, out: &mut dyn Write) -> Result<()> {
+    let name = object.name.to_string();
+    match destination.download(&name, object.size, out) {
+        Ok(Some(hash)) if hash == object.hash => Ok(()),
+        Ok(Some(_)) => bail!(Damage::new(format!("{name} is damaged"), None)),
+        Ok(None) => bail!(Damage::new(format!("{name} is missing"), None)),
+        Err(error) if error.is::<Unreadable>() => {
+            bail!(Damage { what: format!("{error:#}"), intact_to: None, may_pass: true })
+        }
+        Err(error) => Err(error),
     }
+}
+
+/// Makes a backup file from the keys and files of a base, and a snapshot.
+fn assemble(
+    base: &ScratchFile,
+    manifest: Option<&[u8]>,
+    snapshot: &ScratchFile,
+    moment: Moment,
+) -> Result<ScratchFile> {
+    let (file, created) = (ScratchFile::new()?, moment.time.timestamp());
+    backup::replace_parts(base.path(), manifest, snapshot.path(), created, &mut File::create(file.path())?)?;
+    Ok(file)
 }

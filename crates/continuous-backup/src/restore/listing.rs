@@ -1,61 +1,68 @@
 //! `restore URL --list`.
 
 use crate::{
-    catalog::{Catalog, Chain},
-    names::GenerationId,
+    catalog::{Catalog, Chain, shown_size},
     time::Time,
+    timeline::Timeline,
 };
 
 pub(super) fn lines(catalog: &Catalog) -> Vec<String> {
     let mut generations: Vec<_> = catalog.generations.iter().filter(|(_, it)| !it.chains.is_empty()).collect();
     generations.sort_by_key(|(id, _)| id.number);
-    let (mut lines, mut total) = (Vec::new(), 0);
+    let mut lines = Vec::new();
     for (id, generation) in generations {
-        let parent = generation.parent.map(|it| format!(" continues {} from {}", it.generation, it.moment.time));
-        lines.push(format!("Generation {id}{}", parent.unwrap_or_default()));
-        for chain in generation.chains.values() {
-            total += chain.objects().map(|(_, size)| size).sum::<u64>();
-            lines.push(format!("  chain {}: {}", chain.id.number, describe(chain)));
-        }
+        let verb = if catalog.replaced_by(generation).is_some() { "continues" } else { "is a fork of" };
+        let parent = generation.parent.map(|it| format!(" {verb} {} from {}", it.generation, it.moment.time));
+        lines.push(format!("Generation {}{}", catalog.describe(*id), parent.unwrap_or_default()));
+        lines.extend(
+            generation.chains.values().map(|chain| format!("  chain {}: {}", chain.id.number, describe(chain))),
+        );
     }
-    lines.push(format!("Total size: {}", size(total)));
+    lines.push(format!("Total size: {}", shown_size(catalog.chains().map(Chain::size).sum())));
     let heads = catalog.heads();
     for head in &heads {
+        let timeline = Timeline::of(catalog, *head);
+        if timeline.was_clock_set() {
+            lines.push("The server's clock was set. A time that it may have shown twice needs --revision.".to_owned());
+        }
         let fork = if heads.len() > 1 { format!(" with --generation={head}") } else { String::new() };
-        lines.extend(times(catalog, *head).iter().map(|(from, to)| format!("Restorable{fork}: {from} to {to}")));
+        lines.extend(times(&timeline).iter().map(|(from, to)| format!("Restorable{fork}: {from} to {to}")));
     }
     lines
 }
 
 fn describe(chain: &Chain) -> String {
     let mut parts = Vec::new();
-    if let Some((base, bytes)) = chain.base {
-        parts.push(format!("base of {} ({})", base.moment.time, size(bytes)));
+    if let Some(base) = chain.base() {
+        parts.push(format!("base of {} ({})", base.moment.time, shown_size(chain.objects[&0].size)));
         parts.extend((base.unreadable > 0).then(|| format!("{} unreadable objects", base.unreadable)));
     }
-    if let Some((last, _)) = chain.segments.values().next_back() {
-        let bytes = chain.segments.values().map(|(_, size)| size).sum();
-        parts.push(format!("{} segments up to {} ({})", chain.segments.len(), last.moment.time, size(bytes)));
+    if let Some(after) = chain.after() {
+        parts.push(format!("after chain {} of {}", after.chain.number, after.chain.generation));
+    }
+    let segments = || chain.objects.range(1..).map(|(_, segment)| segment);
+    if let Some(last) = segments().next_back() {
+        let size = shown_size(segments().map(|segment| segment.size).sum());
+        parts.push(format!("{} segments up to {} ({size})", segments().count(), last.moment.time));
+    }
+    if let Some((start, end)) = chain.start().zip(chain.end()) {
+        parts.push(format!("revisions {}-{}", start.revision, end.revision));
     }
     parts.extend(if chain.expired.is_empty() { chain.missing() } else { Some("expired".to_owned()) });
     parts.join(", ")
 }
 
-/// Returns the times that a lineage has, in order. There is a gap between any two.
-pub(super) fn times(catalog: &Catalog, head: GenerationId) -> Vec<(Time, Time)> {
-    let mut times: Vec<_> = catalog.spans(head).iter().filter_map(|it| Some((it.from, it.restorable_to()?))).collect();
+/// Returns the times that a lineage has, in the order of its writes. Between any two is a gap or a step of the clock.
+pub(crate) fn times(timeline: &Timeline<'_>) -> Vec<(Time, Time)> {
+    let times = timeline.retained().filter_map(|span| Some((span.epoch, span.from, span.restorable_end()?.time)));
+    let mut times: Vec<_> = times.filter(|(_, from, to)| from <= to).collect();
     times.sort_unstable();
-    let mut joined: Vec<(Time, Time)> = Vec::new();
-    for (from, to) in times {
+    let mut joined: Vec<(usize, Time, Time)> = Vec::new();
+    for (epoch, from, to) in times {
         match joined.last_mut() {
-            Some((_, end)) if from <= *end => *end = to.max(*end),
-            _ => joined.push((from, to)),
+            Some((last, _, end)) if *last == epoch && from.0 <= end.0 + 1 => *end = to.max(*end),
+            _ => joined.push((epoch, from, to)),
         }
     }
-    joined
-}
-
-fn size(bytes: u64) -> String {
-    let (unit, name) = if bytes < 1 << 20 { (1 << 10, "KiB") } else { (1 << 20, "MiB") };
-    format!("{:.1} {name}", bytes as f64 / f64::from(unit))
+    joined.into_iter().map(|(_, from, to)| (from, to)).collect()
 }

@@ -1,27 +1,25 @@
 //! Turns a moment of a continuous backup into a backup file, which is then restored like any other.
 
-mod choice;
+pub(crate) mod choice;
 mod download;
-mod listing;
-#[cfg(test)]
-mod tests;
+pub(crate) mod listing;
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Error, Result, anyhow};
+use backup::ScratchFile;
 use configuration::owner::Owner;
-use tempfile::TempDir;
 
-use self::{choice::Choice, download::Damage};
+use self::{
+    choice::{Choice, Target},
+    download::{Damage, Download},
+};
 use crate::{
     catalog::Catalog,
     destination::{self, Destination},
     encryption::Identities,
-    names::{FORMAT, GenerationId, Parent},
-    position::{self, Position},
+    names::{GenerationId, Parent},
+    position::{self, Origin, Position},
     time::Time,
 };
 
@@ -30,30 +28,31 @@ type Observer<'a> = &'a mut dyn FnMut(&'static str, u64) -> io::Result<()>;
 
 /// A continuous backup, as it was listed. Nothing here writes to it, and all of it blocks.
 pub struct Remote {
+    url: String,
     destination: Box<dyn Destination>,
     catalog: Catalog,
 }
 
-/// A backup file in a private temporary directory.
+/// A backup file that no directory has.
 pub struct Fetched {
-    file: PathBuf,
+    file: ScratchFile,
     parent: Parent,
     warnings: Vec<String>,
-    _dir: TempDir,
+    url: String,
 }
 
 impl Remote {
     /// Lists a destination. Fails if it has no backup.
     pub fn open(url: &str) -> Result<Self> {
         let destination = destination::open(url)?;
-        let catalog = Catalog::read(&*destination, "").with_context(|| url.to_owned())?;
-        let format = catalog.format;
-        ensure!(
-            format <= FORMAT,
-            "a newer version wrote to {url} (format {format}, this version reads up to {FORMAT}); upgrade kube-apiserver"
-        );
-        ensure!(!catalog.heads().is_empty(), "{url} holds no backup; pass the server's --backup-url");
-        Ok(Remote { destination, catalog })
+        let catalog = Catalog::of_backup(&*destination, url)?;
+        Ok(Remote { url: url.to_owned(), destination, catalog })
+    }
+
+    /// Returns the newest generation that has a chain of the store in a data directory, or of what it came from.
+    pub fn generation_of(&self, data_dir: &Path) -> Option<String> {
+        let parent = Position::load(data_dir, &self.url).ok()??.parent?;
+        self.catalog.lineage(parent.generation).find(|(_, it)| it.end().is_some()).map(|(id, _)| id.to_string())
     }
 
     /// Describes the generations, their sizes, and the times that can be restored.
@@ -70,32 +69,96 @@ impl Remote {
         at: Option<&str>,
         observe: Observer<'_>,
     ) -> Result<Fetched> {
-        let identities = Identities::read(identities)?;
         let at = at.map(Time::parse).transpose().context("--at")?;
-        let known = |text| GenerationId::parse(text).filter(|id| self.catalog.generations.contains_key(id));
-        let generation = generation.map(|text| known(text).context("--generation: there is no such one; see --list"));
-        let Choice { head, at, time, chains, mut fallback, mut warnings } =
-            choice::choose(&self.catalog, generation.transpose()?, at)?;
-        let mut damages = Vec::new();
-        for chain in chains {
-            match download::fetch(&*self.destination, &identities, chain, at, observe) {
-                Ok(fetched) => {
+        self.fetch_target(identities, generation, at.map_or(Target::Newest, Target::Time), observe)
+    }
+
+    /// Like [`Remote::fetch`], for the state at a resourceVersion.
+    pub fn fetch_revision(
+        &self,
+        identities: &[String],
+        generation: Option<&str>,
+        revision: u64,
+        observe: Observer<'_>,
+    ) -> Result<Fetched> {
+        self.fetch_target(identities, generation, Target::Revision(revision), observe)
+    }
+
+    fn fetch_target(
+        &self,
+        identities: &[String],
+        generation: Option<&str>,
+        target: Target,
+        observe: Observer<'_>,
+    ) -> Result<Fetched> {
+        let (catalog, identities) = (&self.catalog, &Identities::read(identities)?);
+        let choice = choice::choose(catalog, generation.map(|text| catalog.find(text)).transpose()?, target)?;
+        let download = Download { destination: &*self.destination, identities, catalog, timeline: &choice.timeline };
+        if choice.is_ambiguous
+            && let Target::Time(time) = target
+        {
+            let moments: Vec<_> = choice.spans.iter().map(|span| download.moment_at(span, time)).collect();
+            return Err(choice::ambiguous(time, &moments));
+        }
+        let mut damages = Vec::<Damage>::new();
+        for span in &choice.spans {
+            match download.fetch(span, choice.target, observe) {
+                Ok((file, moment)) => {
+                    let parent = Parent { generation: span.chain.id.generation, moment };
+                    let mut warnings = choice.warnings.clone();
                     warnings.extend(damages.iter().map(|what| format!("{what}; another chain had the same state")));
-                    return Ok(Fetched { warnings, ..fetched });
+                    if generation.is_none() {
+                        warnings.extend(self.takeover(parent.generation));
+                    }
+                    return Ok(Fetched { file, parent, warnings, url: self.url.clone() });
                 }
-                Err(error) => {
-                    let Damage { what, intact_to } = error.downcast()?;
-                    fallback = fallback.max(intact_to);
-                    damages.push(what);
-                }
+                Err(error) => damages.push(error.downcast()?),
             }
         }
-        let damages = damages.join(", and ");
-        let Some(good) = fallback else { bail!("{damages}. No earlier moment can be restored; see --list") };
-        let fork = if self.catalog.heads() == [head] { String::new() } else { format!("--generation={head} ") };
-        bail!(
-            "{damages}. The writes after {good} up to {time} are lost. To restore the last good moment, pass \
-             {fork}--at={good}"
+        Err(self.loss(&choice, &damages))
+    }
+
+    /// Says which store a restored one has replaced. That one cannot object while it is stopped.
+    fn takeover(&self, id: GenerationId) -> Option<String> {
+        let (original, _) =
+            self.catalog.lineage(id).find(|(other, it)| other.store != id.store && it.end().is_some())?;
+        Some(format!(
+            "this is the state of a restored store, {}. If that was only a drill, pass --generation={}",
+            self.catalog.describe(id),
+            self.catalog.describe(original)
+        ))
+    }
+
+    /// Returns the refusal of a moment whose chains are all damaged.
+    fn loss(&self, choice: &Choice<'_>, damages: &[Damage]) -> Error {
+        // A chain that the damaged one continues may have the very same fault.
+        let fallback = choice.fallback(|span| choice.spans.iter().all(|tried| tried.chain.root != span.chain.root));
+        let good = damages.iter().filter_map(|damage| damage.intact_to).chain(fallback).max();
+        let mut faults: Vec<_> = damages.iter().map(|damage| damage.what.as_str()).collect();
+        faults.dedup();
+        let faults = faults.join(", and ");
+        let may_pass = damages.iter().any(|damage| damage.may_pass);
+        let Some(good) = good else {
+            let advice = if may_pass { "try again, or see --list" } else { "see --list" };
+            return anyhow!("{faults}. No earlier moment can be restored; {advice}");
+        };
+        let fork = if self.catalog.heads() == [choice.head] {
+            String::new()
+        } else {
+            format!("--generation={} ", choice.head)
+        };
+        let flags = format!("{fork}{}", choice.timeline.flag(good));
+        if may_pass {
+            return anyhow!("{faults}. Try again, or restore the last moment before it: pass {flags}");
+        }
+        let end = match choice.target {
+            Target::Newest => choice.spans[0].end.time.to_string(),
+            Target::Time(time) => time.to_string(),
+            Target::Revision(revision) => format!("revision {revision}"),
+        };
+        anyhow!(
+            "{faults}. The writes after {} up to {end} are lost. To restore the last good moment, pass {flags}",
+            good.time
         )
     }
 }
@@ -103,7 +166,7 @@ impl Remote {
 impl Fetched {
     /// Returns the backup file, which lasts as long as this value.
     pub fn file(&self) -> &Path {
-        &self.file
+        self.file.path()
     }
 
     /// Says which moment it has.
@@ -119,7 +182,8 @@ impl Fetched {
     /// Notes in the restored data directory where it comes from, so that its backups continue these.
     pub fn note_origin(&self, data_dir: &Path) -> Result<()> {
         let path = position::path(data_dir);
-        let saved = Position { parent: self.parent, is_restored: true }.save(data_dir);
+        let saved =
+            Position::after(self.parent, Origin::Restored, &self.url).write(data_dir).and_then(|file| file.sync_data());
         let given = saved.and_then(|()| Owner::of(data_dir).map_or(Ok(()), |owner| owner.give_entry(&path)));
         given.with_context(|| format!("cannot write {}", path.display()))
     }

@@ -3,7 +3,6 @@
 use std::{
     io::{Read as _, Seek as _},
     thread,
-    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -23,11 +22,15 @@ const MAX_BACKOFF: u32 = 6;
 pub(super) fn upload(generation: &Generation, id: ChainId, taken: &dyn Fn(OpenChain)) -> Result<()> {
     let Generation { backup, source, .. } = generation;
     persist(generation, &mut || generation.link())?;
-    let (started, now) = (Instant::now(), Time::now());
+    let before = generation.position();
+    let now = before.clock.wall;
     let (mut plain, verified, files) = source.backup().context("cannot take a base")?;
     let revision = verified.revision;
     let time = source.store().first_write_time(revision..=revision)?.map_or(now, |last| now.max(Time(last)));
-    let since = source.store().first_write_time(0..=revision)?.map_or(time, |first| time.min(Time(first)));
+    // What was written before the clock was set can be restored only by its revision.
+    let timed = before.step.map_or(0, |step| step.moment.revision + 1)..=revision;
+    let since = source.store().first_write_time(timed)?.map_or(time, Time).max(before.clock_set()).min(time);
+    ensure!(generation.position().step == before.step, "the clock was set while a base was taken");
 
     let mut file = tempfile::tempfile_in(&backup.data_dir).context("cannot create a file in --data-dir")?;
     backup.recipients.encrypt_to(&mut plain, &mut file).context("cannot encrypt the base")?;
@@ -39,13 +42,16 @@ pub(super) fn upload(generation: &Generation, id: ChainId, taken: &dyn Fn(OpenCh
     }
     let (moment, unreadable) = (Moment { revision, time }, verified.findings.unreadable);
     let base = Base { since, moment, unreadable, keys: verified.root_keys_id(), hash: Hash::finish(sum) };
-    generation.note(moment, Duration::ZERO);
-    taken(OpenChain::new(id, (base, size), files, started));
+    if let Some(jump) = before.unsent_jump() {
+        persist(generation, &mut || generation.mark(&Name::Clock(id, jump).to_string()))?;
+    }
+    generation.note(moment);
+    taken(OpenChain::new(id, (base, size), generation.keys(&files), &before));
 
     let name = Name::Base(id, base).to_string();
     persist(generation, &mut || {
         file.rewind()?;
-        backup.destination.upload(&name, &mut file, size, base.hash)
+        generation.upload(&name, &mut file, size, base.hash)
     })?;
     generation.metrics.bytes.inc_by(size);
     for warning in verified.warnings() {

@@ -2,27 +2,30 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
-    time::Instant,
+    time::Duration,
 };
 
 use anyhow::Result;
 use prometheus::{IntCounter, PullingGauge, Registry};
 
 pub(super) struct Metrics {
-    /// The destination has every write before this. The lag is computed at a scrape, so it shows a stuck thread too.
-    complete: Arc<Mutex<Instant>>,
+    /// The lag, and the uptime at which it was that. A scrape adds the time since, so it shows a stuck thread too.
+    lag: Arc<Mutex<(Duration, Duration)>>,
     pub(super) failures: IntCounter,
     pub(super) bytes: IntCounter,
 }
 
 impl Metrics {
     pub(super) fn new(registry: &Registry) -> Result<Self> {
-        let complete = Arc::new(Mutex::new(Instant::now()));
-        let read = complete.clone();
+        let lag = Arc::new(Mutex::new((Duration::ZERO, platform::uptime())));
+        let read = lag.clone();
         registry.register(Box::new(PullingGauge::new(
             "apiserver_backup_lag_seconds",
-            "Time since --backup-url last had every write, or else since the start.",
-            Box::new(move || read.lock().unwrap_or_else(PoisonError::into_inner).elapsed().as_secs_f64()),
+            "Age of the newest state that --backup-url is known to restore, or else of the backup itself.",
+            Box::new(move || {
+                let (lag, then) = *read.lock().unwrap_or_else(PoisonError::into_inner);
+                (lag + platform::uptime().saturating_sub(then)).as_secs_f64()
+            }),
         )?))?;
         let counter = |name: &str, help: &str| -> Result<IntCounter> {
             let counter = IntCounter::new(name, help)?;
@@ -30,14 +33,13 @@ impl Metrics {
             Ok(counter)
         };
         Ok(Metrics {
-            complete,
+            lag,
             failures: counter("apiserver_backup_upload_failures_total", "Number of failed steps of --backup-url.")?,
             bytes: counter("apiserver_backup_uploaded_bytes_total", "Size of the bases and segments uploaded.")?,
         })
     }
 
-    pub(super) fn set_complete(&self, time: Instant) {
-        let mut complete = self.complete.lock().unwrap_or_else(PoisonError::into_inner);
-        *complete = time.max(*complete);
+    pub(super) fn set_lag(&self, lag: Duration, uptime: Duration) {
+        *self.lag.lock().unwrap_or_else(PoisonError::into_inner) = (lag, uptime);
     }
 }

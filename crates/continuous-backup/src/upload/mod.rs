@@ -4,6 +4,7 @@ mod base;
 mod chain;
 mod generation;
 mod metrics;
+mod survey;
 mod uploader;
 
 use std::{
@@ -27,6 +28,7 @@ use self::{
     uploader::{Event, Uploader},
 };
 use crate::{
+    comparison::{self, Finding},
     destination::{self, Destination},
     encryption::Recipients,
     names::{FORMAT, random},
@@ -78,6 +80,11 @@ impl Backup {
         };
         // The caller's thread may belong to a runtime.
         server_local::spawn(thread::Builder::new(), probe)?.join().map_err(|_| anyhow!("the test panicked"))?
+    }
+
+    /// Compares the destination with what the store has uploaded. Blocks, and must not run on a runtime's thread.
+    pub fn compare(&self) -> Result<Vec<Finding>> {
+        comparison::check(&*self.destination, &self.settings, &self.data_dir)
     }
 
     /// Starts the uploads. The server then makes the last one before it closes its store.
