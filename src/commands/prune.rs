@@ -38,5 +38,5 @@ fn run(flags: &Parsed) -> Result<()> {
     ensure!(retention >= Duration::from_secs(1), "--{RETENTION} must be at least 1s");
     let outdated =
         if flags.is_given(RETENTION) { Outdated::Beyond(retention) } else { Outdated::Generation(&generation) };
-    continuous_backup::prune(&flags.operands[0], outdated, flags.bool("dry-run"), &say)
+    continuous_backup::prune(&flags.operands[0].to_string_lossy(), outdated, flags.bool("dry-run"), &say)
 }
