@@ -11,7 +11,7 @@ use crate::{
     retention::{self, Window},
 };
 
-/// What [`prune`] deletes.
+/// What [`prune()`] deletes.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub enum Outdated<'a> {

@@ -81,7 +81,7 @@ impl<'a> Choice<'a> {
     /// Returns the spans that pass a test, best first.
     fn ranked(&self, has_it: impl Fn(&Span<'_>) -> bool) -> Vec<Span<'a>> {
         let (later, mut spans): (Vec<_>, Vec<_>) =
-            self.timeline.retained().filter(|span| has_it(span)).partition(|span| self.target.is_before(span.start));
+            self.timeline.retained().filter(has_it).partition(|span| self.target.is_before(span.start));
         spans.reverse();
         // A later base has the moment in its history. The first is the most likely to have its keys too.
         spans.extend(later);
@@ -142,7 +142,9 @@ impl<'a> Choice<'a> {
         let last =
             spans().filter_map(|span| span.restorable_end()).filter(|end| end.time < time).max_by_key(|end| end.time);
         let starts = spans().map(|span| Moment { time: span.from, ..span.start });
-        let next = starts.filter(|start| start.time > time).min_by_key(|start| start.time);
+        let next = starts
+            .filter(|start| start.time > time && last.is_none_or(|last| start.revision >= last.revision))
+            .min_by_key(|start| start.time);
         let newest = || spans().filter_map(|span| span.restorable_end()).max();
         let mut flags: Vec<_> =
             [last, next.or_else(newest)].into_iter().flatten().map(|moment| self.timeline.flag(moment)).collect();
@@ -165,7 +167,7 @@ impl<'a> Choice<'a> {
         let others = self.timeline.retained().filter(|span| self.spans.iter().all(|it| it.chain.id != span.chain.id));
         let earlier =
             others.filter(|span| span.epoch < best.epoch || span.epoch == best.epoch && self.target.is_after(span.end));
-        earlier.filter(|span| is_usable(span)).filter_map(|span| span.restorable_end()).max()
+        earlier.filter(is_usable).filter_map(|span| span.restorable_end()).max()
     }
 }
 
