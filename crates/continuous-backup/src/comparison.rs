@@ -145,10 +145,11 @@ fn rivals(catalog: &Catalog, position: &Position) -> Option<Finding> {
         _ => None,
     };
     let mut heads = catalog.heads_with(own);
+    let replaces_own = |head: &GenerationId| catalog.lineage(*head).any(|(_, it)| catalog.replaced_by(it) == own);
     if let Some(own) = own
         && position.origin == Origin::Wrote
         && !heads.contains(&own)
-        && let [successor] = heads[..]
+        && let Some(successor) = heads.iter().copied().find(replaces_own)
     {
         let text = format!(
             "a copy of this store has taken over the backup, and a restore gives its state: {}. This server turns it \
