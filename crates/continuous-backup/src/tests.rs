@@ -107,6 +107,13 @@ fn unannounced_step_is_ambiguous() {
 }
 
 #[test]
+fn unrelated_stores_time_is_refused() {
+    let repaired = GenerationId { store: 2, ..FIRST };
+    let catalog = catalog(&[chain(FIRST, 1, &[5, 7]), chain(repaired, 1, &[2])].concat());
+    assert_eq!([6, 8].map(|at| choose(&catalog, Some(repaired), Target::Time(hour(at))).is_ok()), [false, true]);
+}
+
+#[test]
 fn disordered_history_has_several_candidates() {
     let history: Vec<_> = (1..).zip([5, 7, 2, 9]).map(|(revision, at)| Moment { revision, time: hour(at) }).collect();
     for (at, expected) in [(1, &[][..]), (3, &[3]), (6, &[1, 3]), (8, &[2, 3]), (9, &[4])] {

@@ -71,7 +71,7 @@ fn in_lineage(catalog: &Catalog, head: GenerationId, target: Target) -> Result<C
     let mut choice = Choice { head, timeline, target, spans: Vec::new(), is_ambiguous: false, warnings: Vec::new() };
     match target {
         Target::Newest => choice.find_newest(end),
-        Target::Time(time) => choice.find_time(time, end)?,
+        Target::Time(time) => choice.find_time(catalog, time, end)?,
         Target::Revision(revision) => choice.find_revision(revision, end)?,
     }
     Ok(choice)
@@ -106,7 +106,7 @@ impl<'a> Choice<'a> {
         Ok(())
     }
 
-    fn find_time(&mut self, time: Time, end: Moment) -> Result<()> {
+    fn find_time(&mut self, catalog: &Catalog, time: Time, end: Moment) -> Result<()> {
         let epochs = self.timeline.epochs_at(time);
         if epochs.len() > 1 {
             self.spans = epochs.iter().filter_map(|epoch| self.nearest(*epoch, time)).collect();
@@ -122,6 +122,15 @@ impl<'a> Choice<'a> {
         let is_behind = self.timeline.retained().any(|span| span.epoch < last_epoch && span.end.time > end.time);
         if time < end.time || is_behind || epochs != [last_epoch] {
             return Err(self.gap(time));
+        }
+        if let Some(other) = unrelated_at(catalog, self.head, time) {
+            bail!(
+                "{time} is ambiguous: this store's backup ends at {}, but it may have come from another store that has \
+                 that time. Pass --revision={} for its newest state, or --generation={}",
+                end.time,
+                end.revision,
+                catalog.describe(other)
+            );
         }
         ensure!(time <= Time::now(), "--at: {time} is in the future; the backup ends at {}", end.time);
         self.warnings
@@ -169,6 +178,14 @@ impl<'a> Choice<'a> {
             others.filter(|span| span.epoch < best.epoch || span.epoch == best.epoch && self.target.is_after(span.end));
         earlier.filter(is_usable).filter_map(|span| span.restorable_end()).max()
     }
+}
+
+/// Returns a fork that has a time, and that no parent links to `head`. Only their clocks could say which came first, as
+/// after a repair.
+fn unrelated_at(catalog: &Catalog, head: GenerationId, time: Time) -> Option<GenerationId> {
+    let root = |id| catalog.lineage(id).last().map(|(root, _)| root);
+    let has_it = |id| Timeline::of(catalog, id).retained().any(|span| span.has(time));
+    catalog.heads().into_iter().find(|other| root(*other) != root(head) && has_it(*other))
 }
 
 /// Returns the revisions of a history that a time may stand for, in order. Several mean that the clock was set.
