@@ -2,6 +2,7 @@
 
 mod credentials;
 mod directory;
+mod responses;
 mod s3;
 mod transport;
 

@@ -3,20 +3,23 @@
 use std::{
     io::Read,
     ops::Range,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use http::Uri;
+use http::{StatusCode, Uri};
 use object_store::{
-    Error, ObjectStore as _, ObjectStoreExt as _, PutPayload, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder},
+    Error, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutPayload, RetryConfig, RetryError,
+    aws::{AmazonS3, AmazonS3Builder, Checksum},
     path::Path,
 };
-use outbound::Trust;
+use outbound::{HttpsClient, Trust};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{
@@ -27,6 +30,9 @@ use super::{
 
 pub(super) struct Bucket {
     store: AmazonS3,
+    /// The same, with a checksum on each upload. A bucket with Object Lock requires that, and some servers reject it.
+    with_checksums: AmazonS3,
+    needs_checksums: AtomicBool,
     prefix: Path,
     /// Runs requests on their callers' threads. It starts late, because asynchronous code may not drop it.
     runtime: OnceLock<std::io::Result<Runtime>>,
@@ -46,14 +52,22 @@ impl Bucket {
             .with_bucket_name(bucket)
             .with_region(region)
             .with_credentials(Arc::new(Credentials))
-            .with_http_connector(transport(endpoint.as_deref())?)
+            .with_http_connector(Transport { client: client(endpoint.as_deref())?, depth: prefix.parts().count() })
+            // Not every server has it.
+            .with_disable_bulk_delete(true)
             .with_retry(retry);
         let builder = match endpoint {
             Some(endpoint) => builder.with_endpoint(endpoint),
             // AWS's certificate does not cover a name with further dots.
             None => builder.with_virtual_hosted_style_request(!bucket.contains('.')),
         };
-        Ok(Bucket { store: builder.build().map_err(described)?, prefix, runtime: OnceLock::new() })
+        Ok(Bucket {
+            store: builder.clone().build().map_err(described)?,
+            with_checksums: builder.with_checksum_algorithm(Checksum::SHA256).build().map_err(described)?,
+            needs_checksums: AtomicBool::new(false),
+            prefix,
+            runtime: OnceLock::new(),
+        })
     }
 
     fn runtime(&self) -> Result<&Runtime> {
@@ -61,12 +75,28 @@ impl Bucket {
         runtime.as_ref().map_err(|error| anyhow!("cannot start a runtime: {error}"))
     }
 
+    /// Sends the first bytes of an object. If the bucket calls that a bad request, it tries checksums, and keeps to
+    /// them if they help.
+    fn begin_upload<T>(&self, send: impl Fn(&AmazonS3) -> Result<T, Error>) -> Result<T> {
+        if self.needs_checksums.load(Relaxed) {
+            return send(&self.with_checksums).map_err(described);
+        }
+        let refusal = match send(&self.store) {
+            Err(error) if status(&error) == Some(StatusCode::BAD_REQUEST) => described(error),
+            sent => return sent.map_err(described),
+        };
+        let sent =
+            send(&self.with_checksums).map_err(|error| anyhow!("{refusal}; with a checksum: {}", described(error)))?;
+        self.needs_checksums.store(true, Relaxed);
+        Ok(sent)
+    }
+
     fn path(&self, name: &str) -> Path {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
 }
 
-fn transport(endpoint: Option<&str>) -> Result<Transport> {
+fn client(endpoint: Option<&str>) -> Result<HttpsClient> {
     outbound::read_environment();
     if let Some(endpoint) = endpoint {
         let is_valid = |url: &Uri| {
@@ -76,17 +106,31 @@ fn transport(endpoint: Option<&str>) -> Result<Transport> {
         };
         let url = endpoint.parse().ok().filter(is_valid).context("AWS_ENDPOINT_URL must be http[s]://HOST[:PORT]")?;
         if url.scheme_str() == Some("http") {
-            return Ok(Transport(outbound::plain_client(None)?));
+            return Ok(outbound::plain_client(None)?);
         }
     }
     let bundle = variable("AWS_CA_BUNDLE").map(std::fs::read).transpose().context("AWS_CA_BUNDLE")?;
     let trust = bundle.as_deref().map_or(Trust::System, Trust::Bundle);
-    outbound::client(trust, None, None).map(Transport).context("AWS_CA_BUNDLE")
+    outbound::client(trust, None, None).context("AWS_CA_BUNDLE")
 }
 
 /// Keeps the first cause. Each of the others repeats it, with the whole URL.
 fn described(error: Error) -> anyhow::Error {
     anyhow!("S3: {}", anyhow::Error::from(error).root_cause())
+}
+
+fn status(error: &Error) -> Option<StatusCode> {
+    anyhow::Chain::new(error).find_map(|cause| cause.downcast_ref::<RetryError>())?.status()
+}
+
+/// Starts a multipart upload with its first part.
+async fn put_first_part(store: &AmazonS3, path: &Path, part: PutPayload) -> Result<Box<dyn MultipartUpload>, Error> {
+    let mut upload = store.put_multipart(path).await?;
+    if let Err(error) = upload.put_part(part).await {
+        let _ = upload.abort().await;
+        return Err(error);
+    }
+    Ok(upload)
 }
 
 impl Destination for Bucket {
@@ -96,11 +140,13 @@ impl Destination for Bucket {
             let mut bytes = vec![0; (size - start).min(PART) as usize];
             content.read_exact(&mut bytes).map(|()| PutPayload::from(bytes))
         };
+        let first = part(0)?;
         if size <= PART {
-            return runtime.block_on(self.store.put(&path, part(0)?)).map(drop).map_err(described);
+            return self.begin_upload(|store| runtime.block_on(store.put(&path, first.clone()))).map(drop);
         }
-        let mut upload = runtime.block_on(self.store.put_multipart(&path)).map_err(described)?;
-        let mut starts = (0..size).step_by(PART as usize);
+        let mut upload =
+            self.begin_upload(move |store| runtime.block_on(put_first_part(store, &path, first.clone())))?;
+        let mut starts = (PART..size).step_by(PART as usize);
         let sent = starts.try_for_each(|start| runtime.block_on(upload.put_part(part(start)?)).map_err(described));
         let done = sent.and_then(|()| runtime.block_on(upload.complete()).map(drop).map_err(described));
         done.inspect_err(|_| drop(runtime.block_on(upload.abort())))
@@ -126,7 +172,12 @@ impl Destination for Bucket {
     fn delete(&self, names: Vec<String>) -> Result<()> {
         let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
         let mut results = self.store.delete_stream(stream::iter(paths).boxed());
-        while self.runtime()?.block_on(results.next()).transpose().map_err(described)?.is_some() {}
+        while let Some(result) = self.runtime()?.block_on(results.next()) {
+            match result {
+                Ok(_) | Err(Error::NotFound { .. }) => {}
+                Err(error) => return Err(described(error)),
+            }
+        }
         Ok(())
     }
 }

@@ -12,9 +12,9 @@ use object_store::{
 use outbound::HttpsClient;
 use tokio::time::timeout;
 
-use super::PART;
+use super::{PART, responses};
 
-/// For how long a server may be silent, and for how long when it joins parts or deletes many objects.
+/// For how long a server may be silent, and for how long when it joins parts.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The slowest upload that does not count as silence, in bytes a second.
@@ -23,7 +23,11 @@ const SLOWEST: u64 = 32 << 10;
 const MAX_RESPONSE: usize = 2 * PART as usize;
 
 #[derive(Clone, Debug)]
-pub(super) struct Transport(pub(super) HttpsClient);
+pub(super) struct Transport {
+    pub(super) client: HttpsClient,
+    /// The number of parts in the URL's prefix.
+    pub(super) depth: usize,
+}
 
 impl HttpConnector for Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
@@ -38,9 +42,9 @@ impl HttpService for Transport {
         let sending = Duration::from_secs(request.body().content_length() as u64 / SLOWEST);
         let timed_out = |_| HttpError::new_boxed(HttpErrorKind::Timeout, "the request timed out".into());
         let (head, body) = request.into_parts();
-        let url = head.uri.clone();
+        let (url, headers) = (head.uri.clone(), head.headers.clone());
         let request = http::Request::from_parts(head, outbound::full(body.collect().await?.to_bytes()));
-        let response = timeout(silence + sending, self.0.request(request)).await.map_err(timed_out)?;
+        let response = timeout(silence + sending, self.client.request(request)).await.map_err(timed_out)?;
         let (head, mut body) = response.map_err(|error| failed(&error, &url))?.into_parts();
         let mut content = Vec::new();
         while let Some(frame) = timeout(silence, body.frame()).await.map_err(timed_out)? {
@@ -50,7 +54,9 @@ impl HttpService for Transport {
             }
         }
         if !head.status.is_success() {
-            content = error_code(&String::from_utf8_lossy(&content)).into();
+            content = responses::error_text(&String::from_utf8_lossy(&content), &headers).into();
+        } else if url.query().is_some_and(|query| query.split('&').any(|pair| pair == "list-type=2")) {
+            content = responses::without_odd_keys(&String::from_utf8_lossy(&content), self.depth).into();
         }
         Ok(Response::from_parts(head, content.into()))
     }
@@ -60,10 +66,4 @@ impl HttpService for Transport {
 fn failed(error: &(dyn std::error::Error + 'static), url: &Uri) -> HttpError {
     let (host, address) = (url.host().unwrap_or_default(), url.authority().map_or("", |it| it.as_str()));
     HttpError::new_boxed(HttpErrorKind::Request, outbound::transport(error, host, address).into())
-}
-
-/// Returns the part of an error that may be logged. The rest can quote the access key ID and the session token.
-fn error_code(body: &str) -> String {
-    let (_, rest) = body.split_once("<Code>").unwrap_or_default();
-    rest.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
 }
