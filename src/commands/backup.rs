@@ -39,16 +39,24 @@ fn run(given: &Parsed) -> Result<()> {
     let flags = flags.with_arguments(flags.arguments().filter(|(flag, _)| !flag.starts_with("etcd-servers")));
     backup::refuse_damaged_files(&flags, &|| super::check::start_errors(&flags)).context("cannot back up")?;
     let file = Path::new(&flags.operands[0]);
-    let take = &mut |file: &Path| backup::backup(&flags, file, &mut progress::phases());
+    let progress = &mut progress::phases();
     let (verified, advice) = match given.is_given(RECIPIENT) {
         #[cfg(feature = "continuous-backup")]
         true => (
-            continuous_backup::write_encrypted(&given.list(RECIPIENT), file, take),
+            backup::backup_encrypted(
+                &flags,
+                file,
+                &continuous_backup::encryptor(RECIPIENT, &given.list(RECIPIENT))?,
+                progress,
+            ),
             "The backup is encrypted, so restore needs --identity. Copy it to another machine.",
         ),
         #[cfg(not(feature = "continuous-backup"))]
         true => anyhow::bail!("--{RECIPIENT} needs a build with the feature continuous-backup"),
-        false => (take(file), "The backup contains private keys. Keep it secret, and copy it to another machine."),
+        false => (
+            backup::backup(&flags, file, progress),
+            "The backup contains private keys. Keep it secret, and copy it to another machine.",
+        ),
     };
     let verified = verified.with_context(|| format!("cannot back up to {}", file.display()))?;
     let done = if verified.is_whole() { "Wrote and verified" } else { "Wrote" };

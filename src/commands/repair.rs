@@ -2,6 +2,7 @@
 
 mod files;
 mod report;
+mod source;
 
 use std::{
     fs::{self, DirBuilder},
@@ -11,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use assembly::chain::stores::EMBEDDED;
-use backup::{Existing, REPAIR_STAGING as STAGING, Repair};
+use backup::{REPAIR_STAGING as STAGING, Repair};
 use configuration::{
     flags::{Flag, Parsed, ValueKind},
     owner::Owner,
@@ -20,6 +21,7 @@ use configuration::{
 use pki::DataDirLock;
 use storage::embedded::Repaired;
 
+use self::source::Source;
 use super::{
     Command,
     backup::{say, summary},
@@ -38,12 +40,18 @@ pub(super) const COMMAND: Command = Command {
         store.\n\n  \
         kube-apiserver repair /var/lib/repaired --data-dir /var/lib/kube-apiserver",
     operands: &["DIR"],
-    flags: &[Flag::new(
-        "from-backup",
-        ValueKind::String,
-        "",
-        "A backup or snapshot of the same cluster. It supplies only the objects and files that the damage has hit.",
-    )],
+    flags: &[
+        Flag::new(
+            "from-backup",
+            ValueKind::String,
+            "",
+            "A backup, snapshot or --backup-url of the same cluster. It supplies only the objects and files that the \
+             damage has hit.",
+        ),
+        Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of the backup. Repeatable."),
+        Flag::new("at", ValueKind::String, "", "With a URL: the moment to use instead of the newest, as for restore."),
+        Flag::new("generation", ValueKind::String, "", "With a URL that has forks: the one to use, as for restore."),
+    ],
     run,
 };
 
@@ -70,7 +78,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let _new_lock = DataDirLock::acquire(&new)?;
 
     let staging = new.join(STAGING);
-    let built = build(flags, &old, &staging).and_then(|built| {
+    let built = source::with(flags, |source| build(flags, source, &old, &staging)).and_then(|built| {
         files::install(&staging.join("new"), &new, Owner::of(&old))?;
         Ok(built)
     });
@@ -109,7 +117,7 @@ fn target(dir: &Path, old: &Path) -> Result<PathBuf> {
 }
 
 /// Builds the data directory `new` in `staging`.
-fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<Built> {
+fn build(flags: &Parsed, source: Option<Source<'_>>, old: &Path, staging: &Path) -> Result<Built> {
     let (new, mut progress) = (staging.join("new"), progress::phases());
     if staging.exists() {
         fs::remove_dir_all(staging).with_context(|| format!("cannot remove {}", staging.display()))?;
@@ -118,17 +126,16 @@ fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<Built> {
     created.with_context(|| format!("cannot create {}", new.display()))?;
     let left_out = files::copy_installation(old, &new)?;
 
-    let file = PathBuf::from(flags.text("from-backup"));
-    let restored = (!file.as_os_str().is_empty()).then(|| staging.join("backup"));
-    if let Some(restored) = &restored {
-        let unusable = || format!("--from-backup: cannot use {}", file.display());
-        let verified = backup::verify(&file, Some(flags), &mut progress).with_context(unusable)?;
-        backup::restore(&file, &verified, restored, Existing::Refuse, &mut progress).with_context(unusable)?;
-        say(&format!("Using {}: {}", file.display(), summary(&verified)));
+    let restored = staging.join("backup");
+    if let Some(Source { file, name }) = source {
+        let unusable = || format!("--from-backup: cannot use {name}");
+        let verified = backup::verify(file, Some(flags), &mut progress).with_context(unusable)?;
+        backup::restore_store(file, &restored, &mut progress).with_context(unusable)?;
+        say(&format!("Using {name}: {}", summary(&verified)));
     }
     progress("salvaging the store", 0)?;
     let (flags, runtime) = (&record::complete(flags), crate::run::runtime()?);
-    let backup = restored.as_deref().map(|restored| (&*file, restored));
+    let backup = source.map(|source| (source.file, &*restored));
     let start_errors = &|| super::check::start_errors(flags);
     let ended = Repair { flags, old, new: &new, backup, start_errors, runtime: &runtime }.run();
     assembly::instance::end_runtime(runtime);

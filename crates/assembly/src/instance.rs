@@ -79,6 +79,7 @@ struct Files {
 
 impl Files {
     fn open(config: &Config, environment: &Environment) -> Result<Self> {
+        environment.step(chain::continuous::schedule_encryptor(config))?;
         chain::continuous::validate(config, environment)?;
         let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
         let acquire =

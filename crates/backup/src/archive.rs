@@ -7,11 +7,10 @@ pub(super) mod rewrite;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{DirBuilder, File},
+    fs::File,
     io::{self, BufReader, Read, Write},
     ops::Range,
-    os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
-    path::Path,
+    os::unix::fs::FileExt as _,
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -23,14 +22,13 @@ use storage::embedded::Snapshot;
 use tar::Header;
 
 use super::{
-    Observer, cannot,
+    Observer,
     files::{Files, FlagFile, Listing, MAX_BYTES, MAX_FILES, is_safe_name},
     keys::KeyPair,
-    parent,
 };
 
 const MANIFEST: &str = "manifest.json";
-pub(super) const SNAPSHOT: &str = "store.snapshot";
+const SNAPSHOT: &str = "store.snapshot";
 const SUMS: &str = "SHA256SUMS";
 const KIND: &str = "kube-apiserver backup";
 /// The format that this version writes, and the newest that it reads.
@@ -174,9 +172,9 @@ pub(super) struct Contents {
     pub(super) manifest: Manifest,
     /// Where in the file the snapshot is.
     pub(super) snapshot: Range<u64>,
-    /// The encryption configuration, unless it was unpacked.
+    /// The encryption configuration.
     pub(super) encryption: Option<Vec<u8>>,
-    /// The contents of the keys and configuration files by name, unless they were unpacked.
+    /// The contents of the keys and configuration files by name.
     pub(super) files: BTreeMap<String, Vec<u8>>,
 }
 
@@ -188,11 +186,9 @@ impl Contents {
     }
 }
 
-/// Checks the structure and every sum of a backup. With `unpack`, also writes its files into that empty directory,
-/// whose content is worthless after an error. Blocks.
-pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>) -> Result<Contents> {
-    let phase = if unpack.is_some() { "unpacking the backup" } else { "verifying checksums" };
-    let mut reader = Reader { file: BufReader::new(file), offset: 0, phase, observe };
+/// Checks the structure and every sum of a backup. Blocks.
+pub(super) fn read(file: impl Read, observe: Observer<'_>) -> Result<Contents> {
+    let mut reader = Reader { file: BufReader::new(file), offset: 0, observe };
     let (name, size) = reader.header()?;
     ensure!(name == MANIFEST, "it is not a backup: it does not begin with {MANIFEST}");
     let (text, sum) = reader.text(size)?;
@@ -207,17 +203,13 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
         ensure!(name == SNAPSHOT || is_safe_name(&name), "it has an entry with an unsafe or unknown path: {name:?}");
         ensure!(names.insert(name.clone()), "it is corrupt: it has {name} twice");
         ensure!(names.len() <= MAX_FILES + 1, "it is corrupt: it has too many entries");
-        if name == SNAPSHOT {
+        let sum = if name == SNAPSHOT {
             snapshot = Some(reader.offset..reader.offset.saturating_add(size));
-        }
-        let sum = match unpack {
-            Some(dir) => reader.unpack(size, &dir.join(&name))?,
-            None if name != SNAPSHOT && size <= room => {
-                room -= size;
-                let content: &mut Vec<u8> = files.entry(name.clone()).or_default();
-                reader.content(size, &mut |piece| Ok(content.write_all(piece)?))?
-            }
-            None => reader.content(size, &mut |_| Ok(()))?,
+            reader.content(size, &mut |_| Ok(()))?
+        } else {
+            room = room.checked_sub(size).context("it is corrupt: its keys and configuration files are too large")?;
+            let content: &mut Vec<u8> = files.entry(name.clone()).or_default();
+            reader.content(size, &mut |piece| Ok(content.write_all(piece)?))?
         };
         sums.push(sum_line(&name, sum));
     };
@@ -252,7 +244,6 @@ fn parse_manifest(text: &[u8]) -> Result<Manifest> {
 struct Reader<'a, R> {
     file: BufReader<R>,
     offset: u64,
-    phase: &'static str,
     observe: Observer<'a>,
 }
 
@@ -263,7 +254,7 @@ impl<R: Read> Reader<'_, R> {
             _ => error.into(),
         })?;
         self.offset += buffer.len() as u64;
-        Ok((self.observe)(self.phase, buffer.len() as u64)?)
+        Ok((self.observe)("verifying checksums", buffer.len() as u64)?)
     }
 
     /// Returns the name and size of the next entry.
@@ -301,13 +292,6 @@ impl<R: Read> Reader<'_, R> {
         Ok((text, sum))
     }
 
-    fn unpack(&mut self, size: u64, path: &Path) -> Result<Context> {
-        let failed = cannot("write", path);
-        DirBuilder::new().recursive(true).mode(0o700).create(parent(path)).map_err(failed)?;
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
-        self.content(size, &mut |piece| file.write_all(piece).map_err(failed))
-    }
-
     fn zeros(&mut self, count: usize) -> Result<()> {
         let (mut bytes, at) = (vec![0; count], self.offset);
         self.fill(&mut bytes)?;
@@ -341,7 +325,7 @@ mod tests {
     }
 
     fn refusal(bytes: &[u8]) -> Option<String> {
-        read(bytes, None, &mut |_, _| Ok(())).err().map(|error| error.to_string())
+        read(bytes, &mut |_, _| Ok(())).err().map(|error| error.to_string())
     }
 
     #[test]

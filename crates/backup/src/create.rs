@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, Permissions, TryLockError},
     io::{self, Read, Write},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -22,7 +22,7 @@ use storage::{
 use tempfile::TempDir;
 
 use super::{
-    Keys, Observer, PKI, STORE, Verified, archive, cannot, check_space,
+    Keys, Observer, PKI, STORE, ScratchFile, Verified, archive, cannot, check_space,
     damage::{self, StartErrors},
     files::{Files, Sources, read_root_keys},
     inventory::Inventory,
@@ -66,6 +66,18 @@ pub fn refuse_damaged_files(flags: &Parsed, start_errors: StartErrors<'_>) -> Re
 
 /// Backs up the data directory of a server with these flags to `target`, whether it runs or not. Blocks.
 pub fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Result<Verified> {
+    let owner = prepare(flags, target)?;
+    // How far the store compresses is not known yet.
+    let mut draft = Draft::new(parent(target), 0, owner)?;
+    let verified = fill(flags, &mut draft, observe)?;
+    check_missing_keys(&verified, target)?;
+    check_losses(&verified, target, observe)?;
+    draft.rename(target)?;
+    Ok(verified)
+}
+
+/// Checks the data directory and the target, and returns who should get the file.
+pub(super) fn prepare(flags: &Parsed, target: &Path) -> Result<Option<Owner>> {
     let data_dir = &config::data_dir(flags);
     refuse_interrupted_restore(data_dir)?;
     let store = data_dir.join(STORE);
@@ -74,30 +86,32 @@ pub fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Result<Ve
     }
     ensure!(embedded::holds_store(&store), "{} holds no store; pass the server's --data-dir", data_dir.display());
     check_target(target, data_dir)?;
-    let size = STORE_FILES.iter().filter_map(|name| store.join(name).metadata().ok()).map(|file| file.len()).sum();
     // A backup in one of the service's directories becomes the service's.
     let dir = parent(target).canonicalize()?;
     let is_scheduled = Path::new(&flags.text("backup-dir")).canonicalize().is_ok_and(|it| it == dir);
-    let owner =
-        Owner::of(data_dir).filter(|owner| is_scheduled || dir.metadata().is_ok_and(|it| it.uid() == owner.user));
-    // How far the store compresses is not known yet.
-    let mut draft = Draft::new(parent(target), 0, owner)?;
+    Ok(Owner::of(data_dir).filter(|owner| is_scheduled || dir.metadata().is_ok_and(|it| it.uid() == owner.user)))
+}
+
+/// Writes the backup of a running or stopped server into a draft, and verifies it.
+pub(super) fn fill(flags: &Parsed, draft: &mut Draft, observe: Observer<'_>) -> Result<Verified> {
+    let data_dir = &config::data_dir(flags);
+    let store = data_dir.join(STORE);
+    let size = STORE_FILES.iter().filter_map(|name| store.join(name).metadata().ok()).map(|file| file.len()).sum();
     let (mut request, since) = (Request::new(data_dir), Instant::now());
     loop {
         if let Some(locks) = lock_stopped(data_dir)? {
-            check_space(parent(target), size)?;
+            check_space(parent(draft.dir.path()), size)?;
             let files = stopped_files(flags, data_dir)?;
             // The service must not learn what only root can read.
-            draft.owner = owner.filter(|owner| files.origins.iter().all(|path| owner.can_read(path)));
-            write_stopped(data_dir, files, locks, &mut draft, observe)?;
-            break draft.publish(target, observe);
+            draft.owner = draft.owner.filter(|owner| files.origins.iter().all(|path| owner.can_read(path)));
+            write_stopped(data_dir, files, locks, draft, observe)?;
+            break draft.verify(observe);
         }
         observe("waiting for the server", 0)?;
         if let Some(mut stream) = request.poll()? {
             let failed = "cannot copy the backup from the running server";
-            copy(&mut stream, &mut draft, "writing the backup", observe).context(failed)?;
-            let published = draft.publish(target, observe);
-            break published.context("the running server sent no usable backup (its log may say why)");
+            copy(&mut stream, draft, "writing the backup", observe).context(failed)?;
+            break draft.verify(observe).context("the running server sent no usable backup (its log may say why)");
         }
         ensure!(
             since.elapsed() < ANSWER_TIMEOUT,
@@ -173,9 +187,16 @@ fn write_stopped(
     let (store, copied) = (data_dir.join(STORE), draft.dir.path().join(STORE));
     let created = fs::create_dir(&copied).and_then(|()| draft.owner.map_or(Ok(()), |owner| owner.give(&copied)));
     created.map_err(cannot("create", &copied))?;
+    let mut unnamed = Vec::new();
     for name in STORE_FILES {
         let (from, to) = (store.join(name), copied.join(name));
         if from.is_file() && (name != ACKNOWLEDGED || fs::read(&from).is_ok()) {
+            if draft.is_unnamed() {
+                // A kill then leaves only links that lead nowhere.
+                let scratch = ScratchFile::new_in(&copied)?;
+                symlink(scratch.path(), &to).map_err(cannot("write", &to))?;
+                unnamed.push(scratch);
+            }
             let mut source = File::open(&from).map_err(cannot("read", &from))?;
             let mut target = File::create(&to).map_err(cannot("write", &to))?;
             if !platform::clone_file(&source, &target) {
@@ -246,27 +267,53 @@ impl Draft {
         create().map_err(cannot("write to", dir))
     }
 
-    /// Syncs and verifies the file, then gives it its name.
-    pub(super) fn publish(self, target: &Path, observe: Observer<'_>) -> Result<Verified> {
-        self.file.sync_all().map_err(cannot("write", target))?;
-        let verified = verify(&self.path, None, observe).context("verification failed")?;
-        check_keys(&verified, target)?;
-        check_losses(&verified, target, observe)?;
+    /// Like [`Draft::new`], for a backup that is to be encrypted. Its content goes to the returned file.
+    pub(super) fn unnamed(dir: &Path, size: u64) -> Result<(Self, ScratchFile)> {
+        let (draft, scratch) = (Draft::new(dir, size, None)?, ScratchFile::new_in(dir)?);
+        let file = File::create(scratch.path()).map_err(cannot("write to", dir))?;
+        Ok((Draft { file, path: scratch.path().to_owned(), ..draft }, scratch))
+    }
+
+    fn is_unnamed(&self) -> bool {
+        !self.path.starts_with(self.dir.path())
+    }
+
+    /// Syncs the file, and returns where it can be read.
+    pub(super) fn sync(&self) -> Result<&Path> {
+        self.file.sync_all().map_err(cannot("write to", parent(self.dir.path())))?;
+        Ok(&self.path)
+    }
+
+    /// Syncs the file, and verifies it as a backup.
+    pub(super) fn verify(&self, observe: Observer<'_>) -> Result<Verified> {
+        let verified = verify(self.sync()?, None, observe).context("verification failed")?;
+        check_keys(&verified)?;
+        Ok(verified)
+    }
+
+    /// Gives the file its name, once it has been read back.
+    pub(super) fn rename(self, target: &Path) -> Result<()> {
         self.owner.map_or(Ok(()), |owner| owner.give(&self.path)).map_err(cannot("change the owner of", target))?;
         fs::rename(&self.path, target).map_err(cannot("write", target))?;
-        sync_dir(parent(target))?;
-        Ok(verified)
+        sync_dir(parent(target))
     }
 }
 
-/// Refuses a backup whose keys are not the server's. One without keys is allowed, but replaces no other.
-fn check_keys(verified: &Verified, target: &Path) -> Result<()> {
+/// Refuses a backup whose keys are not the server's.
+fn check_keys(verified: &Verified) -> Result<()> {
     match &verified.keys {
         Keys::Wrong(why) if verified.findings.damaged_file.is_some() => bail!("{why}; {PUT_BACK}"),
         Keys::Wrong(why) => bail!(
             "{why}{}. Put back the file that the server ran with, or pass --{ENCRYPTION}= to back up without keys",
             verified.findings.named.first().map(|object| format!(" ({object})")).unwrap_or_default()
         ),
+        Keys::Fit | Keys::Missing => Ok(()),
+    }
+}
+
+/// Refuses to replace a backup with one that has no encryption keys.
+fn check_missing_keys(verified: &Verified, target: &Path) -> Result<()> {
+    match verified.keys {
         Keys::Missing if target.metadata().is_ok_and(|file| file.len() > 0) => bail!(
             "the file of --{ENCRYPTION} is missing, and the backup that this would replace may hold the only key to \
              {} objects; put the file back, or choose another name",
@@ -281,7 +328,7 @@ fn check_losses(verified: &Verified, target: &Path, observe: Observer<'_>) -> Re
     let existing = verified.lost_files().next().and_then(|_| File::open(target).ok());
     let Some(existing) = existing.filter(|file| file.metadata().is_ok_and(|it| it.len() > 0)) else { return Ok(()) };
     // The file may be intact even in a backup that is not.
-    let lost_before = archive::read(existing, None, observe).map(|it| it.manifest.listing.lost).unwrap_or_default();
+    let lost_before = archive::read(existing, observe).map(|it| it.manifest.listing.lost).unwrap_or_default();
     match verified.lost_files().find(|name| !lost_before.contains(*name)) {
         Some(name) => bail!(
             "the cluster's {name} is gone, and the backup that this would replace may hold the only copy; put the file \
@@ -342,7 +389,8 @@ mod tests {
         let error = Draft::new(dir.path(), u64::MAX, None).err().unwrap().to_string();
         assert!(error.starts_with("not enough disk space"), "{error}");
         let draft = Draft::new(dir.path(), 0, None).unwrap();
-        assert!(draft.publish(&dir.path().join("target"), &mut |_, _| Ok(())).is_err());
+        assert!(draft.verify(&mut |_, _| Ok(())).is_err());
+        drop(draft);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

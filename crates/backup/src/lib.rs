@@ -6,6 +6,7 @@
 mod archive;
 mod create;
 mod damage;
+mod encrypted;
 mod files;
 mod inventory;
 mod keys;
@@ -30,7 +31,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 pub use archive::rewrite::replace_snapshot;
 use configuration::{
     config::{Backups, Config, ContinuousBackup},
@@ -38,12 +39,13 @@ use configuration::{
 };
 pub use create::{backup, refuse_damaged_files};
 pub use damage::StartErrors;
+pub use encrypted::{Encryptor, backup_encrypted};
 use generic_server::transport::{Lifecycle, Usage};
 pub use objects::{is_snapshot, objects};
 use pki::Pki;
 pub use preflight::{KeyReview, refuse_missing_store};
 pub use repair::{REPAIR_STAGING, Repair};
-pub use restore::{Existing, Restored, refuse_interrupted_restore, restore};
+pub use restore::{Existing, Restored, refuse_interrupted_restore, restore, restore_store};
 pub use scratch::ScratchFile;
 pub use source::{FilesDigest, Source};
 use storage::{
@@ -81,11 +83,24 @@ pub fn start(
 
 /// Like [`start`]. With the embedded store, it returns the source of further backups.
 pub fn start_source(
+    config: (&Config, Option<&Record>),
+    pki: &Pki,
+    store: (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
+    registry: &prometheus::Registry,
+    phases: (&CancellationToken, &Lifecycle),
+) -> Result<Option<Source>> {
+    ensure!(Backups::recipients(&config.0.flags).is_empty(), "--backup-dir-recipient needs an encryptor");
+    start_with_encryptor(config, pki, store, registry, phases, None)
+}
+
+/// Like [`start_source`], with the encryptor of scheduled backups, if they have recipients.
+pub fn start_with_encryptor(
     (config, record): (&Config, Option<&Record>),
     pki: &Pki,
     (store, encryption): (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
     registry: &prometheus::Registry,
     (ready, lifecycle): (&CancellationToken, &Lifecycle),
+    encryptor: Option<Encryptor>,
 ) -> Result<Option<Source>> {
     let (data_dir, stop) = (&config.data_dir, lifecycle.requested());
     let record = record.cloned().unwrap_or_else(|| Record::of_config(config));
@@ -117,7 +132,7 @@ pub fn start_source(
     tokio::spawn(give_up.run_until_cancelled_owned(server.clone().wait_for_key(generating)));
     tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
     if let Some(backups) = Backups::of(&config.flags) {
-        let schedule = schedule::Schedule::new(server.clone(), backups, registry)?;
+        let schedule = schedule::Schedule::new(server.clone(), backups, encryptor, registry)?;
         tokio::spawn(stop.clone().run_until_cancelled_owned(schedule.run(ready.clone(), lifecycle.usage().hold())));
     }
     Ok(Some(Source(server)))

@@ -31,7 +31,7 @@ pub fn is_snapshot(path: &Path) -> bool {
 pub fn objects(path: &Path, prefix: &str) -> Result<Vec<Value>> {
     let file = File::open(path)?;
     let part = if archive::is_backup(&file) {
-        archive::read(file, None, &mut |_, _| Ok(()))?.snapshot
+        archive::read(file, &mut |_, _| Ok(()))?.snapshot
     } else {
         embedded::verify(path)?;
         0..file.metadata()?.len()

@@ -48,7 +48,7 @@ impl Repair<'_> {
     /// Returns what became of the store, and a line of the report for each further finding. Blocks.
     pub fn run(&self) -> Result<(Repaired, Vec<String>)> {
         let file = self.backup.map(|(file, _)| File::open(file)).transpose()?.filter(archive::is_backup);
-        let saved = file.map(|file| archive::read(file, None, &mut |_, _| Ok(()))).transpose()?;
+        let saved = file.map(|file| archive::read(file, &mut |_, _| Ok(()))).transpose()?;
         let saved_store = self.backup.map(|(_, restored)| restored.join(STORE));
         let repaired = embedded::repair(&self.old.join(STORE), &self.new.join(STORE), saved_store.as_deref())?;
         let (inventory, mut lines) = (Inventory::load(self.old), Vec::new());

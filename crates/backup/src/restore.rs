@@ -3,11 +3,14 @@
 //! The directory may be a mount point or a link, so it is never replaced itself. The new installation is built inside
 //! it, in [`STAGING`], and moved into place entry by entry. The old store leaves first and the new store arrives last.
 //! So whenever the process is killed, the directory has either a whole installation, or [`STAGING`] and no store,
-//! which [`refuse_interrupted_restore`] recognizes.
+//! which [`refuse_interrupted_restore`] recognizes. A store on its own disk is built and swapped there in the same way.
+
+mod store_disk;
 
 use std::{
     fs::{self, DirBuilder, File},
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    io::Write as _,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, symlink},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -24,12 +27,13 @@ use storage::{
     embedded::{self, Embedded, EmbeddedOptions},
 };
 
+use self::store_disk::StoreDisk;
 use super::{
     MIGRATED, Observer, PKI, REPAIR_STAGING, STAMP, STORE, Verified,
-    archive::{self, Manifest},
+    archive::{self, Contents, Manifest},
     cannot, check_space,
     files::FLAG_FILES,
-    references, sync_dir,
+    parent, references, sync_dir,
 };
 
 const STAGING: &str = "restore.partial";
@@ -48,7 +52,7 @@ pub enum Existing {
 
 /// The outcome of a restore.
 pub struct Restored {
-    /// The directory that holds what was replaced.
+    /// The directory that holds what was replaced. A store on its own disk stays there, behind a link in it.
     pub replaced: Option<PathBuf>,
     /// The user ID that owns the restored files.
     pub owner: u32,
@@ -90,14 +94,23 @@ pub fn restore(
     ensure!(nearest.is_dir(), "{} is not a directory", nearest.display());
     let owner = Owner::of(data_dir);
     let _lock = DataDirLock::acquire(data_dir)?;
+    let disk = StoreDisk::of(data_dir)?;
+    let is_disk_empty =
+        disk.as_ref().map(|disk| store_disk::files(&disk.dir)).transpose()?.is_some_and(|it| it.is_empty());
+    // A new file system is root's, whoever runs the server.
+    let owner = if is_disk_empty { owner.or_else(|| Owner::of(&data_dir.join(PKI))) } else { owner };
     if existing == Existing::Refuse && !is_interrupted(data_dir) {
-        refuse_used(data_dir)?;
+        refuse_used(data_dir, if is_disk_empty { &["lost+found", STORE] } else { &["lost+found"] })?;
     }
-    let mut job = Job { file, verified, data_dir, moved: Vec::new(), aside: None };
+    let disk = disk.as_ref().map(|disk| &*disk.dir);
+    let mut job = Job { file, verified, data_dir, disk, moved: Vec::new(), asides: Vec::new() };
     let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
     let restored = job.run(owner, &missing, observe);
     let is_consistent = restored.is_ok() || (job.undo() && !was_interrupted);
     // The next restore removes what remains.
+    if let Some(disk) = disk {
+        let _ = fs::remove_dir_all(disk.join(STAGING));
+    }
     let _ = fs::remove_dir_all(if is_consistent { staging } else { staging.join("new") });
     if restored.is_err() {
         for dir in missing {
@@ -107,9 +120,14 @@ pub fn restore(
     restored
 }
 
-fn refuse_used(data_dir: &Path) -> Result<()> {
+/// Creates a data directory that has only the store of `file`, which has been verified. Blocks.
+pub fn restore_store(file: &Path, data_dir: &Path, observe: Observer<'_>) -> Result<()> {
+    create_store(file, &data_dir.join(STORE), observe)
+}
+
+fn refuse_used(data_dir: &Path, unused: &[&str]) -> Result<()> {
     let entries = fs::read_dir(data_dir).map_err(cannot("read", data_dir))?;
-    match entries.flatten().map(|entry| entry.file_name()).find(|name| name != "lost+found") {
+    match entries.flatten().map(|entry| entry.file_name()).find(|name| !unused.iter().any(|it| name == it)) {
         None => Ok(()),
         Some(name) => bail!(
             "{} is not empty (it has {}); choose another --data-dir, or pass --force to move the existing \
@@ -125,48 +143,66 @@ struct Job<'a> {
     file: &'a Path,
     verified: &'a Verified,
     data_dir: &'a Path,
+    /// The store's directory, if it is a [`StoreDisk`].
+    disk: Option<&'a Path>,
     /// The renames so far.
     moved: Vec<(PathBuf, PathBuf)>,
-    aside: Option<PathBuf>,
+    /// The directories for what is replaced, at most one on each disk.
+    asides: Vec<PathBuf>,
 }
 
 impl Job<'_> {
     fn run(&mut self, owner: Option<Owner>, created: &[&Path], observe: Observer<'_>) -> Result<Restored> {
-        let new = self.data_dir.join(STAGING).join("new");
-        if new.exists() {
-            fs::remove_dir_all(&new).map_err(cannot("remove", &new))?;
-        }
-        // A backup's snapshot is unpacked, and then expanded into the store.
-        let Verified { manifest, size, bytes, .. } = self.verified;
-        check_space(self.data_dir, size.max(bytes) + manifest.as_ref().map_or(0, |_| *size))?;
-        DirBuilder::new().recursive(true).mode(0o700).create(&new).map_err(cannot("write to", self.data_dir))?;
-        // If this process is killed, the service's user can then repeat the restore, or start on what is in place.
         let staging = self.data_dir.join(STAGING);
+        let new = staging.join("new");
+        let store = self.disk.map_or_else(|| new.join(STORE), |disk| disk.join(STAGING));
+        for dir in [&new, &store] {
+            if dir.exists() {
+                fs::remove_dir_all(dir).map_err(cannot("remove", dir))?;
+            }
+        }
+        check_space(self.disk.unwrap_or(self.data_dir), self.verified.size.max(self.verified.bytes))?;
+        for dir in [&new, &store] {
+            DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))?;
+        }
+        // If this process is killed, the service's user can then repeat the restore, or start on what is in place.
         let hand_over = || {
             let Some(owner) = owner else { return Ok(()) };
-            let given = created.iter().try_for_each(|dir| owner.give_entry(dir)).and_then(|()| owner.give(&staging));
+            let given = created.iter().chain(&self.disk).try_for_each(|dir| owner.give_entry(dir));
+            let given = given.and_then(|()| owner.give(&staging)).and_then(|()| owner.give(&store));
             given.map_err(cannot("change the owner of", &staging))
         };
         hand_over()?;
         sync_dir(self.data_dir)?;
-        let record = self.build(&new, observe)?;
+        // The keys come after the long work, in which an interruption is likely.
+        create_store(self.file, &store, observe)?;
+        let record = self.write_files(&new, observe)?;
         hand_over()?;
+        sync_tree(&store)?;
         sync_tree(&new)?;
         let owner = new.metadata().map_err(cannot("read", &new))?.uid();
-        self.swap(&new)?;
-        Ok(Restored { replaced: self.aside.clone(), owner, record })
+        self.swap(&new, &store)?;
+        if let [on_disk, in_data_dir] = &self.asides[..] {
+            // The link only shows the way.
+            let _ = symlink(on_disk, in_data_dir.join(STORE));
+        }
+        Ok(Restored { replaced: self.asides.last().cloned(), owner, record })
     }
 
-    /// Builds the installation in an empty directory, and returns its command line.
-    fn build(&self, new: &Path, observe: Observer<'_>) -> Result<Option<Record>> {
+    /// Writes a backup's keys and configuration files, and returns its command line.
+    fn write_files(&self, new: &Path, observe: Observer<'_>) -> Result<Option<Record>> {
         if self.verified.manifest.is_none() {
-            return create_store(self.file, &new.join(STORE), observe).map(|()| None);
+            return Ok(None);
         }
         let file = File::open(self.file).map_err(cannot("read", self.file))?;
-        let manifest = archive::read(file, Some(new), observe)?.manifest;
-        let snapshot = new.join(archive::SNAPSHOT);
-        create_store(&snapshot, &new.join(STORE), observe)?;
-        fs::remove_file(&snapshot).map_err(cannot("remove", &snapshot))?;
+        let Contents { manifest, files, .. } = archive::read(file, observe)?;
+        for (name, content) in files {
+            let path = new.join(name);
+            let failed = cannot("write", &path);
+            DirBuilder::new().recursive(true).mode(0o700).create(parent(&path)).map_err(failed)?;
+            let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
+            file.write_all(&content).map_err(failed)?;
+        }
         let record = relocate(&manifest, new, self.data_dir)?;
         if !manifest.has_flags() {
             return Ok(None);
@@ -175,21 +211,35 @@ impl Job<'_> {
         Ok(Some(record))
     }
 
-    fn swap(&mut self, new: &Path) -> Result<()> {
-        let data_dir = self.data_dir;
+    fn swap(&mut self, new: &Path, store: &Path) -> Result<()> {
+        let (data_dir, disk) = (self.data_dir, self.disk);
+        let state = if disk.is_some() { &[MIGRATED][..] } else { &STATE };
         let keys = if self.verified.manifest.is_some() { &KEYS[..] } else { &[] };
-        let present = |dir: &Path| -> Vec<&str> {
-            STATE.iter().chain(keys).copied().filter(|name| dir.join(name).symlink_metadata().is_ok()).collect()
+        let present = |dir: &Path| -> Vec<String> {
+            let names = state.iter().chain(keys).filter(|name| dir.join(name).symlink_metadata().is_ok());
+            names.map(|name| (*name).to_owned()).collect()
         };
-        let old = present(data_dir);
-        if !old.is_empty() {
-            let prefix = format!("replaced-{}-", Timestamp::now().strftime(STAMP));
-            let aside = tempfile::Builder::new().prefix(&prefix).rand_bytes(4).tempdir_in(data_dir);
-            let aside = aside.map_err(cannot("write to", data_dir))?.keep();
-            self.aside = Some(aside.clone());
-            old.into_iter().try_for_each(|name| self.rename(name, data_dir, &aside))?;
+        if let Some(disk) = disk {
+            self.move_aside(disk, &store_disk::files(disk)?)?;
         }
-        present(new).into_iter().rev().try_for_each(|name| self.rename(name, new, data_dir))
+        self.move_aside(data_dir, &present(data_dir))?;
+        present(new).iter().rev().try_for_each(|name| self.rename(name, new, data_dir))?;
+        if let Some(disk) = disk {
+            store_disk::files(store)?.iter().rev().try_for_each(|name| self.rename(name, store, disk))?;
+        }
+        Ok(())
+    }
+
+    /// Moves entries of a directory into a new one inside it.
+    fn move_aside(&mut self, dir: &Path, names: &[String]) -> Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let prefix = format!("replaced-{}-", Timestamp::now().strftime(STAMP));
+        let aside = tempfile::Builder::new().prefix(&prefix).rand_bytes(4).tempdir_in(dir);
+        let aside = aside.map_err(cannot("write to", dir))?.keep();
+        self.asides.push(aside.clone());
+        names.iter().try_for_each(|name| self.rename(name, dir, &aside))
     }
 
     /// Moves an entry durably, so a power failure cannot reorder the moves.
@@ -203,7 +253,7 @@ impl Job<'_> {
     /// Moves everything back, and returns whether that succeeded.
     fn undo(&self) -> bool {
         let is_undone = self.moved.iter().rev().all(|(old, new)| fs::rename(new, old).is_ok());
-        if let Some(aside) = &self.aside {
+        for aside in &self.asides {
             // This fails unless it is empty.
             let _ = fs::remove_dir(aside);
         }

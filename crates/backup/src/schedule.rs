@@ -1,8 +1,10 @@
 //! `--backup-dir`: backups at an interval, with retention.
 //!
-//! The file names are the schedule's only state: `kube-apiserver-TIME-ID-NUMBER.tar`. The times say whether a backup is
-//! due after a restart. The numbers, which no clock affects, say which backups are oldest. The ID belongs to one store,
-//! so a server that has lost its data never deletes the backups of that data.
+//! The file names are the schedule's only state. Their numbers, which no clock affects, give the order, and the time of
+//! the last says whether a backup is due after a restart. The ID belongs to one store, so a server that has lost its
+//! data never deletes the backups of that data.
+
+mod name;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -14,18 +16,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use configuration::config::Backups;
 use generic_server::transport::Hold;
-use jiff::{Timestamp, civil::DateTime, tz::Offset};
-use prometheus::{Gauge, IntCounter, Registry};
+use jiff::Timestamp;
+use prometheus::{Gauge, IntCounter, PullingGauge, Registry};
 use storage::embedded::Snapshot;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
+use self::name::{Name, Summary, list};
 use super::{
-    STAMP, STORE, Server, archive, cannot,
+    Encryptor, STORE, Server, Verified, archive, cannot,
     create::{Draft, remove_abandoned},
+    encrypted,
     retention::{self, State},
     sync_dir, verify,
 };
@@ -38,11 +42,14 @@ const MAX_BACKOFF: Duration = Duration::from_secs(600);
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How far in the future a backup's time may be and still count as recent.
 const MAX_SKEW: Duration = Duration::from_secs(300);
+/// The smallest change of the clock that moves the time of the last success, in seconds.
+const CLOCK_STEP: i64 = 60;
 
 pub(super) struct Schedule {
     server: Arc<Server>,
     settings: Backups,
-    last_success: Gauge,
+    encryptor: Option<Encryptor>,
+    last_success: Arc<Mutex<Option<Success>>>,
     failures: IntCounter,
     size: Gauge,
     duration: Gauge,
@@ -54,7 +61,12 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn new(server: Arc<Server>, settings: Backups, registry: &Registry) -> Result<Self> {
+    pub(super) fn new(
+        server: Arc<Server>,
+        settings: Backups,
+        encryptor: Option<Encryptor>,
+        registry: &Registry,
+    ) -> Result<Self> {
         let gauge = |name: &str, help: &str| -> Result<Gauge> {
             let gauge = Gauge::new(format!("apiserver_backup_{name}"), help)?;
             registry.register(Box::new(gauge.clone()))?;
@@ -63,10 +75,18 @@ impl Schedule {
         gauge("interval_seconds", "Time between scheduled backups.")?.set(settings.interval.as_secs_f64());
         let failures = IntCounter::new("apiserver_backup_failures_total", "Number of failed scheduled backups.")?;
         registry.register(Box::new(failures.clone()))?;
+        let last_success = Arc::<Mutex<Option<Success>>>::default();
+        let last = last_success.clone();
+        let read =
+            move || last.lock().unwrap_or_else(PoisonError::into_inner).map_or(0, |it| it.time(boot_time())) as f64;
+        let (name, help) =
+            ("apiserver_backup_last_success_timestamp_seconds", "Time of the last scheduled backup, or 0.");
+        registry.register(Box::new(PullingGauge::new(name, help, Box::new(read))?))?;
         Ok(Schedule {
             server,
             settings,
-            last_success: gauge("last_success_timestamp_seconds", "Time of the last scheduled backup, or 0.")?,
+            encryptor,
+            last_success,
             failures,
             size: gauge("size_bytes", "Size of the last scheduled backup.")?,
             duration: gauge("duration_seconds", "Time that the last scheduled backup took to write and verify.")?,
@@ -115,15 +135,10 @@ impl Schedule {
         remove_abandoned(dir);
         // The first attempt reports any error.
         let mut names = store_id(&self.server.data_dir).and_then(|id| list(dir, &id)).unwrap_or_default();
-        let is_intact = |name: &Name| {
-            let file = fs::File::open(dir.join(name.to_string()));
-            file.is_ok_and(|file| archive::read(file, None, &mut self.server.observer()).is_ok())
-        };
         // A damaged backup does not delay the next.
-        while names.pop_if(|last| !is_intact(last)).is_some() {}
+        while names.pop_if(|last| self.read_keys(last).is_err()).is_some() {}
         let Some((last, wait)) = next_due(&names, Timestamp::now(), *interval) else { return Duration::ZERO };
-        self.last_success.set(last.time.as_second() as f64);
-        self.size.set(dir.join(last.to_string()).metadata().map_or(0, |file| file.len()) as f64);
+        self.publish_success(last, boot_time());
         wait
     }
 
@@ -137,22 +152,72 @@ impl Schedule {
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))?;
         let id = store_id(&server.data_dir)?;
         let older = list(dir, &id)?;
-        let name = Name { number: older.last().map_or(1, |last| last.number + 1), time: Timestamp::now(), id };
-        let (files, path, mut observer) = (server.files()?, dir.join(name.to_string()), server.observer());
-        let mut draft = Draft::new(dir, snapshot.size(), None)?;
-        archive::write(&mut draft, files, snapshot, &mut observer)?;
-        let verified = draft.publish(&path, &mut observer)?;
+        let (number, boot_time) = (older.last().map_or(1, |last| last.number + 1), boot_time());
+        let mut name = Name { number, time: Timestamp::now(), id, encrypted: None };
+        let verified = self.write_file(snapshot, &mut name)?;
         for warning in verified.warnings() {
             tracing::warn!(file = %name, warning, "scheduled backup needs attention");
         }
         let unreadable = verified.findings.unreadable;
-        let kept = self.last_with_key(&older, name.number, verified.findings.root_keys.clone());
+        let mut keys = verified.findings.root_keys.clone();
+        keys.insert(verified.root_keys_id().to_string());
+        let kept = self.last_with_key(&older, name.number, keys);
         self.prune(&older, name.number, unreadable, &kept);
-        self.size.set(verified.size as f64);
         self.unreadable.set(unreadable as f64);
-        self.last_success.set(name.time.as_second() as f64);
+        self.publish_success(&name, boot_time);
+        let path = dir.join(name.to_string());
         tracing::info!(file = %path.display(), bytes = verified.size, "scheduled backup written");
         Ok(())
+    }
+
+    /// Writes and verifies a backup, and completes the name of an encrypted one.
+    fn write_file(&self, snapshot: Snapshot, name: &mut Name) -> Result<Verified> {
+        let (server, dir) = (&self.server, &self.settings.dir);
+        let (files, mut observer) = (server.files()?, server.observer());
+        let mut draft = Draft::new(dir, snapshot.size(), None)?;
+        let verified = if let Some(encryptor) = &self.encryptor {
+            // Nothing in the clear reaches the disk of `--backup-dir`.
+            let (mut unnamed, plain) = Draft::unnamed(&server.data_dir, snapshot.size())?;
+            archive::write(&mut unnamed, files, snapshot, &mut observer)?;
+            let verified = unnamed.verify(&mut observer)?;
+            let hash = encrypted::write(&plain, encryptor, &mut draft, &mut observer)?;
+            name.encrypted =
+                Some(Summary { unreadable: verified.findings.unreadable, keys: verified.root_keys_id(), hash });
+            verified
+        } else {
+            archive::write(&mut draft, files, snapshot, &mut observer)?;
+            draft.verify(&mut observer)?
+        };
+        draft.rename(&dir.join(name.to_string()))?;
+        Ok(verified)
+    }
+
+    fn publish_success(&self, name: &Name, boot_time: i64) {
+        self.size.set(self.settings.dir.join(name.to_string()).metadata().map_or(0, |file| file.len()) as f64);
+        if let Some(summary) = name.encrypted {
+            self.unreadable.set(summary.unreadable as f64);
+        }
+        let success = Success { time: name.time.as_second(), boot_time };
+        *self.last_success.lock().unwrap_or_else(PoisonError::into_inner) = Some(success);
+    }
+
+    /// Checks that a backup is intact, and returns the fingerprints of its root keys. An encrypted one has a single
+    /// fingerprint for all of them. Blocks.
+    fn read_keys(&self, name: &Name) -> Result<BTreeSet<String>> {
+        let (path, mut observer) = (self.settings.dir.join(name.to_string()), self.server.observer());
+        let Some(summary) = name.encrypted else {
+            return Ok(archive::read(fs::File::open(path)?, &mut observer)?.root_keys());
+        };
+        ensure!(encrypted::hash(&path, &mut observer)? == summary.hash, "it does not have the hash in its name");
+        Ok([summary.keys.to_string()].into())
+    }
+
+    /// Checks that a backup is intact, and returns its number of unreadable objects. Blocks.
+    fn count_unreadable(&self, name: &Name) -> Result<u64> {
+        if let Some(summary) = name.encrypted {
+            return self.read_keys(name).map(|_| summary.unreadable);
+        }
+        Ok(verify(&self.settings.dir.join(name.to_string()), None, &mut self.server.observer())?.findings.unreadable)
     }
 
     /// Returns the numbers of the old backups that may be the last with some root key, given the keys of a new one.
@@ -167,10 +232,8 @@ impl Schedule {
             if known.get(&old.number).is_some_and(|keys| keys.is_subset(&saved)) {
                 continue;
             }
-            let file = fs::File::open(self.settings.dir.join(old.to_string())).map_err(anyhow::Error::from);
-            match file.and_then(|file| archive::read(file, None, &mut self.server.observer())) {
-                Ok(contents) => {
-                    let keys = contents.root_keys();
+            match self.read_keys(old) {
+                Ok(keys) => {
                     if !keys.is_subset(&saved) {
                         tracing::info!(file = %old, "keeping the last backup that has an earlier key");
                         kept.insert(old.number);
@@ -195,10 +258,10 @@ impl Schedule {
             if let Some(count) = known.get(&old.number).filter(|count| **count >= matters_below) {
                 return State::Intact(*count);
             }
-            match verify(&dir.join(old.to_string()), None, &mut self.server.observer()) {
-                Ok(verified) => {
-                    known.insert(old.number, verified.findings.unreadable);
-                    State::Intact(verified.findings.unreadable)
+            match self.count_unreadable(old) {
+                Ok(count) => {
+                    known.insert(old.number, count);
+                    State::Intact(count)
                 }
                 Err(error) => {
                     tracing::warn!(file = %old, error = format!("{error:#}"), "cannot verify an old backup");
@@ -216,12 +279,32 @@ impl Schedule {
     }
 }
 
-/// Returns the latest backup and the time until the next. Backups from the future, which a wrong clock named or which
-/// a wrong clock sees, delay nothing.
+/// The time of a backup, and the [`boot_time`] by the same clock.
+#[derive(Clone, Copy)]
+struct Success {
+    time: i64,
+    boot_time: i64,
+}
+
+impl Success {
+    /// Returns the time by the present clock. One that a fast clock left in the future would silence the alert.
+    fn time(self, boot_time: i64) -> i64 {
+        let step = boot_time - self.boot_time;
+        if step.abs() < CLOCK_STEP { self.time } else { self.time + step }
+    }
+}
+
+/// Returns when the machine started, in seconds since 1970. This changes only when the clock is set.
+fn boot_time() -> i64 {
+    Timestamp::now().as_second() - platform::uptime().as_secs() as i64
+}
+
+/// Returns the last backup and the time until the next. If the last is from the future, its age is unknown, and the
+/// times of earlier ones prove nothing either.
 fn next_due(names: &[Name], now: Timestamp, interval: Duration) -> Option<(&Name, Duration)> {
     let age = |name: &Name| now.as_second() - name.time.as_second();
     let skew = MAX_SKEW.min(interval).as_secs() as i64;
-    let last = names.iter().filter(|name| age(name) >= -skew).max_by_key(|name| name.time)?;
+    let last = names.last().filter(|name| age(name) >= -skew)?;
     Some((last, interval.saturating_sub(Duration::from_secs(age(last).try_into().unwrap_or(0)))))
 }
 
@@ -244,39 +327,6 @@ fn store_id(data_dir: &Path) -> Result<String> {
     sync_dir(&store).map(|()| id)
 }
 
-/// Lists the backups with this ID, oldest first.
-fn list(dir: &Path, id: &str) -> Result<Vec<Name>> {
-    let entries = fs::read_dir(dir).map_err(cannot("read", dir))?.flatten();
-    let files = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
-    let mut names: Vec<_> = files.filter_map(|entry| Name::parse(entry.file_name().to_str()?)).collect();
-    names.retain(|name| name.id == id);
-    names.sort_by_key(|name| name.number);
-    Ok(names)
-}
-
-/// The name of a scheduled backup.
-#[derive(Debug)]
-struct Name {
-    time: Timestamp,
-    id: String,
-    number: u64,
-}
-
-impl Name {
-    fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.strip_prefix("kube-apiserver-")?.strip_suffix(".tar")?.split('-');
-        let time = Offset::UTC.to_timestamp(DateTime::strptime(STAMP, parts.next()?).ok()?).ok()?;
-        let name = Name { time, id: parts.next()?.to_owned(), number: parts.next()?.parse::<u32>().ok()?.into() };
-        (name.to_string() == text).then_some(name)
-    }
-}
-
-impl std::fmt::Display for Name {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "kube-apiserver-{}-{}-{:06}.tar", self.time.strftime(STAMP), self.id, self.number)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -284,7 +334,7 @@ mod tests {
     const NOW: i64 = 1_800_000_000;
 
     fn name(number: u64, age: i64) -> Name {
-        Name { time: Timestamp::from_second(NOW - age).unwrap(), id: "0123abcd".to_owned(), number }
+        Name { time: Timestamp::from_second(NOW - age).unwrap(), id: "0123abcd".to_owned(), number, encrypted: None }
     }
 
     #[test]
@@ -299,16 +349,14 @@ mod tests {
         assert_eq!(wait(&[4200]), 0);
         assert_eq!(wait(&[-5]), 3600, "a clock that starts at the same time on each boot");
         assert_eq!(wait(&[4200, -99_999]), 0, "a clock that was ahead once");
-        assert_eq!(wait(&[600, -99_999]), 3000, "a clock that jumps back and forth");
+        assert_eq!(wait(&[600, -99_999]), 0, "a clock that was set back to the time of an earlier backup");
+        assert_eq!(wait(&[600, 99_999]), 0, "a clock that has caught up with a wrongly named backup");
+        assert_eq!(wait(&[-99_999, 600]), 3000, "a corrected clock costs one backup");
     }
 
     #[test]
-    fn only_own_files_are_listed_by_number() {
-        let dir = tempfile::tempdir().unwrap();
-        let own = [name(1, -99_999), name(2, 0), name(3, 99_999)].map(|name| name.to_string());
-        let others = [own[0].replace("0123abcd", "ffffffff"), own[0].replace(".tar", "-keep.tar"), "a.tar".to_owned()];
-        own.iter().chain(&others).for_each(|name| fs::write(dir.path().join(name), "").unwrap());
-        let listed: Vec<_> = list(dir.path(), "0123abcd").unwrap().iter().map(Name::to_string).collect();
-        assert_eq!(listed, own);
+    fn last_success_follows_clock_steps() {
+        let success = Success { time: NOW, boot_time: 5000 };
+        assert_eq!([5001, 1400, 8600].map(|boot_time| success.time(boot_time) - NOW), [0, -3600, 3600]);
     }
 }

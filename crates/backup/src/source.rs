@@ -11,7 +11,7 @@ use storage::embedded::Embedded;
 
 use super::{Server, Verified, archive, cannot, create::Draft, files::Files};
 
-/// The name that a backup has in the data directory, for the moment between its verification and its opening.
+/// A backup that an earlier release may have left in the data directory when it was killed.
 const VERIFIED: &str = "kube-apiserver-base.tar";
 
 /// The store and the files of a running server.
@@ -40,14 +40,11 @@ impl Source {
         let (snapshot, files) = (runtime.block_on(server.snapshot())?, server.files()?);
         let digest = digest(&files);
         // The caller needs as much again for its encrypted copy.
-        let mut draft = Draft::new(&server.data_dir, 2 * snapshot.size(), None)?;
+        let (mut draft, plain) = Draft::unnamed(&server.data_dir, 2 * snapshot.size())?;
         archive::write(&mut draft, files, snapshot, &mut |_, _| Ok(()))?;
-        // A killed process may have left it.
         let _ = fs::remove_file(&path);
-        let verified = draft.publish(&path, &mut |_, _| Ok(()))?;
-        let file = File::open(&path).map_err(cannot("read", &path))?;
-        fs::remove_file(&path).map_err(cannot("remove", &path))?;
-        Ok((file, verified, digest))
+        let verified = draft.verify(&mut |_, _| Ok(()))?;
+        Ok((File::open(plain.path()).map_err(cannot("read", plain.path()))?, verified, digest))
     }
 }
 

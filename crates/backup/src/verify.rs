@@ -100,7 +100,7 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
     let flags = flags.as_ref();
     let (mut damaged_file, mut root_keys) = Default::default();
     let (manifest, part, encryption) = if is_backup {
-        let contents = archive::read(file, None, observe)?;
+        let contents = archive::read(file, observe)?;
         (damaged_file, root_keys) = (damaged_key(&contents), contents.root_keys());
         (Some(contents.manifest), contents.snapshot, contents.encryption)
     } else {
@@ -183,6 +183,7 @@ fn verify_snapshot(file: File, path: &Path) -> Result<()> {
     file.take(4).read_to_end(&mut start)?;
     match start.as_slice() {
         b"redb" => Ok(embedded::verify(path)?),
+        b"age-" => bail!("it is encrypted; decrypt it with age first"),
         [] => bail!("it is empty"),
         [0x1f, 0x8b, ..] | [0xfd, b'7', b'z', b'X'] | [0x28, 0xb5, 0x2f, 0xfd] => {
             bail!("it is compressed; decompress it first")

@@ -11,20 +11,26 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 
 /// The bytes that are read of an identity file.
 const MAX_IDENTITY_FILE: u64 = 1 << 20;
+const ADVICE: &str = "pass what `age-keygen -y FILE` prints";
 
 /// At least one public key.
 pub(crate) struct Recipients(Vec<x25519::Recipient>);
 
 impl Recipients {
-    /// Errors quote no key, since it may be a private one.
+    /// Reads the recipients of `--backup-url`.
     pub(crate) fn parse(keys: &[String]) -> Result<Self> {
-        const ADVICE: &str = "pass what `age-keygen -y FILE` prints";
         ensure!(
             !keys.is_empty(),
             "--backup-url needs --backup-recipient, because a backup holds private keys; {ADVICE}"
         );
+        Self::of_flag("backup-recipient", keys)
+    }
+
+    /// Errors quote no key, since it may be a private one.
+    pub(crate) fn of_flag(flag: &str, keys: &[String]) -> Result<Self> {
+        ensure!(!keys.is_empty(), "--{flag} must not be empty");
         let parse = |(place, key): (u32, &String)| {
-            key.parse().map_err(|_| anyhow!("--backup-recipient: value {place} is not an X25519 public key; {ADVICE}"))
+            key.parse().map_err(|_| anyhow!("--{flag}: value {place} is not an X25519 public key; {ADVICE}"))
         };
         (1..).zip(keys).map(parse).collect::<Result<_>>().map(Recipients)
     }

@@ -5,10 +5,11 @@ use std::{
     io::{BufReader, Read as _},
     os::unix::fs::PermissionsExt as _,
     path::Path,
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result, ensure};
-use backup::Verified;
+use backup::{Encryptor, ScratchFile, Verified};
 use tempfile::{NamedTempFile, TempDir};
 
 use crate::encryption::{Identities, Recipients};
@@ -28,15 +29,21 @@ pub fn is_encrypted(path: &Path) -> bool {
     path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *MAGIC
 }
 
+/// Returns the encryptor for the public keys of a flag, whose name is for errors.
+pub fn encryptor(flag: &str, recipients: &[String]) -> Result<Encryptor> {
+    let recipients = Recipients::of_flag(flag, recipients)?;
+    Ok(Arc::new(move |plain, out| recipients.encrypt_to(plain, out)))
+}
+
 /// Has `take` write a backup to a private place, and encrypts it to `target`. That must not exist, since nothing tells
 /// what an encrypted file holds.
+#[deprecated(note = "a kill leaves the copy in the clear; use `backup::backup_encrypted`")]
 pub fn write_encrypted(
     recipients: &[String],
     target: &Path,
     take: &mut dyn FnMut(&Path) -> Result<Verified>,
 ) -> Result<Verified> {
-    ensure!(!recipients.is_empty(), "--backup-recipient must not be empty");
-    let recipients = Recipients::parse(recipients)?;
+    let recipients = Recipients::of_flag("backup-recipient", recipients)?;
     ensure!(target != Path::new("-"), "an encrypted backup needs a file name");
     ensure!(target.symlink_metadata().is_err(), "it exists, and an encrypted backup replaces no file");
     let target = std::path::absolute(target)?;
@@ -53,10 +60,14 @@ pub fn write_encrypted(
 
 /// Decrypts a file with the keys in the files `identities`, and passes the private copy to `read`.
 pub fn read_encrypted(identities: &[String], path: &Path, read: &dyn Fn(&Path) -> Result<()>) -> Result<()> {
-    let dir = private_directory()?;
-    let plain = dir.path().join("backup.tar");
+    read(decrypt(identities, path)?.path())
+}
+
+/// Decrypts a file with the keys in the files `identities`.
+pub fn decrypt(identities: &[String], path: &Path) -> Result<ScratchFile> {
+    let plain = ScratchFile::new()?;
     Identities::read(identities)
-        .and_then(|keys| keys.decrypt(&mut BufReader::new(File::open(path)?), &mut File::create(&plain)?))
+        .and_then(|keys| keys.decrypt(&mut BufReader::new(File::open(path)?), &mut File::create(plain.path())?))
         .with_context(|| format!("cannot decrypt {}", path.display()))?;
-    read(&plain)
+    Ok(plain)
 }

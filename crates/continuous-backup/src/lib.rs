@@ -15,6 +15,8 @@ mod segment;
 mod time;
 mod upload;
 
-pub use file::{is_encrypted, read_encrypted, write_encrypted};
+#[allow(deprecated, reason = "a release had it")]
+pub use file::write_encrypted;
+pub use file::{decrypt, encryptor, is_encrypted, read_encrypted};
 pub use restore::{Fetched, Remote};
 pub use upload::Backup;

@@ -1,7 +1,9 @@
 //! The `backup` and `restore` subcommands, and scheduled backups.
 
 mod command_lines;
+mod encrypted;
 mod keys;
+mod store_disk;
 
 use std::{
     collections::BTreeMap,
@@ -278,6 +280,9 @@ fn schedule_flags_are_validated() {
         (&[&dir, "--backup-retention=0"], "--backup-retention must be at least 1"),
         (&[&dir, "--etcd-servers=http://127.0.0.1:1"], "--backup-dir is for the embedded store"),
         (&["--backup-interval=1h"], "--backup-interval must be set with --backup-dir"),
+        (&[&dir, "--backup-dir-recipient="], "--backup-dir-recipient must not be empty"),
+        (&[&dir, "--backup-dir-recipient=age1"], "--backup-dir-recipient: value 1 is not"),
+        (&[&dir, "--backup-recipient=age1"], "pass --backup-dir-recipient"),
         (&[&file], "Not a directory"),
         (&[&inside], "must not be inside the pki directory"),
     ] {

@@ -1,7 +1,7 @@
-//! `--backup-url`, which a build without the feature `continuous-backup` refuses.
+//! `--backup-url` and `--backup-dir-recipient`, which a build without the feature `continuous-backup` refuses.
 
 use anyhow::Result;
-use configuration::config::{Config, ContinuousBackup};
+use configuration::config::{Backups, Config, ContinuousBackup};
 
 use super::Environment;
 
@@ -22,4 +22,15 @@ pub(crate) fn validate(config: &Config, environment: &Environment) -> Result<()>
 pub(crate) fn validate(config: &Config, environment: &Environment) -> Result<()> {
     let refusal = |_| Err(anyhow::anyhow!("--backup-url needs a build with the feature continuous-backup"));
     environment.step(ContinuousBackup::of(&config.flags).map_or(Ok(()), refusal)).map(drop)
+}
+
+/// Returns the encryptor of scheduled backups, if they have recipients.
+pub(crate) fn schedule_encryptor(config: &Config) -> Result<Option<backup::Encryptor>> {
+    match Backups::recipients(&config.flags).as_slice() {
+        [] => Ok(None),
+        #[cfg(feature = "continuous-backup")]
+        recipients => continuous_backup::encryptor("backup-dir-recipient", recipients).map(Some),
+        #[cfg(not(feature = "continuous-backup"))]
+        _ => anyhow::bail!("--backup-dir-recipient needs a build with the feature continuous-backup"),
+    }
 }

@@ -72,12 +72,13 @@ impl Assembly<'_> {
     #[cfg_attr(not(feature = "continuous-backup"), allow(unused_variables, reason = "only it uses the source"))]
     pub(super) fn connect(&self, server: &mut PreparedServer, storage: &Storage) -> Result<()> {
         remotes::open_loopback(&self.egress, &server.pipeline);
-        let source = backup::start_source(
+        let source = backup::start_with_encryptor(
             (self.config, self.environment.record.as_ref()),
             self.pki,
             (storage.stores.embedded.clone(), storage.backing.encryption.clone()),
             self.metrics.registry(),
             (&server.ready, self.lifecycle),
+            super::continuous::schedule_encryptor(self.config)?,
         )?;
         #[cfg(feature = "continuous-backup")]
         if let Some((source, settings)) = source.zip(configuration::config::ContinuousBackup::of(&self.config.flags)) {

@@ -14,7 +14,7 @@ use super::{MANIFEST, PIECE, SNAPSHOT, SUMS, Writer, read};
 
 /// Writes a copy of a backup that has the snapshot in another file, and was `created` at another time. Blocks.
 pub fn replace_snapshot(backup: &Path, snapshot: &Path, created: Timestamp, out: &mut dyn Write) -> Result<()> {
-    let mut manifest = read(File::open(backup)?, None, &mut |_, _| Ok(()))?.manifest;
+    let mut manifest = read(File::open(backup)?, &mut |_, _| Ok(()))?.manifest;
     manifest.created = format!("{created:.0}");
     let mut writer = Writer { out, sums: String::new(), time: created.as_second().try_into().unwrap_or(0) };
     for entry in tar::Archive::new(File::open(backup)?).entries()? {

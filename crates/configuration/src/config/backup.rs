@@ -32,6 +32,12 @@ impl Backups {
             retention: flags.get("backup-retention")?.parse::<usize>().ok()?.max(1),
         })
     }
+
+    /// Returns the public keys that the backups are encrypted to, as they were given. Without any, they are not encrypted.
+    pub fn recipients(flags: &BTreeMap<&'static str, String>) -> Vec<String> {
+        let keys = flags.get("backup-dir-recipient").into_iter().flat_map(|list| list.split(['[', ',', ']']));
+        keys.filter(|key| !key.is_empty()).map(str::to_owned).collect()
+    }
 }
 
 /// `--backup-url` and its flags.
@@ -90,13 +96,23 @@ fn validate_schedule(flags: &Parsed, findings: &mut Findings) {
     }
     let dir = PathBuf::from(flags.text("backup-dir"));
     if dir.as_os_str().is_empty() {
-        for flag in ["backup-interval", "backup-retention"].into_iter().filter(|flag| flags.is_given(flag)) {
+        for flag in ["backup-interval", "backup-retention", "backup-dir-recipient"]
+            .into_iter()
+            .filter(|flag| flags.is_given(flag))
+        {
             findings.error(format!("--{flag} must be set with --backup-dir"));
         }
         return;
     }
     if !flags.list("etcd-servers").is_empty() {
         findings.error("--backup-dir is for the embedded store; with --etcd-servers, use `etcdctl snapshot save`");
+    }
+    // An unset variable must not turn encryption off.
+    if flags.is_given("backup-dir-recipient") && flags.list("backup-dir-recipient").iter().all(String::is_empty) {
+        findings.error("--backup-dir-recipient must not be empty");
+    }
+    if flags.is_given("backup-recipient") && !flags.is_given("backup-url") {
+        findings.error("to encrypt the backups in --backup-dir, pass --backup-dir-recipient");
     }
     if dir.metadata().map_or_else(|error| error.kind() == io::ErrorKind::NotADirectory, |found| !found.is_dir()) {
         findings.error(format!("--backup-dir: {}: Not a directory", dir.display()));

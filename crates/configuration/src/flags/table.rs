@@ -93,6 +93,7 @@ pub static FLAGS: &[Flag] = &[
     row(Ours, "history", Duration, "", Used, "Minimum time that the embedded store retains old revisions, for reads with resourceVersion or ?at=TIME. If unset, about one --etcd-compaction-interval."),
     row(Ours, "tls-san", Strings, "", Used, "Additional DNS names and IP addresses (subject alternative names) for the generated serving certificate, which is reissued when they change. No effect with --tls-cert-file."),
     row(Ours, "backup-dir", String, "", Used, "Directory for scheduled backups of the embedded store, certificates and keys. Unset: no scheduled backups."),
+    row(Ours, "backup-dir-recipient", Strings, "", Used, "Public keys (age1...) that scheduled backups are encrypted to. The private key of any one restores them. Repeatable. Unset: they are not encrypted."),
     row(Ours, "backup-interval", Duration, "12h0m0s", Used, "Time between scheduled backups."),
     row(Ours, "backup-retention", Int, "5", Used, "Number of scheduled backups to keep. Older ones are deleted after a successful backup."),
     row(Ours, "backup-url", String, "", Used, "Destination of a continuous, encrypted backup of the embedded store, certificates and keys: s3://BUCKET/PREFIX or file:///PATH. Needs --backup-recipient. The AWS_* environment variables give S3's credentials, region and endpoint."),

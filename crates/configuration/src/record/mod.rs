@@ -41,7 +41,7 @@ const DISCARDS: [(&str, &[&str]); 12] = [
     ("oidc-issuer-url", &["authentication-config"]),
     ("authorization-config", &["authorization-*"]),
     ("authorization-mode", &["authorization-*"]),
-    ("backup-dir", &["backup-interval", "backup-retention"]),
+    ("backup-dir", &["backup-interval", "backup-retention", "backup-dir-recipient"]),
     ("cluster-signing-cert-file", &["cluster-signing-*-file"]),
     ("cluster-signing-*-cert-file", &["cluster-signing-cert-file", "cluster-signing-key-file"]),
     (ENCRYPTION, &["encryption-*"]),

@@ -1,0 +1,45 @@
+//! `--from-backup`: a file, an encrypted file or a continuous backup.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use configuration::flags::Parsed;
+
+/// A backup or snapshot in the clear.
+pub(super) struct Source<'a> {
+    pub(super) file: &'a Path,
+    /// What messages call it.
+    pub(super) name: &'a str,
+}
+
+/// Passes the backup to `repair`, if the flags name one.
+pub(super) fn with<T>(flags: &Parsed, repair: impl FnOnce(Option<Source<'_>>) -> Result<T>) -> Result<T> {
+    let name = &flags.text("from-backup");
+    let file = Path::new(name);
+    if name.contains("://") && !file.exists() {
+        #[cfg(feature = "continuous-backup")]
+        {
+            let fetched = fetch(flags, name).context("--from-backup")?;
+            return repair(Some(Source { file: fetched.file(), name: &fetched.describe() }));
+        }
+        #[cfg(not(feature = "continuous-backup"))]
+        return Err(anyhow::anyhow!("a URL needs a build with the feature continuous-backup")).context("--from-backup");
+    }
+    for flag in ["at", "generation"] {
+        ensure!(!flags.is_given(flag), "--{flag} needs a URL in --from-backup, such as s3://BUCKET/PREFIX");
+    }
+    #[cfg(feature = "continuous-backup")]
+    if continuous_backup::is_encrypted(file) {
+        let plain = continuous_backup::decrypt(&flags.list("identity"), file).context("--from-backup")?;
+        return repair(Some(Source { file: plain.path(), name }));
+    }
+    ensure!(!flags.is_given("identity"), "--identity needs a URL or a readable age file in --from-backup");
+    repair(if name.is_empty() { None } else { Some(Source { file, name }) })
+}
+
+#[cfg(feature = "continuous-backup")]
+fn fetch(flags: &Parsed, url: &str) -> Result<continuous_backup::Fetched> {
+    let remote = continuous_backup::Remote::open(url)?;
+    let [generation, at] = ["generation", "at"].map(|flag| flags.is_given(flag).then(|| flags.text(flag)));
+    remote.fetch(&flags.list("identity"), generation.as_deref(), at.as_deref(), &mut super::progress::phases())
+}
