@@ -3,7 +3,7 @@
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: differential differential-short bench-cluster bench-patches bench-scale bench-standalone bench-in-process allocations outside-crate
 .PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate instructions
-.PHONY: ownership ownership-short survival
+.PHONY: ownership ownership-short survival survival-short
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -145,13 +145,20 @@ lifecycle-short: deps
 	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=15 --shares=2 \
 		--every-step
 
-# Loses a server under load and S3 faults, and compares its continuous backup with the acknowledged writes. SERVER names a
-# binary to use instead of a release build. ARGS=--help lists the options.
-survival: SEEDS = 1-100
+# Takes a continuous backup through an operator's steps (SEEDS) and through S3 faults under load (FAULT_SEEDS), and compares
+# restores with a model. SERVER names a binary to use instead of a release build. ARGS=--help lists the options.
+survival: SEEDS = 1-200
+survival: FAULT_SEEDS = 1-100
 survival: JOBS = 16
 survival: deps
 	$(if $(SERVER),,cargo build --release)
-	$(LIFECYCLE) -m survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) $(ARGS)
+	$(LIFECYCLE) -m survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) \
+		--fault-seeds=$(FAULT_SEEDS) --jobs=$(JOBS) $(ARGS)
+
+# Two short seeds on the debug build: one with MinIO, and one with a directory.
+survival-short: deps
+	$(BUILD_DEBUG)
+	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=1,2 --steps=4
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.

@@ -1,1 +1,1 @@
-"""Tests continuous backup against a real S3 server, behind a proxy that injects faults."""
+"""Tests continuous backup on a real S3 server and a directory, through faults and an operator's steps."""

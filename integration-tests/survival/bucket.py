@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import parse_qsl, quote, urlencode
 
 from testbed.client import HOST
 from testbed.processes import Process
@@ -38,20 +39,27 @@ def start_server(directory: Path, command: list[str] | None) -> Process:
 
 def request(method: str, path: str, query: str = "") -> tuple[int, bytes]:
     """Sends a signed request without a body to the bucket. The status is 0 if there is no answer."""
-    now, empty, path = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256().hexdigest(), f"/{BUCKET}{path}"
-    headers = {"host": f"{HOST}:{PORT}", "x-amz-content-sha256": empty, "x-amz-date": now}
+    target = f"/{BUCKET}{path}?{query}"
+    try:
+        answer, body = _send(method, target, _signed_headers(method, target, b""), b"")
+    except OSError:
+        return 0, b""
+    return answer.status, body
+
+
+def _signed_headers(method: str, target: str, body: bytes) -> dict[str, str]:
+    now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
+    path, _, query = target.partition("?")
+    query = urlencode(sorted(parse_qsl(query, keep_blank_values=True)), quote_via=quote)
+    headers = {"host": f"{HOST}:{PORT}", "x-amz-content-sha256": digest, "x-amz-date": now}
     scope, names = f"{now[:8]}/us-east-1/s3/aws4_request", ";".join(headers)
-    canonical = "\n".join([method, path, query, *(":".join(pair) for pair in headers.items()), "", names, empty])
+    canonical = "\n".join([method, path, query, *(":".join(pair) for pair in headers.items()), "", names, digest])
     text = "\n".join(["AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()])
     key = f"AWS4{SECRET}".encode()
     for part in [*scope.split("/"), text]:
         key = hmac.digest(key, part.encode(), "sha256")
     signature = f"AWS4-HMAC-SHA256 Credential={KEY_ID}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
-    try:
-        answer, body = _send(method, f"{path}?{query}", headers | {"authorization": signature}, b"")
-    except OSError:
-        return 0, b""
-    return answer.status, body
+    return headers | {"authorization": signature}
 
 
 def objects(prefix: str, text: str) -> list[str]:
@@ -78,6 +86,12 @@ class Proxy(ThreadingHTTPServer):
         self.requests: list[str] = []
         self.faults = 0
         self.fault: Callable[[str], str | None] = lambda _: None
+        # Gets a request and its headers, and may return the status and code of an error.
+        self.refusal: Callable[[str, str], tuple[int, str] | None] = lambda _request, _headers: None
+        # Whether requests are signed again, with the true time.
+        self.signs = False
+        # Entries that each listing gets, for keys that MinIO would not store.
+        self.strangers = b""
         self.url = f"http://{HOST}:{self.server_port}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -96,6 +110,9 @@ class _Handler(BaseHTTPRequestHandler):
         length, line = int(self.headers.get("content-length", 0)), f"{self.command} {self.path}"
         body = self.rfile.read(length)
         self.server.requests.append(line)
+        if refusal := self.server.refusal(line, str(self.headers)):
+            self._refuse(*refusal)
+            return
         fault = self.server.fault(line)
         self.server.faults += fault is not None
         self.close_connection = fault is not None
@@ -104,7 +121,9 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(b"HTTP/1.1 503 Slow Down\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
         if fault in ("error", "reset", "stall") or len(body) < length:
             return
-        answer, content = _send(self.command, self.path, dict(self.headers), body)
+        headers = dict(self.headers) | (_signed_headers(self.command, self.path, body) if self.server.signs else {})
+        answer, content = _send(self.command, self.path, headers, body)
+        content = content.replace(b"</Contents>", b"</Contents>" + self.server.strangers, 1)
         if fault == "lost answer":
             return
         self.send_response_only(answer.status)
@@ -114,6 +133,13 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(content)))
         self.end_headers()
         self.wfile.write(content[: len(content) // 2] if fault == "cut answer" else content)
+
+    def _refuse(self, status: int, code: str) -> None:
+        content = f"<Error><Code>{code}</Code><Message>The proxy refuses {KEY_ID}.</Message></Error>".encode()
+        self.send_response_only(status)
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
 
     def do_PUT(self) -> None:
         self.do_GET()

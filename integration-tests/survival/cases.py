@@ -92,6 +92,39 @@ def retention_spares_a_running_restore(machine: Machine) -> None:
     write_until(chain, exists=False)
 
 
+def strict_bucket_works(machine: Machine) -> None:
+    """It has Object Lock, no bulk delete and a stranger's odd keys, and later an object that it cannot read."""
+    machine.proxy.refusal = _strict_refusal
+    for key in "logs//today", "v1//a", "v1/../a", "v1/&#x1;":
+        fields = f"<Key>{machine.prefix}/{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>"
+        machine.proxy.strangers += f"<Contents>{fields}</Contents>".encode()
+    machine.start(OFTEN)
+    for _ in range(3):
+        machine.write()
+        machine.wait_for_upload()
+    machine.server.end()
+    for passes, output in machine.run("check", "--data-dir=data"), machine.restore("--verify-only"):
+        assert passes, output
+    last = bucket.objects(machine.prefix, "segment_")[-1]
+    machine.proxy.refusal = lambda request, _: (403, "InvalidObjectState") if last in request else None
+    passes, output = machine.restore("--verify-only")
+    assert not passes and "InvalidObjectState: The proxy refuses [hidden]." in output, output
+    offers = re.findall(r"--at=\S+Z", output)
+    assert offers and machine.restore("--verify-only", offers[0])[0], output
+
+
+def _strict_refusal(request: str, headers: str) -> tuple[int, str] | None:
+    if request.startswith("PUT") and not re.search("(?im)^(content-md5|x-amz-checksum-)", headers):
+        return 400, "InvalidRequest"
+    return (501, "NotImplemented") if "?delete" in request else None
+
+
+def large_commit_with_object_lock(machine: Machine) -> None:
+    """Each part of an upload has a checksum."""
+    machine.proxy.refusal = _strict_refusal
+    large_commit_is_whole_or_absent(machine)
+
+
 def large_commit_is_whole_or_absent(machine: Machine) -> None:
     """A live restore bypasses the journal and spans segments. Its base is uploaded in parts."""
     machine.start("--backup-url=")
@@ -117,6 +150,6 @@ def large_commit_is_whole_or_absent(machine: Machine) -> None:
     assert not machine.values()
 
 
-QUICK = [idle_server_is_silent, credentials_stay_secret, retention_spares_a_running_restore]
+QUICK = [idle_server_is_silent, credentials_stay_secret, retention_spares_a_running_restore, strict_bucket_works]
 # A debug build encrypts slowly.
-SLOW = [large_commit_is_whole_or_absent]
+SLOW = [large_commit_is_whole_or_absent, large_commit_with_object_lock]

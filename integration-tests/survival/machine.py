@@ -1,10 +1,12 @@
 """A server that generates its own keys, and backs up to its own prefix through its own proxy."""
 
+import copy
 import re
 import shlex
 import shutil
 import subprocess
 from pathlib import Path
+from typing import Self
 
 from testbed import continuous
 from testbed.client import ADMIN_TOKEN, HOST, Client, Json, Response
@@ -33,7 +35,6 @@ class Machine:
         }
         self.flags = [
             "--data-dir=data",
-            f"--secure-port={self.server.endpoint.port}",
             f"--bind-address={HOST}",
             "--advertise-address=192.0.2.1",
             "--token-auth-file=tokens.csv",
@@ -42,20 +43,29 @@ class Machine:
             f"--backup-recipient={continuous.RECIPIENT}",
         ]
 
+    def spare(self) -> Self:
+        """Returns an empty machine with the same destination."""
+        other = copy.copy(self)
+        other.directory, other.environment = self.directory / "spare", dict(self.environment)
+        other.directory.mkdir()
+        other.server = ApiServer("server", other.directory, self._binary, [])
+        return other
+
     def _command(self, *arguments: str, **environment: str) -> list[str]:
         variables = ["=".join(pair) for pair in (self.environment | environment).items()]
         return ["env", "-i", *variables, str(self._binary), *arguments]
 
     def start(self, *flags: str) -> None:
         """Starts the server, and waits until it is ready."""
-        self.server.arguments = self._command(*self.flags, *flags)
+        self.server.arguments = self._command(*self.flags, *flags, f"--secure-port={self.server.endpoint.port}")
         self.server.start()
-        assert self.server.wait_until(lambda: self.server.is_ready(self.client)), "the server does not start"
+        assert self.server.wait_until(lambda: self.server.is_ready(self.client)), f"no start: {self.server.log()}"
 
     def run(self, *arguments: str, **environment: str) -> tuple[bool, str]:
         """Runs a subcommand, and returns whether it succeeded and what it printed."""
         command = self._command(*arguments, **environment)
         ended = subprocess.run(command, cwd=self.directory, capture_output=True, text=True, timeout=600, check=False)
+        assert ended.returncode in (0, 1), ended.stderr
         return ended.returncode == 0, ended.stdout + ended.stderr
 
     def request(self, method: str, path: str, body: Json | bytes | None = None) -> Response:
@@ -68,9 +78,9 @@ class Machine:
         """Creates a ConfigMap."""
         self.request("POST", MAPS, {"metadata": {"generateName": "a"}, "data": {"value": value}})
 
-    def values(self) -> dict[str, str]:
-        """Returns the ConfigMaps that have a value."""
-        items = self.request("GET", MAPS).body["items"]
+    def values(self, path: str = MAPS) -> dict[str, str]:
+        """Returns the ConfigMaps or Secrets that have a value."""
+        items = self.request("GET", path).body["items"]
         return {item["metadata"]["name"]: item["data"]["value"] for item in items if "value" in item["data"]}
 
     def metric(self, name: str) -> float:
@@ -95,5 +105,10 @@ class Machine:
     def start_restored(self, outcome: tuple[bool, str]) -> None:
         """Runs the command that `restore` has printed, without further backups."""
         assert outcome[0], outcome[1]
-        self.flags = shlex.split(re.findall(r"^\s*kube-apiserver (--.*)$", outcome[1], re.MULTILINE)[0])
+        self.flags = printed_flags(outcome[1])
         self.start("--backup-url=")
+
+
+def printed_flags(output: str) -> list[str]:
+    """Returns the flags of the command that `restore` has printed."""
+    return shlex.split(re.findall(r"^\s*kube-apiserver (--.*)$", output, re.MULTILINE)[0])

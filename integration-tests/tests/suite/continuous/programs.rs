@@ -4,7 +4,7 @@ use std::process::Command;
 
 use integration_tests::binary;
 
-/// Runs the quick cases of `make survival`, and one of its seeds.
+/// Runs the quick cases of `make survival`, and one of its fault seeds.
 #[test]
 fn minio_keeps_a_backup() {
     let mut command = Command::new("python3");
@@ -12,7 +12,7 @@ fn minio_keeps_a_backup() {
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["-B", "-m", "survival"])
         .arg(binary())
-        .args(["--quick", "--seeds=1"]);
+        .args(["--cases=quick", "--fault-seeds=1"]);
     let output = command.output().expect("python3 runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }
