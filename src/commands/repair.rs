@@ -49,8 +49,14 @@ pub(super) const COMMAND: Command = Command {
              damage has hit.",
         ),
         Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of the backup. Repeatable."),
-        Flag::new("at", ValueKind::String, "", "With a URL: the moment to use instead of the newest, as for restore."),
-        Flag::new("generation", ValueKind::String, "", "With a URL that has forks: the one to use, as for restore."),
+        Flag::new("at", ValueKind::String, "", "With a URL: the time to use instead of the newest."),
+        Flag::new("revision", ValueKind::String, "", "With a URL: the resourceVersion to use, in place of --at."),
+        Flag::new(
+            "generation",
+            ValueKind::String,
+            "",
+            "With a URL that has forks: the one to use instead of the store's own.",
+        ),
     ],
     run,
 };

@@ -17,7 +17,7 @@ use crate::encryption::{Identities, Recipients};
 const MAGIC: &[u8; 19] = b"age-encryption.org/";
 
 /// Creates a temporary directory for backups in the clear.
-pub(crate) fn private_directory() -> Result<TempDir> {
+fn private_directory() -> Result<TempDir> {
     let private = Permissions::from_mode(0o700);
     let dir = tempfile::Builder::new().prefix("kube-apiserver-restore-").permissions(private).tempdir();
     dir.context("cannot create a temporary directory; set TMPDIR")

@@ -25,7 +25,7 @@ pub(super) fn with<T>(flags: &Parsed, repair: impl FnOnce(Option<Source<'_>>) ->
         #[cfg(not(feature = "continuous-backup"))]
         return Err(anyhow::anyhow!("a URL needs a build with the feature continuous-backup")).context("--from-backup");
     }
-    for flag in ["at", "generation"] {
+    for flag in ["at", "revision", "generation"] {
         ensure!(!flags.is_given(flag), "--{flag} needs a URL in --from-backup, such as s3://BUCKET/PREFIX");
     }
     #[cfg(feature = "continuous-backup")]
@@ -40,6 +40,6 @@ pub(super) fn with<T>(flags: &Parsed, repair: impl FnOnce(Option<Source<'_>>) ->
 #[cfg(feature = "continuous-backup")]
 fn fetch(flags: &Parsed, url: &str) -> Result<continuous_backup::Fetched> {
     let remote = continuous_backup::Remote::open(url)?;
-    let [generation, at] = ["generation", "at"].map(|flag| flags.is_given(flag).then(|| flags.text(flag)));
-    remote.fetch(&flags.list("identity"), generation.as_deref(), at.as_deref(), &mut super::progress::phases())
+    let own = remote.generation_of(&configuration::config::data_dir(flags));
+    crate::commands::restore::remote::fetch(flags, &remote, own)
 }
