@@ -4,6 +4,7 @@ import math
 import subprocess
 import sys
 import time
+import uuid
 from pathlib import Path
 
 
@@ -21,7 +22,16 @@ class Clock:
         self._file.write_bytes(bytes(8))
         self._epoch = time.time() - time.monotonic()
         self._shifts = [(time.monotonic(), 0)]
-        self.environment = {"LD_PRELOAD": str(directory.parent / "clock.so"), "CLOCK_SHIFT": str(self._file)}
+        self.environment = {
+            "LD_PRELOAD": str(directory.parent / "clock.so"),
+            "CLOCK_SHIFT": str(self._file),
+            "BOOT_ID": str(directory / "boot-id"),
+        }
+        self.reboot()
+
+    def reboot(self) -> None:
+        """Tells the programs that start from now on that their uptime cannot be compared with an earlier one."""
+        Path(self.environment["BOOT_ID"]).write_text(str(uuid.uuid4()))
 
     @property
     def shift(self) -> int:

@@ -50,6 +50,7 @@ def boot_with_wrong_clock(site: Installation, random: Random) -> None:
     """Starts the server with a wrong clock, and corrects that later."""
     error = random.choice(CLOCK_STEPS) * random.choice([-1, -1, 1])
     site.machine.server.end()
+    site.clock.reboot()
     site.clock.step(error)
     # Nothing tells a fast clock at a start from a long time without power.
     site.model.skipped += max(error, 0)
@@ -60,11 +61,12 @@ def boot_with_wrong_clock(site: Installation, random: Random) -> None:
 
 
 def sleep(site: Installation, random: Random) -> None:
-    """Lets time pass while the server is frozen or stopped."""
+    """Lets time pass while the machine is off, or the server is frozen. The uptime does not follow."""
     seconds = random.choice([1500, 7200])
     site.write()
     if random.random() < 0.5:
         _stop(site)
+        site.clock.reboot()
     site.machine.server.send(signal.SIGSTOP)
     site.clock.step(seconds)
     site.model.skipped += seconds
