@@ -1,12 +1,13 @@
 """One seed: an operator's steps in a random order, with the invariants after each."""
 
+import re
 from random import Random
 
 from testbed.client import until
 
 from . import invariants
 from .destinations import Bucket, Directory
-from .installation import SECRETS, Installation
+from .installation import GENERATION, SECRETS, Installation
 from .machine import TIMEOUT, Machine
 from .steps import STEPS, recover
 
@@ -54,8 +55,8 @@ def _check(site: Installation) -> None:
 def _check_recovery(site: Installation) -> None:
     """A server that always raises the alarm, or a restore that always refuses, would keep the invariants too."""
     recover(site)
-    is_calm = until(lambda: all("fork" in line for line in invariants.complaints(site)), TIMEOUT, 3)
-    assert is_calm, f"a false alarm: {invariants.complaints(site)}"
+    assert until(lambda: _is_calm(site), TIMEOUT, 2), f"a false alarm: {invariants.complaints(site)}"
+    invariants.healthy_means_restorable(site)
     if not site.counts["moments"]:
         # This leaves behind all times that the clock has shown.
         site.clock.step(365 * 86400)
@@ -66,3 +67,12 @@ def _check_recovery(site: Installation) -> None:
         site.settle()
         moment = site.model.moments[-1]
         assert invariants.at_is_right(site, moment) or not site.model.is_retained(moment.elapsed), "--at always refuses"
+
+
+def _is_calm(site: Installation) -> bool:
+    """Returns whether `check` has no complaint. Deletes the forks that it warns of, as it advises."""
+    found = invariants.complaints(site)
+    for fork in re.findall(GENERATION, " ".join(line for line in found if line.startswith("warning"))):
+        succeeded, output = site.machine.run("prune", site.machine.url, f"--generation={fork}")
+        assert succeeded, output
+    return not found

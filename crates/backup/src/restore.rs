@@ -27,7 +27,6 @@ use storage::{
     embedded::{self, Embedded, EmbeddedOptions},
 };
 
-use self::store_disk::StoreDisk;
 use super::{
     MIGRATED, Observer, PKI, REPAIR_STAGING, STAMP, STORE, Verified,
     archive::{self, Contents, Manifest},
@@ -94,15 +93,14 @@ pub fn restore(
     ensure!(nearest.is_dir(), "{} is not a directory", nearest.display());
     let owner = Owner::of(data_dir);
     let _lock = DataDirLock::acquire(data_dir)?;
-    let disk = StoreDisk::of(data_dir)?;
-    let is_disk_empty =
-        disk.as_ref().map(|disk| store_disk::files(&disk.dir)).transpose()?.is_some_and(|it| it.is_empty());
+    let disk = store_disk::find(data_dir)?;
+    let disk = disk.as_deref();
+    let is_disk_empty = disk.map(store_disk::files).transpose()?.is_some_and(|it| it.is_empty());
     // A new file system is root's, whoever runs the server.
     let owner = if is_disk_empty { owner.or_else(|| Owner::of(&data_dir.join(PKI))) } else { owner };
     if existing == Existing::Refuse && !is_interrupted(data_dir) {
         refuse_used(data_dir, if is_disk_empty { &["lost+found", STORE] } else { &["lost+found"] })?;
     }
-    let disk = disk.as_ref().map(|disk| &*disk.dir);
     let mut job = Job { file, verified, data_dir, disk, moved: Vec::new(), asides: Vec::new() };
     let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
     let restored = job.run(owner, &missing, observe);
@@ -143,7 +141,7 @@ struct Job<'a> {
     file: &'a Path,
     verified: &'a Verified,
     data_dir: &'a Path,
-    /// The store's directory, if it is a [`StoreDisk`].
+    /// The store's directory, if it is on a disk of its own.
     disk: Option<&'a Path>,
     /// The renames so far.
     moved: Vec<(PathBuf, PathBuf)>,
@@ -177,6 +175,10 @@ impl Job<'_> {
         // The keys come after the long work, in which an interruption is likely.
         create_store(self.file, &store, observe)?;
         let record = self.write_files(&new, observe)?;
+        if let Some(record) = &record {
+            // The store keeps a copy, wherever it is.
+            record.save(&store).map_err(cannot("write to", &store))?;
+        }
         hand_over()?;
         sync_tree(&store)?;
         sync_tree(&new)?;

@@ -1,50 +1,36 @@
 //! A `store` directory that is a mount point or a link. It stays where it is, and only its files are replaced.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs,
     io::ErrorKind,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
 use crate::{STORE, cannot};
 
 /// The file that makes a directory a store.
 const DATABASE: &str = "store.redb";
 /// How the names of a store's files begin. The disk may hold others.
-const OWN_NAMES: [&str; 4] = ["store.", "FORMAT", "inventory", "backup-"];
+const OWN_NAMES: [&str; 5] = ["store.", "FORMAT", "flags.json", "inventory", "backup-"];
 
-/// The store's own disk, on which no server is running.
-pub(super) struct StoreDisk {
-    pub(super) dir: PathBuf,
-    /// Another data directory may lead to the same store.
-    _lock: Option<File>,
-}
-
-impl StoreDisk {
-    /// Returns `None` if the store is a plain directory, or has none.
-    pub(super) fn of(data_dir: &Path) -> Result<Option<Self>> {
-        let store = data_dir.join(STORE);
-        let (Ok(entry), Ok(target)) = (store.symlink_metadata(), store.metadata()) else { return Ok(None) };
-        if !target.is_dir() || !(entry.is_symlink() || is_mount_point(&store, data_dir)) {
-            return Ok(None);
-        }
-        // The service's user must not be able to send root to somebody else's directory.
-        ensure!(
-            !platform::is_root() || entry.uid() == 0 || entry.uid() == target.uid(),
-            "{} leads to a directory of another user; give that to user ID {}, or remove the link",
-            store.display(),
-            entry.uid()
-        );
-        let dir = store.canonicalize().map_err(cannot("read", &store))?;
-        let lock = File::open(dir.join("LOCK")).ok();
-        if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock) {
-            bail!("{} is in use by another process; stop it", dir.display());
-        }
-        Ok(Some(StoreDisk { dir, _lock: lock }))
+/// Returns where the store's own disk is, or `None` if `store` is a plain directory or is missing.
+pub(super) fn find(data_dir: &Path) -> Result<Option<PathBuf>> {
+    let store = data_dir.join(STORE);
+    let (Ok(entry), Ok(target)) = (store.symlink_metadata(), store.metadata()) else { return Ok(None) };
+    if !target.is_dir() || !(entry.is_symlink() || is_mount_point(&store, data_dir)) {
+        return Ok(None);
     }
+    // The service's user must not be able to send root to somebody else's directory.
+    ensure!(
+        !platform::is_root() || entry.uid() == 0 || entry.uid() == target.uid(),
+        "{} leads to a directory of another user; give that to user ID {}, or remove the link",
+        store.display(),
+        entry.uid()
+    );
+    store.canonicalize().map(Some).map_err(cannot("read", &store))
 }
 
 fn is_mount_point(dir: &Path, parent: &Path) -> bool {

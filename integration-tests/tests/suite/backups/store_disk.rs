@@ -24,6 +24,7 @@ fn linked_store_stays_on_its_disk() {
     assert_refused(run("restore", &file, &server.data(), &[]), "not empty");
     run("restore", &file, &server.data(), &["--force"]).unwrap();
     assert!(store.is_symlink() && disk.join("notes").exists() && !disk.join("restore.partial").exists());
+    assert_eq!(fs::read(disk.join("flags.json")).unwrap(), fs::read(server.data().join("flags.json")).unwrap());
     let aside = names(&server.data()).into_iter().find(|name| name.starts_with("replaced-")).unwrap();
     assert_eq!(names(&server.data().join(aside).join("store")), old);
     server.run();
@@ -31,7 +32,7 @@ fn linked_store_stays_on_its_disk() {
 
     let copy = server.dir().join("copy");
     fs::create_dir(&copy).and_then(|()| symlink(&disk, copy.join("store"))).unwrap();
-    assert_refused(run("restore", &file, &copy, &["--force"]), "in use by another process");
+    assert_refused(run("restore", &file, &copy, &["--force"]), "in use");
 }
 
 #[test]
