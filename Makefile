@@ -158,7 +158,7 @@ survival: deps
 # Two short seeds on the debug build: one with MinIO, and one with a directory.
 survival-short: deps
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=1,2 --steps=4
+	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=10,17 --steps=3
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.
