@@ -16,23 +16,25 @@ from .machine import MAPS, TIMEOUT, Machine
 OFTEN = "--backup-url-interval=100ms"
 
 
-def idle_server_is_silent(machine: Machine) -> None:
-    """It renews its lease, and compacts its log, without a request. The next write needs no base."""
+def idle_server_only_lists(machine: Machine) -> None:
+    """It renews its lease and compacts its log, with one listing in 60 intervals. The next write needs no base."""
 
     def leases() -> object:
         return machine.request("GET", "/apis/coordination.k8s.io/v1/leases").body["items"]
 
-    def is_silent() -> bool:
-        before, requests = leases(), len(machine.proxy.requests)
+    def only_lists() -> bool:
+        start, before, earlier = time.monotonic(), leases(), len(machine.proxy.requests)
         assert until(lambda: leases() != before, TIMEOUT, 0.5), "no lease is renewed"
         machine.wait_for_upload()
-        return len(machine.proxy.requests) == requests
+        requests = machine.proxy.requests[earlier:]
+        # One may have been under way at the start.
+        return all("list-type" in each for each in requests) and len(requests) <= (time.monotonic() - start) / 6 + 2
 
     machine.start(OFTEN, "--etcd-compaction-interval=3s")
     machine.wait_for_upload()
     time.sleep(2)
     # On a busy machine, the first period may still have the work of the start.
-    assert is_silent() or is_silent(), machine.proxy.requests[-4:]
+    assert only_lists() or only_lists(), machine.proxy.requests[-4:]
     bases = bucket.objects(machine.prefix, "base_")
     machine.write()
     machine.wait_for_upload()
@@ -150,6 +152,6 @@ def large_commit_is_whole_or_absent(machine: Machine) -> None:
     assert not machine.values()
 
 
-QUICK = [idle_server_is_silent, credentials_stay_secret, retention_spares_a_running_restore, strict_bucket_works]
+QUICK = [idle_server_only_lists, credentials_stay_secret, retention_spares_a_running_restore, strict_bucket_works]
 # A debug build encrypts slowly.
 SLOW = [large_commit_is_whole_or_absent, large_commit_with_object_lock]
