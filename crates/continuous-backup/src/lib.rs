@@ -22,7 +22,9 @@ mod timeline;
 mod upload;
 
 pub use comparison::Finding;
-pub use file::{is_encrypted, read_encrypted, write_encrypted};
+#[allow(deprecated, reason = "a release had it")]
+pub use file::write_encrypted;
+pub use file::{decrypt, encryptor, is_encrypted, read_encrypted};
 pub use prune::{Outdated, prune};
 pub use restore::{Fetched, Remote};
 pub use upload::Backup;

@@ -25,7 +25,7 @@ pub fn replace_parts(
     created: Timestamp,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let mut manifest = read(File::open(backup)?, None, &mut |_, _| Ok(()))?.manifest;
+    let mut manifest = read(File::open(backup)?, &mut |_, _| Ok(()))?.manifest;
     if let Some(later) = later {
         manifest = serde_json::from_slice(later)?;
     }
