@@ -1,7 +1,7 @@
 //! CORS filter. Disabled unless `--cors-allowed-origins` is set.
 
-use apimachinery::schema::pattern::Regex;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use regex_automata::meta::Regex;
 
 use super::{Pipeline, Stop};
 use crate::{body::Body, request::Request, response::Response};
@@ -12,25 +12,20 @@ use crate::{body::Body, request::Request, response::Response};
 pub struct OriginError(String);
 
 /// The origins allowed to make cross-origin requests.
-pub struct Cors(Vec<Regex>);
+pub struct Cors(Regex);
 
 impl Cors {
-    /// Takes the allowed origins as regular expressions in Go's syntax.
+    /// Compiles the regular expressions for allowed origins.
     ///
     /// # Errors
     /// A pattern is invalid.
     pub fn new(patterns: &[String]) -> Result<Self, OriginError> {
-        let patterns: Result<_, _> = patterns.iter().map(|pattern| Regex::new(pattern)).collect();
-        patterns.map(Cors).map_err(|e| OriginError(e.to_string()))
-    }
-
-    fn allows(&self, origin: &str) -> bool {
-        self.0.iter().any(|pattern| pattern.is_match(origin))
+        Regex::new_many(patterns).map(Cors).map_err(|e| OriginError(e.to_string()))
     }
 
     /// Adds the CORS response headers if the origin is allowed.
     pub(super) fn mark(&self, origin: &str, headers: &mut HeaderMap) {
-        if !self.allows(origin) {
+        if !self.0.is_match(origin) {
             return;
         }
         let Ok(origin) = HeaderValue::from_str(origin) else { return };
@@ -49,8 +44,8 @@ impl Cors {
 
 /// Answers a preflight request from an allowed origin.
 pub(super) fn step(pipeline: &Pipeline, request: &Request) -> Result<(), Stop> {
-    let Some(cors) = &pipeline.cors else { return Ok(()) };
-    let is_allowed = |origin: &str| cors.allows(origin);
+    let Some(Cors(allowed)) = &pipeline.cors else { return Ok(()) };
+    let is_allowed = |origin: &str| allowed.is_match(origin);
     if request.method != Method::OPTIONS || !request.header(header::ORIGIN).is_some_and(is_allowed) {
         return Ok(());
     }

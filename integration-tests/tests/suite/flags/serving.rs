@@ -42,7 +42,7 @@ fn tls_flags_limit_the_negotiation() {
 
 #[test]
 fn browsers_get_the_configured_headers() {
-    let server = start(r"--cors-allowed-origins=//\Qa.test\E$ --strict-transport-security-directives=max-age=60", &[]);
+    let server = start("--cors-allowed-origins=//a.test$ --strict-transport-security-directives=max-age=60", &[]);
     let header = |origin: &str, name: &str| {
         let reply = get_with(&server, "/version", &format!("Origin: {origin}\r\n"));
         reply.headers.into_iter().find(|(known, _)| known == name).unwrap_or_default().1
