@@ -214,6 +214,8 @@ impl Mutating {
         }
         if changed {
             rounds.changed(PLUGIN);
+        }
+        if is_applied {
             found.adopt(matched, documents.object)?;
         }
         if policy.work.again {
