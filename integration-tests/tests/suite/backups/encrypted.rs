@@ -20,7 +20,7 @@ fn assert_nothing_in_clear(dir: &Path) {
         if path.is_dir() {
             assert_nothing_in_clear(&path);
         } else {
-            let content = String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned();
+            let content = String::from_utf8_lossy(&fs::read(&path).expect("readable")).into_owned();
             assert!(!content.contains("PRIVATE KEY") && !content.contains(VALUE), "{}", path.display());
         }
     }
@@ -35,7 +35,7 @@ fn backed_up() -> (Server, [String; 2]) {
     server.in_the_end("a base", || server.log().contains("uploaded a base"));
     create_precious(&server);
     server.terminate();
-    run("backup", &file, &server.data(), &[&recipient_flag()]).unwrap();
+    run("backup", &file, &server.data(), &[&recipient_flag()]).expect("a backup");
     (server, [file.display().to_string(), url])
 }
 

@@ -7,7 +7,7 @@ fn backed_up() -> (Server, PathBuf) {
     let mut server = Server::start();
     let file = server.dir().join("backup.tar");
     create_map(&server, "saved");
-    run("backup", &file, &server.data(), &[]).unwrap();
+    run("backup", &file, &server.data(), &[]).expect("a backup");
     create_map(&server, "later");
     server.terminate();
     (server, file)
