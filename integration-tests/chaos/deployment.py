@@ -125,7 +125,21 @@ class Deployment:
     def wait_ready(self) -> list[str]:
         """Waits for all members and servers, and returns the names of those that do not become ready."""
         late = [member.name for member in self.members if not member.wait_until(member.revision)]
-        return late + [server.name for server in self.servers if not server.wait_until(server.is_ready)]
+        return late + [server.name for server in self.servers if not self._becomes_ready(server)]
+
+    def _becomes_ready(self, server: ApiServer) -> bool:
+        """Waits for a server. The Go server is started again if it exits, as its supervisor would do.
+
+        It exits after a minute if another server creates a Service during its first check of addresses.
+        """
+        if server in self.ours:
+            return server.wait_until(server.is_ready)
+        for _ in range(3):
+            if server.crashed():
+                server.start()
+            if server.wait_until(server.is_ready):
+                return True
+        return False
 
     def stray(self, member: EtcdMember) -> EtcdMember:
         """Returns an empty cluster of one, which the servers reach at a member's address."""
