@@ -155,7 +155,7 @@ spec: {defaultBackend: {service: {name: one, port: {number: 80}}}}
 ---
 apiVersion: networking.k8s.io/v1
 kind: IPAddress
-metadata: {name: 10.0.0.77}
+metadata: {name: 10.0.0.7}
 spec: {parentRef: {resource: services, namespace: default, name: one}}
 ---
 {apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: one}, spec: {cidrs: [10.77.0.0/24]}}
