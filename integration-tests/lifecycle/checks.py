@@ -160,14 +160,19 @@ class Checker:
         raise Violation(Check.WATCH, f"{source} leaves {missed} at {known.get(missed)}, not at {wanted.get(missed)}")
 
     def run_check(self) -> None:
-        """Runs the `check` command, which has to read all objects and find nothing."""
+        """Runs the `check` command, which has to read all objects and find only the losses that the model has."""
         ended = self._installation.attempt("check", *self._installation.server.arguments[1:])
         output = ended.stdout + ended.stderr
         read = re.search(r"^Read (\d+) objects", output, re.MULTILINE)
-        is_silent = ended.returncode == 0 and not re.search("^(error|warning):", output, re.MULTILINE)
+        findings = re.findall("^(?:error|warning):.*", output, re.MULTILINE)
+        is_right = ended.returncode == 0 and all(map(self._is_modelled_loss, findings))
         require(
-            is_silent and read and int(read[1]) >= len(self._model.entries), Check.CHECK, f"`check` says: {output:.800}"
+            is_right and read and int(read[1]) >= len(self._model.entries), Check.CHECK, f"`check` says: {output:.800}"
         )
+
+    def _is_modelled_loss(self, finding: str) -> bool:
+        loss = re.match(r"warning: (\S+): at their next write, (\d+) of \d+ objects lose spec\.", finding)
+        return loss is not None and int(loss[2]) <= self._model.losing_fields(loss[1])
 
 
 def _identity(item: Json) -> tuple[str, str]:

@@ -12,7 +12,7 @@ from testbed.client import Json
 
 from . import definitions
 from .api import DEFINITIONS, NAMESPACES, Key, Resource, Write
-from .schemas import served
+from .schemas import loses_field, served
 from .violation import Check, Violation, difference, require
 
 # Every object has this label. Each write gives it a new value of the same length.
@@ -65,6 +65,14 @@ class Model:
         if not key.resource.custom:
             return [entry.item]
         return [entry.item | {"spec": served(spec, self.schema(key.resource))} for spec in entry.stored]
+
+    def losing_fields(self, definition: str) -> int:
+        """Returns how many objects of a CRD may be stored with a field that its schema has lost."""
+        return sum(
+            any(loses_field(spec, served(spec, self.schema(key.resource))) for spec in entry.stored)
+            for key, entry in self.entries.items()
+            if key.resource.custom and definitions.key_of(key.resource).name == definition
+        )
 
     def observe(self, key: Key, item: Json, source: str) -> None:
         """Checks an object that was read. What was open about it is settled by that."""

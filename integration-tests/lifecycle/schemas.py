@@ -47,6 +47,13 @@ def served(value: Any, schema: Json) -> Any:
     return {name: served(member, fields[name]) for name, member in (defaults | known).items()}
 
 
+def loses_field(stored: Any, read: Any) -> bool:
+    """Returns whether a stored value has a field that is missing from what is served for it."""
+    if isinstance(stored, dict):
+        return any(name not in read or loses_field(member, read[name]) for name, member in stored.items())
+    return isinstance(stored, list) and any(map(loses_field, stored, read))
+
+
 def generate(random: Random, depth: int = 0) -> Json:
     """Returns the schema of an object."""
     names = random.sample(_names(depth), 4 - depth)
