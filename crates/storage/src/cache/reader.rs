@@ -496,7 +496,7 @@ impl Cache {
         object.form(id)
     }
 
-    /// Returns an alternate form of an object, such as protobuf or another version. It is built once by `make` and
+    /// Returns an alternate form of an object, such as protobuf. It is built once by `make` and
     /// cached with the object while the budget allows. Errors are not cached.
     pub fn form<E>(
         &self,
