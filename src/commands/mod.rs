@@ -4,6 +4,7 @@ mod backup;
 mod check;
 mod completion;
 mod help;
+mod interrupt;
 mod kubeconfig;
 #[cfg(feature = "etcd")]
 mod migrate;

@@ -25,7 +25,7 @@ use self::source::Source;
 use super::{
     Command,
     backup::{say, summary},
-    progress,
+    interrupt, progress,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -124,7 +124,7 @@ fn target(dir: &Path, old: &Path) -> Result<PathBuf> {
 
 /// Builds the data directory `new` in `staging`.
 fn build(flags: &Parsed, source: Option<Source<'_>>, old: &Path, staging: &Path) -> Result<Built> {
-    let (new, mut progress) = (staging.join("new"), progress::phases());
+    let (new, mut progress) = (staging.join("new"), interrupt::failing(progress::phases())?);
     if staging.exists() {
         fs::remove_dir_all(staging).with_context(|| format!("cannot remove {}", staging.display()))?;
     }
@@ -145,5 +145,6 @@ fn build(flags: &Parsed, source: Option<Source<'_>>, old: &Path, staging: &Path)
     let start_errors = &|| super::check::start_errors(flags);
     let ended = Repair { flags, old, new: &new, backup, start_errors, runtime: &runtime }.run();
     assembly::instance::end_runtime(runtime);
+    progress("salvaging the store", 0)?; // a signal may have come since
     ended.map(|(repaired, findings)| Built { repaired, findings, left_out })
 }

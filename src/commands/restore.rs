@@ -19,7 +19,7 @@ use generic_server::logging::escaped;
 use super::{
     Command,
     backup::{list_files, say, summary, warn},
-    progress,
+    interrupt, progress,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -96,7 +96,7 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path) -> Res
         bail!("{name} does not restore the whole cluster: {why}");
     }
     let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
-    let restored = backup::restore(file, &verified, data_dir, existing, &mut progress);
+    let restored = backup::restore(file, &verified, data_dir, existing, &mut interrupt::failing(progress)?);
     let Restored { replaced, owner, record } = restored.with_context(|| format!("cannot restore {name}"))?;
     say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
     if let Some(replaced) = replaced {

@@ -174,6 +174,7 @@ impl Job<'_> {
         sync_dir(self.data_dir)?;
         // The keys come after the long work, in which an interruption is likely.
         create_store(self.file, &store, observe)?;
+        sync_tree(&store)?;
         let record = self.write_files(&new, observe)?;
         if let Some(record) = &record {
             // The store keeps a copy, wherever it is.
@@ -183,6 +184,7 @@ impl Job<'_> {
         sync_tree(&store)?;
         sync_tree(&new)?;
         let owner = new.metadata().map_err(cannot("read", &new))?.uid();
+        observe("moving it into place", 0)?;
         self.swap(&new, &store)?;
         if let [on_disk, in_data_dir] = &self.asides[..] {
             // The link only shows the way.

@@ -104,6 +104,32 @@ fn repair_takes_encrypted_backups() {
 }
 
 #[test]
+fn terminated_commands_leave_all_or_nothing() {
+    let (server, [file, _]) = backed_up();
+    let data = server.data().display().to_string();
+    for arguments in
+        [&["restore", &file, "--data-dir=new"][..], &["repair", "new", "--data-dir", &data, "--from-backup", &file]]
+    {
+        for phase in 0.. {
+            let (dir, mut command) = (tempfile::tempdir().unwrap(), Command::new(binary()));
+            command.args(arguments).args(["--identity", IDENTITY]).current_dir(&dir).env("TMPDIR", dir.path());
+            let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+            let line = BufReader::new(child.stderr.take().unwrap()).lines().nth(phase);
+            assert!(Command::new("sh").args(["-c", &format!("kill {}", child.id())]).status().unwrap().success());
+            if child.wait().unwrap().success() {
+                assert!(dir.path().join("new/pki/sa.key").exists() && dir.path().join("new/store").exists());
+            } else {
+                assert!(line.is_some(), "{arguments:?} fails by itself");
+                assert_nothing_in_clear(dir.path());
+            }
+            if line.is_none() {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn killed_commands_leave_no_keys() {
     let (server, [file, url]) = backed_up();
     let (data, recipient) = (server.data().display().to_string(), recipient_flag());
