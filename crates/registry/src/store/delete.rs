@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::{
     Previous, Registry, VersionForm, Write,
     backend::{Put, Subject},
-    guaranteed_update::{Attempt, GuaranteedUpdate, State},
+    guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     metadata,
 };
 use crate::{
@@ -133,7 +133,8 @@ impl Registry {
         };
         let audit = admit.as_ref().map_or(audit::OFF, |(write, _)| write.audit);
         let begun = audit.clock();
-        let (object, revision) = (self.decode(&found.json())?, found.revision());
+        let bytes = found.json();
+        let (object, revision) = (self.decode(&bytes)?, found.revision());
         audit.took_since(Layer::Decode, begun);
         self.check_preconditions(name, &object, options)?;
         if self.is_redundant(&object, options) {
@@ -143,7 +144,8 @@ impl Registry {
             let old = in_version.as_ref().unwrap_or(&object);
             self.admit_delete(write, asked_name, Previous { shown: old, stored: &object }, options).await?;
         }
-        audit.timed(Layer::Storage, self.delete_once((key, name), object, revision, options)).await
+        let current = Current { value: object, bytes, revision, is_latest: state.is_latest };
+        audit.timed(Layer::Storage, self.delete_once((key, name), current, options)).await
     }
 
     /// Returns whether the object is already terminating and this request does not speed that up. The propagation
@@ -241,11 +243,10 @@ impl Registry {
     async fn delete_once(
         &self,
         (key, name): (&str, &str),
-        object: Value,
-        revision: u64,
+        current: Current,
         options: &DeleteOptions,
     ) -> Result<Attempt<Deleted>, Status> {
-        let strategy = &self.row.strategy;
+        let (strategy, object, revision) = (&self.row.strategy, current.value.clone(), current.revision);
         let grace = self.grace(&object, options);
         let mut marked = object.clone();
         let begins = strategy.traits().marks_deletion && !metadata::is_deleting(&object);
@@ -267,6 +268,9 @@ impl Registry {
             if !begins {
                 self.mark(&mut marked, grace.unwrap_or(0));
             }
+            if self.row.is_of_crd() {
+                return self.mark_custom(Subject { key, name, verb: "delete" }, marked, &current, options).await;
+            }
             if options.dry_run || metadata::unchanged(&marked, &object) {
                 return self.state_after(&marked, revision).map(Deleted::Marked).map(Attempt::Done);
             }
@@ -287,6 +291,28 @@ impl Registry {
         }
         let is_marked = self.form.encode(&object) == before;
         self.remove((key, name), &object, (revision, is_marked)).await
+    }
+
+    /// Writes a marked custom resource in the storage version. Migrations rely on that of every write.
+    ///
+    /// Differs: upstream converts it through the request's version, and so erases the fields that this version lacks.
+    #[boxed::future]
+    async fn mark_custom(
+        &self,
+        subject: Subject<'_>,
+        marked: Value,
+        current: &Current,
+        options: &DeleteOptions,
+    ) -> Result<Attempt<Deleted>, Status> {
+        let row = self.versions().iter().find(|row| marked.str_at(&["apiVersion"]) == Some(&row.api_version()));
+        let (stored, read) = self.to_be_stored(row.unwrap_or(&self.row), marked).await?;
+        let is_same = metadata::unchanged(&read, &current.value);
+        if options.dry_run || is_same && self.backend.holds(self, subject, current, &stored).await? {
+            return self.state_after(&read, current.revision).map(Deleted::Marked).map(Attempt::Done);
+        }
+        let span = self.update_span(subject.key);
+        let put = self.backend.put(self, subject, Put::replacing(current.revision, stored));
+        span.within(pin!(put)).await?.try_map(|done| self.state_after(&read, done.revision).map(Deleted::Marked))
     }
 
     /// Removes the object, first marking it for deletion unless `is_marked`.
