@@ -11,7 +11,7 @@ use apimachinery::{
         status::Status,
     },
     patch::{PatchError, apply::apply_plain, json_patch},
-    schema::{Notation, Origin, Schema, Shape, builtin, read_metadata, try_apply_defaults},
+    schema::{self, Notation, Origin, Schema, Shape, builtin, read_metadata, try_apply_defaults},
 };
 use cel::{NotJson, Value as CelValue, json_of};
 use registry::{admission::Reinvocation, decode, resource::Resource};
@@ -88,7 +88,23 @@ pub(crate) fn conformed(
         rounds.note_patched(Notation::of(&row.schema, &patched));
     }
     decode::check_convertible(row, kind.as_ref(), &patched)?;
-    decode::conform_from(row, kind.as_ref(), patched, origin, problems).map_err(Status::internal_error)
+    let unmerged = has_string_data(row, &patched).then(|| schema::decode(&row.schema, patched.clone()));
+    let mut conformed =
+        decode::conform_from(row, kind.as_ref(), patched, origin, problems).map_err(Status::internal_error)?;
+    if let Some(Ok((unmerged, _))) = unmerged {
+        for name in ["data", "stringData"] {
+            conformed.remove_at(&[name]);
+            if let Some(entries) = unmerged.get(name) {
+                conformed.set(&[name], entries.clone());
+            }
+        }
+    }
+    Ok(conformed)
+}
+
+/// Returns whether a Secret has `stringData`. As upstream, that overrides its data only after a plugin's last mutation.
+pub(crate) fn has_string_data(row: &Resource, object: &Value) -> bool {
+    row.built_in && row.kind == "Secret" && object.get("stringData").is_some()
 }
 
 /// Refuses a mutation that changes the object's kind or apiVersion. A built-in type gets back those that were removed.

@@ -178,9 +178,10 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
         read_patch(target, patch, options.field_validation).await?
     } else {
         let row = &target.entry.row;
-        let scale = body::read_object(&mut target.request, row, SCALE, options.field_validation, warnings).await?;
+        let mut scale = body::read_object(&mut target.request, row, SCALE, options.field_validation, warnings).await?;
         check_namespace(&scale, &target.request.info.namespace, row.namespaced)?;
         check_name(&scale, &target.request.info.name)?;
+        registry::note_repeated_owners(&mut scale, "", warnings);
         NewScale::Whole(without_zero(scale))
     };
     let info = &target.request.info;

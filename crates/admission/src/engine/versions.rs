@@ -13,7 +13,7 @@ use registry::{
 };
 
 use super::{Engine, MatchedWrite};
-use crate::{attributes::is_own_document, matching::Matched};
+use crate::{attributes::is_own_document, matching::Matched, patch::has_string_data};
 
 /// The objects of a write, in one version.
 #[derive(Clone, Debug, Default)]
@@ -129,6 +129,8 @@ impl Engine {
         if is_scale(a.row, a.subresource) {
             scale::rescale(a.row, &after, object);
             a.rounds.note_scale(after);
+        } else if has_string_data(a.row, &after) {
+            *object = registry::decode::defaulted(a.row, after);
         } else {
             *object = after;
         }

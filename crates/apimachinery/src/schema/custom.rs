@@ -28,16 +28,28 @@ pub fn read_sent(schema: &Schema, value: &mut Value) -> Result<Vec<String>, Deco
 
 /// Like [`read_sent`], for the result of an apply. Its nulls are intentional and are kept for validation.
 pub fn read_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    let mut unknown = default_applied(schema, value)?;
+    unknown.extend(prune(schema, value));
+    unknown.extend(coerce_embedded(schema, value).unwrap_or_default()); // validation reports the error
+    Ok(unknown)
+}
+
+/// Like [`read_applied`], but keeps the fields that the schema lacks.
+pub fn read_applied_unpruned(schema: &Schema, value: &mut Value) -> Result<(), DecodeError> {
+    default_applied(schema, value)?;
+    let _ = coerce_embedded(schema, value); // validation reports the error
+    Ok(())
+}
+
+fn default_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
     // Upstream does not decode applied metadata, and treats a time or number that it cannot read as absent.
     for key in ["creationTimestamp", "deletionGracePeriodSeconds", "deletionTimestamp", "generation"] {
         if value.at(&["metadata", key]).is_some_and(|member| is_malformed(key, member)) {
             value.remove_at(&["metadata", key]);
         }
     }
-    let mut unknown = read_metadata(value)?;
+    let unknown = read_metadata(value)?;
     try_apply_defaults(schema, value)?;
-    unknown.extend(prune(schema, value));
-    unknown.extend(coerce_embedded(schema, value).unwrap_or_default()); // validation reports the error
     Ok(unknown)
 }
 

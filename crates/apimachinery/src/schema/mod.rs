@@ -23,7 +23,7 @@ mod validate;
 
 pub(crate) use builtin::named_go_type;
 pub use clamp::clamp;
-pub use custom::{prune_converted, read_applied, read_custom, read_metadata, read_sent};
+pub use custom::{prune_converted, read_applied, read_applied_unpruned, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
 pub use decode::{
     DecodeError, Origin, check_text, decode, decode_defaulted, decode_from, decode_text, is_zero_time, normalize_empty,

@@ -11,8 +11,8 @@ use apimachinery::{
 use super::unknown_field;
 use crate::resource::{Converter, Resource};
 
-/// Like [`conform`], for the result of an apply. Silently prunes fields outside a custom resource's schema, since the
-/// apply has already reported undeclared fields.
+/// Like [`conform`], for the result of an apply. A CRD's object keeps the undeclared fields that the merge lets pass, as
+/// upstream: its storage version may have them. It is pruned on its way into and out of the store.
 pub(crate) fn conform_applied(
     row: &Resource,
     kind: GvkRef<'_>,
@@ -22,7 +22,11 @@ pub(crate) fn conform_applied(
     if row.built_in || kind.kind != row.kind {
         return conform(row, kind, value, problems);
     }
-    schema::read_applied(&row.schema, &mut value)?;
+    if row.is_of_crd() {
+        schema::read_applied_unpruned(&row.schema, &mut value)?;
+    } else {
+        schema::read_applied(&row.schema, &mut value)?;
+    }
     Ok(value)
 }
 

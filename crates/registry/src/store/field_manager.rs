@@ -35,6 +35,7 @@ use crate::{
 /// result is available.
 struct Siblings<'a> {
     rows: &'a [Resource],
+    subresource: &'a str,
     answers: &'a [Answer],
     asked: RefCell<Option<Question>>,
 }
@@ -66,6 +67,11 @@ impl Versions for Siblings<'_> {
         self.row(version).map(|row| &*row.schema)
     }
 
+    /// For a custom resource, upstream knows only those of the status in other versions.
+    fn resets_in(&self, version: &str) -> bool {
+        self.row(version).is_none_or(|row| !row.is_of_crd() || row.subresource(self.subresource).is_some())
+    }
+
     fn convert(&self, object: &Value, from: &str, to: &str) -> Result<Value, ConvertError> {
         let row = |version| self.row(version).ok_or(UNSERVED);
         let (from_row, to_row) = (row(from)?, row(to)?);
@@ -91,10 +97,11 @@ impl Versions for Siblings<'_> {
 }
 
 /// Reruns a function until it has all the remote conversions it needs.
-async fn with_answers<T>(registry: &Registry, mut run: impl FnMut(&Siblings<'_>) -> T) -> T {
+async fn with_answers<T>(registry: &Registry, subresource: &str, mut run: impl FnMut(&Siblings<'_>) -> T) -> T {
     let mut answers: Vec<Answer> = Vec::new();
     loop {
-        let siblings = Siblings { rows: registry.versions(), answers: &answers, asked: RefCell::default() };
+        let siblings =
+            Siblings { rows: registry.versions(), subresource, answers: &answers, asked: RefCell::default() };
         let result = run(&siblings);
         let Some(question) = siblings.asked.into_inner() else { return result };
         if answers.len() == MAX_QUESTIONS {
@@ -159,7 +166,7 @@ pub(crate) async fn track(
         }
         schema::raw::clear_rewritten(&mut written, old);
     }
-    let tracked = with_answers(registry, |siblings| {
+    let tracked = with_answers(registry, write.subresource, |siblings| {
         let mut tracked = written.clone();
         with_write(row, siblings, manager, write.subresource, |w| {
             apply::track_update(old, &mut tracked, &row.schema, w);
@@ -178,7 +185,7 @@ pub(crate) async fn track(
 
 /// Records the managed fields of a virtual object (a review), which is returned but not stored.
 pub fn track_virtual(row: &Resource, options: &WriteOptions, new: &mut Value) {
-    let alone = Siblings { rows: &[], answers: &[], asked: RefCell::default() };
+    let alone = Siblings { rows: &[], subresource: "", answers: &[], asked: RefCell::default() };
     with_write(row, &alone, &options.field_manager, "", |w| apply::track_update(None, new, &row.schema, w));
     omit_zero_times(new);
 }
@@ -366,7 +373,7 @@ impl<'a> Apply<'a> {
                 (apply::apply_with_warnings(current, config, schema, write, force, &mut warnings), warnings)
             })
         };
-        let (merged, of_last_run) = with_answers(self.registry, merge).await;
+        let (merged, of_last_run) = with_answers(self.registry, self.subresource, merge).await;
         warnings.extend(of_last_run);
         merged.map_err(refuse)
     }
@@ -420,7 +427,7 @@ impl Change for Apply<'_> {
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
             && current.is_some_and(|current| !same_fields(current, &object));
-        // Unknown fields that the merge lets pass are dropped silently, under any field validation.
+        // Unknown fields that the merge lets pass get no warning, under any field validation.
         let mut object = decode::conform_applied(row, kind, object, &mut Vec::new())
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         if let Some(current) = current.filter(|_| is_rewritten) {

@@ -62,6 +62,11 @@ pub trait Versions {
         false
     }
 
+    /// Returns whether the write's [`ResetFields`] also hold for the managers of another version than the request's.
+    fn resets_in(&self, _version: &str) -> bool {
+        true
+    }
+
     /// Returns the live object without the enum variants that a configuration replaces, if there are any.
     fn without_replaced_variants(&self, _live: &Value, _config: &Value, _version: &str) -> Option<Value> {
         None

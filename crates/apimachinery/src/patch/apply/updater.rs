@@ -202,9 +202,8 @@ impl<'a> Updater<'a> {
                 Some(&own)
             } else {
                 if let hash_map::Entry::Vacant(free) = changes.entry(entry.version.clone()) {
-                    free.insert(
-                        self.compare_in(old, new, &entry.version)?.map(|found| found.claimed(self.reset, claim)),
-                    );
+                    let reset = if self.versions.resets_in(&entry.version) { self.reset } else { &ResetFields::None };
+                    free.insert(self.compare_in(old, new, &entry.version)?.map(|found| found.claimed(reset, claim)));
                 }
                 changes[&entry.version].as_ref()
             };
