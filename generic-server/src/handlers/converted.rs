@@ -5,11 +5,11 @@
 //! A library server's own conversions fail for good on an object that a version cannot hold. Its stored metadata then
 //! decides whether the request is concerned.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use apimachinery::meta::status::Status;
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use registry::{Lister, VersionForm, resource::Resource};
 use storage::cache::{CacheEntry, EventType, Filter as _, FoundBy, Object, ReadAt, Snapshot, WatchEvent};
 
@@ -18,6 +18,27 @@ use super::{
     list_options::{ListOptions, Selection},
     transform::{ListMeta, View},
 };
+use crate::offload;
+
+/// Streams the objects' JSON in a version. Unless there is little to convert, that is done off the reactor.
+pub(super) fn batches_in_version(
+    lister: &Arc<Lister>,
+    version: &VersionForm,
+    objects: Vec<Arc<Object>>,
+) -> BoxStream<'static, Result<Vec<Bytes>, Status>> {
+    let unconverted = objects.iter().filter(|object| !lister.has_converted(version, object));
+    let is_little =
+        lister.stores_only(version) || unconverted.map(|object| object.json_len()).sum::<usize>() <= offload::INLINE;
+    let batches = lister.stream_in_version(version.clone(), objects);
+    if is_little {
+        return batches;
+    }
+    let offloaded = stream::try_unfold(batches, |mut batches| async move {
+        let batch = offload::run(offload::SHOWN, pin!(batches.try_next())).await??;
+        Ok::<_, Status>(batch.map(|batch| (batch, batches)))
+    });
+    offloaded.fuse().boxed()
+}
 
 /// Selects the requested page from a snapshot.
 pub(super) async fn select(
@@ -61,7 +82,7 @@ pub(super) async fn select(
             .then(|object| async move { lister.in_version(version, &object).await })
             .boxed(),
         false => {
-            let batches = lister.stream_in_version(version.clone(), candidates.clone());
+            let batches = batches_in_version(lister, version, candidates.clone());
             batches.map_ok(|batch| stream::iter(batch).map(Ok::<_, Status>)).try_flatten().boxed()
         }
     };

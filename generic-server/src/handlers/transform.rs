@@ -27,6 +27,7 @@ use registry::{
 use storage::cache::{FormId, Object, ReadAt};
 
 use self::tables::Include;
+use super::converted::batches_in_version;
 use crate::{
     body::Body,
     negotiate::{Accepted, Form, Offer},
@@ -177,7 +178,7 @@ impl View {
     /// Returns the first conversion failure.
     pub(super) async fn convert_all(&self, lister: &Arc<Lister>, objects: &[Arc<Object>]) -> Result<(), Status> {
         if let Some(version) = self.remote_version() {
-            let mut batches = lister.stream_in_version(version.clone(), objects.to_vec());
+            let mut batches = batches_in_version(lister, version, objects.to_vec());
             while batches.try_next().await?.is_some() {}
         }
         Ok(())

@@ -9,6 +9,7 @@ use registry::Lister;
 use storage::cache::Object;
 
 use super::super::View;
+use crate::handlers::converted::batches_in_version;
 
 /// The bytes converted remotely before headers are sent.
 const CONVERTED_AHEAD: usize = 4 << 20;
@@ -46,7 +47,7 @@ impl Source {
         let Some(version) = view.version.as_ref().filter(|version| version.is_remote()) else {
             return Ok(Source::Cached(objects.into_iter()));
         };
-        let mut batches = lister.stream_in_version(version.clone(), objects);
+        let mut batches = batches_in_version(lister, version, objects);
         let (mut ahead, mut size) = (Vec::new(), 0);
         while size < CONVERTED_AHEAD {
             let Some(batch) = batches.try_next().await? else { break };
