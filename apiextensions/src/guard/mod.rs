@@ -38,6 +38,8 @@ const MAX_WARNING_TIME: Duration = Duration::from_secs(10);
 const MAX_PROTECTION_TIME: Duration = Duration::from_secs(30);
 /// The size that an object's annotations may have together, in bytes.
 const ANNOTATIONS_SIZE: usize = 256 << 10;
+/// A write through another version would erase the fields which that version lacks.
+const REWRITE: &str = "rewrite them with an empty patch through the storage version and no other, then ";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// How a server looks after custom resources when their CRD is changed or deleted.
@@ -212,7 +214,7 @@ impl Guard {
         let advice = |(version, count): (Str, usize)| {
             let found = if is_counted { format!("{count} of {total} objects are") } else { "objects may be".into() };
             let first = if version == storage { "make another version the storage version, then " } else { "" };
-            let rewrite = if is_counted && count == 0 { "" } else { "rewrite them with an empty patch, then " };
+            let rewrite = if is_counted && count == 0 { "" } else { REWRITE };
             format!(
                 "{}: {found} stored in {version}; {first}{rewrite}remove {version} from status.storedVersions, as a \
                  server with --migrate-custom-resources does by itself",
