@@ -1,5 +1,6 @@
 """The premises that read the schemas of a CRD."""
 
+import copy
 import json
 import re
 from collections.abc import Iterator
@@ -8,6 +9,7 @@ from typing import Any
 from testbed.client import Json
 from testbed.difference import ABSENT, Difference, as_text, walk
 
+from .conversion import convert
 from .edits import NOTHING, at
 from .inputs import Input, nodes
 
@@ -70,14 +72,27 @@ def is_untypable(given: Input, _: Difference) -> bool:
     return any(_misfits(root, it) for root in schemas for it in [given.before, *given.requested])
 
 
-def keeps_stored_value(given: Input, difference: Difference) -> bool:
-    """Our text is that of the earlier object, as the schema of its own version reads it."""
-    read = _as_read(_schemas(given.definition)[_version(given.before)], given.before)
+def is_converted_directly(given: Input, difference: Difference) -> bool:
+    """The request has a third version, and our text is that of the earlier object without the detour through it."""
+    schemas, stored, asked = _schemas(given.definition), _version(given.before), _version(given.requested[-1])
+    storage = next(it["name"] for it in given.definition["spec"]["versions"] if it["storage"])
+    if asked in (stored, storage):
+        return False
+    read = _converted(given.definition, _as_read(schemas[stored], given.before), storage)
+    if difference.place.startswith("body"):
+        read = _converted(given.definition, _as_read(schemas[storage], read), asked)
     place = difference.place.partition(".")[2].removeprefix("items[].")
     if (key := place.removeprefix("metadata.annotations.")) != place:
         return difference.ours == as_text(at(read, ("metadata", "annotations", key)))
     parent, _, name = place.replace("[]", "[*]").rpartition(".")
     return difference.ours in ([as_text(it.get(name, NOTHING)) for it in _holds([read], parent)] or [ABSENT])
+
+
+def has_other_manager(given: Input, difference: Difference) -> bool:
+    """Each owner that only we name is a stored manager, of another version than the request's."""
+    others = [it for it in Input(given.before).items("managedFields") if _version(it) != _version(given.requested[-1])]
+    names = [f"{it['operation']} {it['manager']} {it['apiVersion']} {it.get('subresource', '')}" for it in others]
+    return set(difference.ours.split(", ")) <= {it.strip() for it in names}
 
 
 def has_narrower_manager(given: Input, _: Difference) -> bool:
@@ -135,6 +150,19 @@ def _schemas(crd: Any) -> dict[str, Json]:
 
 def _version(value: Json) -> str:
     return str(value["apiVersion"]).rpartition("/")[2]
+
+
+def _converted(crd: Json, value: Json, version: str) -> Json:
+    if _version(value) != version:
+        api_version = f"{crd['spec']['group']}/{version}"
+        url = at(crd, ("spec", "conversion", "webhook", "clientConfig", "url"))
+        if url is not NOTHING:
+            value = convert(url.partition("/convert/")[2], copy.deepcopy(value), api_version)
+        schema = copy.deepcopy(_schemas(crd)[version])
+        for node in nodes(schema):
+            node.pop("default", None)
+        value = _as_read(schema, value | {"apiVersion": api_version})
+    return value
 
 
 def _as_read(schema: Json, value: Any) -> Any:

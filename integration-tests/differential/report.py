@@ -21,6 +21,8 @@ class Report:
     findings: Findings = field(default_factory=Findings)
     reach: Reach = field(default_factory=Reach)
     counts: Counter[str] = field(default_factory=Counter)
+    # The other verdicts and stored objects, by their reason.
+    divergences: Counter[str] = field(default_factory=Counter)
 
     def selected(self, *, unstable: bool = False) -> list[Finding]:
         """Returns the findings that count, or else those that failed to repeat, the most frequent first."""
@@ -64,7 +66,9 @@ class Report:
         print(self._summary())
 
     def _summary(self) -> str:
-        return "\n".join([self.reach.summary(), self.accepted.summary(), *self.mutations.summary(), self.totals()])
+        lines = [f"{count:>6} with another {what}" for what, count in self.divergences.most_common()]
+        lines += [self.reach.summary(), self.accepted.summary(), *self.mutations.summary(), self.totals()]
+        return "\n".join(lines)
 
     def _unused(self) -> list[str]:
         return [f"{line.origin}: {line.reason}" for line in self.accepted.lines if not self.accepted.uses[line.origin]]

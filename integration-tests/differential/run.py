@@ -177,6 +177,11 @@ class Run:
             self._counts["webhook calls"] += sum(len(it.go.calls) for it in compared)
             self._counts["other verdicts"] += sum(it.ours.ok != it.go.ok for it in compared)
             self._counts["other stored objects"] += sum(it.stores_differ for it in compared)
+            self._report.divergences.update(
+                f"{'stored object' if it.ours.ok == it.go.ok else 'verdict'}: {it.reason or 'unexplained'}"
+                for it in compared
+                if it.ours.ok != it.go.ok or it.stores_differ
+            )
         return session
 
     def _confirm_and_shrink(self) -> None:

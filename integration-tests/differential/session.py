@@ -55,6 +55,8 @@ class Exchange:
     unexplained: list[Difference] = field(default_factory=list)
     # The servers' states may differ from here on.
     diverged: bool = False
+    # The reason of the first line that lets them.
+    reason: str = ""
 
     @property
     def stores_differ(self) -> bool:
@@ -176,10 +178,17 @@ class Session:
         if not self._pair.store:
             raise SystemExit(f"{STORED_AT} needs --profile=combinations")
         key = self._variables[0].fill(exchange.step.headers[STORED_AT])
-        for answer, variables, text in zip(
-            (exchange.ours, exchange.go), self._variables, self._pair.store.read(key), strict=True
-        ):
+        texts = self._pair.store.read(key)
+        for answer, variables, text in zip((exchange.ours, exchange.go), self._variables, texts, strict=True):
             answer.stored = variables.read_json(text, exchange.step.number)
+        if exchange.ours.ok and (stored := json.loads(texts[0])):
+            self._await_cache(exchange.step, stored["metadata"])
+
+    def _await_cache(self, step: Step, metadata: dict[str, Any]) -> None:
+        """Until our cache has a write, the next one is admitted twice, as by a Go server that has a cache."""
+        collection = self._variables[0].fill(step.path).partition("?")[0].partition(f"/{metadata['name']}")[0]
+        query = f"fieldSelector=metadata.name=none&resourceVersion={metadata['resourceVersion']}"
+        self._pair.servers[0].call("GET", f"{collection}?{query}")
 
     def _closest_refusal(self, exchange: Exchange) -> Answer:
         """Asks the Go server again while its error differs, since it reports the first fault in a map's order."""
@@ -275,6 +284,8 @@ class Session:
         for difference, line in judged:
             if line is None:
                 exchange.unexplained.append(difference)
+            elif line.ends_case:
+                exchange.reason = exchange.reason or line.reason
             changes_state = line.ends_case if line else difference.place.startswith("body")
             exchange.diverged |= step.is_stored and ours.ok != go.ok
             exchange.diverged |= (step.is_stored or step.method == "GET") and go.ok and changes_state
