@@ -74,7 +74,7 @@ def is_untypable(given: Input, _: Difference) -> bool:
 
 def is_converted_directly(given: Input, difference: Difference) -> bool:
     """The request has a third version, and our text is that of the earlier object without the detour through it."""
-    schemas, stored, asked = _schemas(given.definition), _version(given.before), _version(given.requested[-1])
+    schemas, stored, asked = _schemas(given.definition), _version(given.before), given.version
     storage = next(it["name"] for it in given.definition["spec"]["versions"] if it["storage"])
     if asked in (stored, storage):
         return False
@@ -90,7 +90,7 @@ def is_converted_directly(given: Input, difference: Difference) -> bool:
 
 def has_other_manager(given: Input, difference: Difference) -> bool:
     """Each owner that only we name is a stored manager, of another version than the request's."""
-    others = [it for it in Input(given.before).items("managedFields") if _version(it) != _version(given.requested[-1])]
+    others = [it for it in Input(given.before).items("managedFields") if _version(it) != given.version]
     names = [f"{it['operation']} {it['manager']} {it['apiVersion']} {it.get('subresource', '')}" for it in others]
     return set(difference.ours.split(", ")) <= {it.strip() for it in names}
 

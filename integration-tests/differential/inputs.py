@@ -24,6 +24,8 @@ class Input:
     definition: Any = None
     # The case's custom resources before the step, from etcd if the case reads it.
     objects: list[Any] = field(default_factory=list)
+    # The version in the request's path, if that names a group.
+    version: str = ""
 
     def values(self, *names: str) -> list[Any]:
         """Returns the members with these names, at any depth of the requested and the earlier object."""

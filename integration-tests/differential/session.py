@@ -159,6 +159,7 @@ class Session:
         # The cases that read the store have no short timeouts.
         self.has_stalled |= time.monotonic() - self._last_answer > STALL_SECONDS and not self._pair.store
         self._last_answer = time.monotonic()
+        replies = [replies[0], self._in_best_order(step, *replies)]
         exchange = Exchange(step, self._read(0, step, replies[0]), self._read(1, step, replies[1]))
         if STORED_AT in step.headers and step.method != "GET":
             self._read_store(exchange)
@@ -173,6 +174,16 @@ class Session:
                 mutations.learn(answers.kind, exchange.ours, exchange.go)
         self.exchanges.append(exchange)
         return exchange
+
+    def _in_best_order(self, step: Step, ours: Reply, go: Reply) -> Reply:
+        """Repeats an apply that only the Go server failed, since it visits the managers' versions in a map's order."""
+        connection = self._pair.servers[1].connection
+        for _ in range(MAP_ORDERS):
+            if ours.status == 500 or b"failed add back owned items" not in go.content:
+                break
+            connection.send(self._encode(step)[1][1])
+            go = connection.receive()
+        return go
 
     def _read_store(self, exchange: Exchange) -> None:
         if not self._pair.store:
@@ -193,7 +204,7 @@ class Session:
     def _closest_refusal(self, exchange: Exchange) -> Answer:
         """Asks the Go server again while its error differs, since it reports the first fault in a map's order."""
         step, ours, server = exchange.step, exchange.ours, self._pair.servers[1]
-        if step.method != "PATCH" or not {ours.status, exchange.go.status} <= {400, 500} or self.has_stalled:
+        if step.method != "PATCH" or not {ours.status, exchange.go.status} <= {400, 403, 500} or self.has_stalled:
             return exchange.go
         go = exchange.go
         for _ in range(MAP_ORDERS):
@@ -266,6 +277,7 @@ class Session:
             elif name is not NOTHING and kind != "Scale" and kind_of(earlier.step.path) == "custom":
                 objects[name] = written
         given.before = objects.get(step.headers.get(STORED_AT, ""), given.before)
+        given.version = "".join(step.path.split("/")[3:4])
         given.objects = [it for it in objects.values() if it]
         given.requested = requested(step, given.before) + [exchange.go.body] * exchange.go.ok
         return given

@@ -410,8 +410,9 @@ impl<'a> Updater<'a> {
             }
             owned[place].1.push(entry.set.clone());
         }
-        // Start with the pruned version, since conversion may need the removed fields.
-        owned.sort_by_key(|(v, _)| *v != pruned.version);
+        // Start with the pruned version, since conversion may need the removed fields. Upstream takes the others in
+        // any order. The request's comes first here, since it usually restores most of them.
+        owned.sort_by_key(|(v, _)| (*v != pruned.version, v != self.version));
         let (mut merged, mut pruned) = (merged.clone(), pruned);
         for (version, sets) in owned {
             let set = FieldSet::union_of(sets);
