@@ -18,8 +18,8 @@ pub fn full(bytes: impl Into<Bytes>) -> OutboundBody {
 }
 
 /// Erases the type of a response's body.
-pub(crate) fn boxed(body: impl http_body::Body<Data = Bytes, Error = hyper::Error> + Send + 'static) -> OutboundBody {
-    body.map_err(BoxError::from).boxed_unsync()
+pub(crate) fn boxed(body: impl http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static) -> OutboundBody {
+    body.map_err(Into::into).boxed_unsync()
 }
 
 /// An error reading a response's body.

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::time::timeout;
+use tokio::{io::BufReader, time::timeout};
 use tokio_rustls::TlsConnector;
 use tower::Service;
 use traces::{Dial, Stream};
@@ -21,7 +21,6 @@ use crate::{
     connection::{Connection, Protocol},
     failure::{EgressError, transport},
     forward_proxy::{Proxies, ProxyUrl, Scheme},
-    stream_limit::{Observed, StreamLimit},
     tcp::{self, host_and_port, unbracketed},
     tls::server_name,
 };
@@ -29,6 +28,8 @@ use crate::{
 /// The time that a proxy has to open a connection.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(60);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The bytes read at once from a connection that many requests may share. rustls would read less than one record.
+const READ_BUFFER: usize = 64 << 10;
 
 // ALPN protocol names.
 pub(crate) const HTTP1: &[u8] = b"http/1.1";
@@ -48,13 +49,15 @@ pub(crate) struct Connector {
     pub(crate) alpn: &'static [&'static [u8]],
     /// Whether URLs without TLS are allowed.
     pub(crate) allows_plain: bool,
-    /// Where HTTP/2 connections report their server's limit.
-    pub(crate) stream_limit: Option<StreamLimit>,
 }
 
 impl Connector {
-    async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
+    pub(crate) async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
         match (uri.scheme_str().unwrap_or_default(), self.proxies.select(uri)) {
+            ("https", _) if self.alpn.contains(&HTTP2) => {
+                let stream = BufReader::with_capacity(READ_BUFFER, self.tunnel(uri).await?);
+                self.secure(Box::new(stream), host_and_port(uri).0, self.alpn).await
+            }
             ("https", _) => self.secure(self.tunnel(uri).await?, host_and_port(uri).0, self.alpn).await,
             ("http", Some(proxy)) if self.allows_plain && proxy.scheme != Scheme::Socks5 => {
                 Ok((self.reach(proxy).await?, Protocol::Http1Proxy))
@@ -127,10 +130,7 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let (mut stream, protocol) = connector.connect(&uri).await?;
-            if let Some(limit) = connector.stream_limit.filter(|_| protocol == Protocol::Http2) {
-                stream = Box::new(Observed::new(stream, limit));
-            }
+            let (stream, protocol) = connector.connect(&uri).await?;
             Ok(Connection(TokioIo::new(stream), protocol))
         })
     }

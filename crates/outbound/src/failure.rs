@@ -1,6 +1,6 @@
 //! Call errors, with the messages of Go's HTTP client.
 
-use std::{error::Error, fmt, io, time::Duration};
+use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
 use apimachinery::meta::go_text;
 use http::{Response, header};
@@ -110,19 +110,42 @@ impl CallError {
 
 /// Returns whether the error chain contains an OS error of this kind.
 fn is_io(error: &(dyn Error + 'static), kind: io::ErrorKind) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        let io = error.downcast_ref::<io::Error>();
-        if io.is_some_and(|io| io.kind() == kind) {
-            return true;
-        }
-        // An I/O error does not report the error it wraps as its source.
-        cause = match io.and_then(io::Error::get_ref) {
-            Some(inner) => Some(inner),
-            None => error.source(),
-        };
+    causes(error).filter_map(<dyn Error>::downcast_ref::<io::Error>).any(|io| io.kind() == kind)
+}
+
+/// Returns the first error of a type in the chain.
+pub(crate) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
+    causes(error).find_map(<dyn Error>::downcast_ref)
+}
+
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    // An I/O error does not report the error it wraps as its source.
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(inner) => Some(inner as &(dyn Error + 'static)),
+        None => error.source(),
+    })
+}
+
+/// The error of a dial that several requests have waited for.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedError(Arc<io::Error>);
+
+impl From<io::Error> for SharedError {
+    fn from(error: io::Error) -> Self {
+        SharedError(Arc::new(error))
     }
-    false
+}
+
+impl fmt::Display for SharedError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Error for SharedError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(&*self.0)
+    }
 }
 
 /// Returns whether an HTTP/2 connection has failed its health check.
@@ -267,6 +290,14 @@ fn status(code: u16, content_type: &str, body: &[u8]) -> (String, Option<&'stati
         return (message, Some(known.into_iter().find(|reason| *reason == stated).unwrap_or_default()));
     }
     (meaning(code, content_type, body), None)
+}
+
+/// Returns what the body of an unsuccessful response says: the message of a failure Status, or else its text.
+pub fn explanation(body: &[u8]) -> String {
+    match crate::answer::failure_status(body) {
+        Some(status) => status.str_at(&["message"]).unwrap_or_default().to_owned(),
+        None => String::from_utf8_lossy(body).trim().to_owned(),
+    }
 }
 
 fn meaning(code: u16, content_type: &str, body: &[u8]) -> String {

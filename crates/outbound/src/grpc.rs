@@ -68,7 +68,6 @@ fn dialer(egress: Option<&Dial>, tls: ReloadingTls, with_tls: bool) -> Dial {
             server_name: None,
             alpn: &[HTTP2],
             allows_plain: false,
-            stream_limit: None,
         };
         Box::pin(async move {
             let uri: Uri = format!("https://{address}").parse().map_err(io::Error::other)?;

@@ -2,7 +2,8 @@
 //!
 //! `client` builds HTTPS clients on one `connector`, which reaches servers directly, through a `forward_proxy` (from
 //! the `environment` or a kubeconfig) or through configured `egress` proxies; `grpc` dials for gRPC clients. `resolve`
-//! finds services. `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
+//! finds services, and `balancer` chooses among their endpoints.
+//! `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
 //! error messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig`
 //! file, `webhook_users` selects the `authenticator` for other webhooks, and `backoff` schedules retries. `redirect`
 //! follows redirects, and `answer` decodes responses.
@@ -26,6 +27,7 @@
 mod answer;
 mod authenticator;
 mod backoff;
+mod balancer;
 mod body;
 mod certificates;
 mod client;
@@ -48,7 +50,6 @@ mod redirect;
 mod reloading;
 mod resolve;
 mod rotation;
-mod stream_limit;
 mod tcp;
 mod tls;
 mod webhook;
@@ -58,13 +59,16 @@ pub use answer::{AnswerError, KnownKinds, MemberType, Reply, ReviewKind, decode 
 #[allow(deprecated, reason = "released")]
 pub use answer::{check_members, check_response, read as read_review, read_by as read_review_by};
 pub use backoff::Backoff;
+pub use balancer::Balancer;
 pub use body::{OutboundBody, full};
 pub use certificates::{Asker, ServerCertificates};
-pub use client::{HttpsClient, ResponseBody, client, client_noting, client_through, plain_client};
+pub use client::{
+    HttpsClient, ResponseBody, SendError, SendErrorKind, client, client_noting, client_through, plain_client,
+};
 pub use client_span::ClientSpan;
 pub use cluster_client::{ClusterClient, WatchLines};
 pub use environment::read_environment;
-pub use failure::{CallError, root_cause, transport};
+pub use failure::{CallError, explanation, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};
 pub use grpc::{etcd_dialer, grpc_dialer, grpc_tls_dialer};
 pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, KubeconfigFault};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, codec::json};
-use storage::cache::{Cache, CacheError};
+use storage::cache::{Cache, CacheError, Object};
 
 use crate::egress::Egress;
 
@@ -90,6 +90,12 @@ impl Resolver {
     /// # Errors
     /// There is no address to dial.
     pub fn resolve(&self, service: &ServiceRef) -> Result<(String, u16), ResolveError> {
+        let mut addresses = self.addresses(service)?;
+        Ok(addresses.swap_remove(uuid::Uuid::new_v4().as_u64_pair().0 as usize % addresses.len()))
+    }
+
+    /// Returns the hosts and ports that may be dialed, of which there is at least one.
+    pub(crate) fn addresses(&self, service: &ServiceRef) -> Result<Vec<(String, u16)>, ResolveError> {
         let ServiceRef { name, port, .. } = service;
         let found = self.find(service).ok_or_else(|| ResolveError::NotFound(name.clone()))?;
         let kind = found.str_at(&["spec", "type"]).unwrap_or_default();
@@ -101,18 +107,18 @@ impl Resolver {
             "ClusterIP" | "LoadBalancer" | "NodePort" => {
                 let listening = listening()?;
                 if !self.to_endpoints {
-                    return Ok((cluster_ip.to_owned(), *port));
+                    return Ok(vec![(cluster_ip.to_owned(), *port)]);
                 }
                 let family =
                     found.at(&["spec", "ipFamilies"]).and_then(Value::as_array).and_then(|f| f.first()?.as_str());
                 let port_name = listening.str_at(&["name"]).unwrap_or_default();
-                endpoint(&self.slices_of(service), port_name, family.unwrap_or_default())
-                    .ok_or_else(|| ResolveError::NoEndpoints(name.clone()))
+                let ready = endpoints(&self.slices_of(service), port_name, family.unwrap_or_default());
+                if ready.is_empty() { Err(ResolveError::NoEndpoints(name.clone())) } else { Ok(ready) }
             }
             // An external name is not an endpoint: users who can write services must not be able to send this server's
             // identity to arbitrary hosts.
             "ExternalName" if !self.to_endpoints => {
-                Ok((found.str_at(&["spec", "externalName"]).unwrap_or_default().to_owned(), *port))
+                Ok(vec![(found.str_at(&["spec", "externalName"]).unwrap_or_default().to_owned(), *port)])
             }
             kind => Err(ResolveError::Type(kind.to_owned())),
         }
@@ -165,7 +171,7 @@ impl Resolver {
             });
         }
         let port_name = listening.str_at(&["name"]).unwrap_or_default();
-        endpoint(&slices, port_name, "").map(|_| ()).ok_or_else(|| Unavailable {
+        endpoints(&slices, port_name, "").first().map(|_| ()).ok_or_else(|| Unavailable {
             reason: "MissingEndpoints",
             message: format!(
                 "endpointslices for service/{name} in {namespace:?} have no addresses with port name {port_name:?}"
@@ -173,20 +179,32 @@ impl Resolver {
         })
     }
 
+    /// Returns numbers that change with a service and its endpoints.
+    pub fn serials(&self, service: &ServiceRef) -> Vec<u64> {
+        self.service_object(service).into_iter().chain(self.slice_objects(service)).map(|it| it.serial()).collect()
+    }
+
     fn find(&self, service: &ServiceRef) -> Option<Value> {
-        let key = format!("{}{}/{}", self.service_prefix, service.namespace, service.name);
-        let found = self.services.synced().ok()?.get(&key).and_then(|e| e.object().cloned());
-        found.and_then(|o| json::decode(&o.json()).ok())
+        json::decode(&self.service_object(service)?.json()).ok()
     }
 
     fn slices_of(&self, service: &ServiceRef) -> Vec<Value> {
+        self.slice_objects(service).iter().filter_map(|o| json::decode(&o.json()).ok()).collect()
+    }
+
+    fn service_object(&self, service: &ServiceRef) -> Option<Arc<Object>> {
+        let key = format!("{}{}/{}", self.service_prefix, service.namespace, service.name);
+        self.services.synced().ok()?.get(&key).and_then(|e| e.object().cloned())
+    }
+
+    fn slice_objects(&self, service: &ServiceRef) -> Vec<Arc<Object>> {
         let Ok(snapshot) = self.slices.synced() else { return Vec::new() };
         let prefix = format!("{}{}/", self.slice_prefix, service.namespace);
         snapshot
             .range(&prefix, None)
             .filter_map(|e| e.object())
             .filter(|o| o.labels().get("kubernetes.io/service-name") == Some(&service.name))
-            .filter_map(|o| json::decode(&o.json()).ok())
+            .cloned()
             .collect()
     }
 }
@@ -197,30 +215,28 @@ fn service_port(service: &Value, port: u16) -> Option<&Value> {
     ports.iter().find(|p| p.get("port").and_then(Value::as_i64) == Some(i64::from(port)))
 }
 
-/// Picks a ready endpoint for the named port, preferring the service's first address family.
-fn endpoint(slices: &[Value], port_name: &str, family: &str) -> Option<(String, u16)> {
-    let any = uuid::Uuid::new_v4().as_u64_pair().0 as usize;
-    let is_preferred = |slice: &&Value| slice.str_at(&["addressType"]) == Some(family);
-    let preferred = from_any(slices, any).filter(is_preferred);
-    let others = from_any(slices, any).filter(|slice| !is_preferred(slice));
-    preferred.chain(others).find_map(|slice| {
-        let ports = slice.get("ports").and_then(Value::as_array)?;
-        let port = ports.iter().find(|p| p.str_at(&["name"]).unwrap_or_default() == port_name)?.get("port")?;
-        let port = port.as_i64().and_then(|port| u16::try_from(port).ok())?;
-        let is_ready = |e: &&Value| e.at(&["conditions", "ready"]).and_then(Value::as_bool).unwrap_or(true);
-        let endpoints = slice.get("endpoints").and_then(Value::as_array)?;
-        // The same offset would never reach some endpoints of equally long slices.
-        from_any(endpoints, any / slices.len())
-            .filter(is_ready)
-            .find_map(|e| e.get("addresses").and_then(Value::as_array)?.first()?.as_str())
-            .map(|address| (address.to_owned(), port))
-    })
+/// Returns the ready endpoints of the named port: those of the service's first address family, if it has any.
+fn endpoints(slices: &[Value], port_name: &str, family: &str) -> Vec<(String, u16)> {
+    let ready = |slice: &Value| ready_in(slice, port_name).unwrap_or_default();
+    let preferred = slices.iter().filter(|slice| slice.str_at(&["addressType"]) == Some(family));
+    let mut found: Vec<_> = preferred.flat_map(ready).collect();
+    if found.is_empty() {
+        found = slices.iter().flat_map(ready).collect();
+    }
+    // An endpoint may be in two slices for a while.
+    found.sort_unstable();
+    found.dedup();
+    found
 }
 
-/// Iterates over all items from an arbitrary offset.
-fn from_any(items: &[Value], any: usize) -> impl Iterator<Item = &Value> {
-    let (before, after) = items.split_at(any.checked_rem(items.len()).unwrap_or_default());
-    after.iter().chain(before)
+fn ready_in(slice: &Value, port_name: &str) -> Option<Vec<(String, u16)>> {
+    let ports = slice.get("ports").and_then(Value::as_array)?;
+    let port = ports.iter().find(|p| p.str_at(&["name"]).unwrap_or_default() == port_name)?.get("port")?;
+    let port = port.as_i64().and_then(|port| u16::try_from(port).ok())?;
+    let is_ready = |e: &&Value| e.at(&["conditions", "ready"]).and_then(Value::as_bool).unwrap_or(true);
+    let ready = slice.get("endpoints").and_then(Value::as_array)?.iter().filter(is_ready);
+    let addresses = ready.filter_map(|e| e.get("addresses").and_then(Value::as_array)?.first()?.as_str());
+    Some(addresses.map(|address| (address.to_owned(), port)).collect())
 }
 
 #[cfg(test)]
@@ -245,14 +261,10 @@ mod tests {
             slice("IPv4", "https", array![at("192.0.2.1", false), at("192.0.2.2", true)]),
             slice("IPv4", "other", array![at("192.0.2.3", true)]),
         ];
-        for _ in 0..20 {
-            let check = |family, expect: &str| {
-                assert_eq!(endpoint(&slices, "https", family), Some((expect.to_owned(), 8443)));
-            };
-            check("IPv4", "192.0.2.2");
-            check("IPv6", "2001:db8::1");
+        for (family, expect) in [("IPv4", "192.0.2.2"), ("IPv6", "2001:db8::1")] {
+            assert_eq!(endpoints(&slices, "https", family), [(expect.to_owned(), 8443)]);
         }
-        assert_eq!(endpoint(&slices, "none", ""), None);
-        assert_eq!(endpoint(&[], "https", ""), None);
+        assert_eq!(endpoints(&slices, "none", ""), []);
+        assert_eq!(endpoints(&[], "https", ""), []);
     }
 }

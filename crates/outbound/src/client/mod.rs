@@ -1,30 +1,35 @@
 //! HTTPS clients for servers that this one calls: aggregated API servers, kubelets, webhooks, identity providers.
 
+mod channel;
+mod observed;
 mod pools;
+mod replay;
+mod response;
+mod retry;
 
-use std::{error::Error as StdError, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use http::{Request, Response, Uri};
-use http_body::Body as _;
+use http::{Request, Response, Uri, uri::Authority};
 use hyper_util::client::legacy::{Error, ResponseFuture};
 use rustls::ClientConfig;
 use traces::Dial;
 
 pub(crate) use self::pools::Direct;
-use self::pools::Pools;
-pub use self::pools::ResponseBody;
+use self::{pools::Pools, replay::Replay};
+pub use self::{
+    response::ResponseBody,
+    retry::{SendError, SendErrorKind},
+};
 use crate::{
-    body::{OutboundBody, full},
+    balancer::Balancer,
+    body::OutboundBody,
     certificates::ServerCertificates,
     connector::{Connector, HTTP1},
     environment::Environment,
     rotation::Rotating,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
-
-/// The pauses, in milliseconds, before a request that a server has not processed is sent again.
-const RETRY_PAUSES: [u64; 5] = [0, 10, 50, 250, 1000];
 
 /// A client for one server. It keeps connections open between requests.
 #[derive(Clone)]
@@ -37,27 +42,41 @@ impl HttpsClient {
     }
 
     /// Sends a request over HTTP/2 if the server offers it. An upgrade, or a request with a `Host` header, uses
-    /// HTTP/1.1. A request without a body is sent again if the server declares that it has not processed it.
+    /// HTTP/1.1. A request is sent again if the server has provably not processed it.
     ///
     /// # Errors
     /// No response arrives.
     #[boxed::future]
     pub async fn send(&self, request: Request<OutboundBody>) -> Result<Response<ResponseBody>, Error> {
-        if request.body().is_end_stream() {
-            return self.send_buffered(request.map(|_| Bytes::new())).await;
-        }
-        self.pools().send(request).await
+        self.send_balanced(request, None).await.map_err(|failed| failed.error)
     }
 
-    /// Like [`HttpsClient::send`], for a body that can be sent again.
-    pub(crate) async fn send_buffered(&self, request: Request<Bytes>) -> Result<Response<ResponseBody>, Error> {
-        for pause in RETRY_PAUSES {
-            match self.pools().send(request.clone().map(full)).await {
-                Err(error) if is_unprocessed(&error) => tokio::time::sleep(Duration::from_millis(pause)).await,
-                done => return done,
-            }
-        }
-        self.pools().send(request.map(full)).await
+    /// Like [`HttpsClient::send`]. If the request's address is one of a balancer's and cannot be reached, tries its others.
+    ///
+    /// # Errors
+    /// No response arrives.
+    pub async fn send_balanced(
+        &self,
+        request: Request<OutboundBody>,
+        balancer: Option<&Balancer>,
+    ) -> Result<Response<ResponseBody>, SendError> {
+        let (head, body) = request.into_parts();
+        self.send_with_retries(head, Replay::new(body), balancer).await
+    }
+
+    /// Like [`HttpsClient::send_balanced`], for a body that is in memory.
+    pub(crate) async fn send_buffered(
+        &self,
+        request: Request<Bytes>,
+        balancer: Option<&Balancer>,
+    ) -> Result<Response<ResponseBody>, SendError> {
+        let (head, body) = request.into_parts();
+        self.send_with_retries(head, Replay::Whole(body), balancer).await
+    }
+
+    /// Makes [`HttpsClient::send`] open new connections to a server. Requests in progress finish on the old ones.
+    pub fn reconnect(&self, server: &Authority) {
+        self.pools().reconnect(server);
     }
 
     /// Returns whether requests for a URL go through a forward proxy.
@@ -71,15 +90,6 @@ impl HttpsClient {
             Connections::Rotating(rotating) => rotating.current(),
         }
     }
-}
-
-/// Returns whether a server has refused a stream, or has gone away before it (RFC 9113, section 8.7).
-fn is_unprocessed(error: &Error) -> bool {
-    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    causes.find_map(<dyn StdError>::downcast_ref::<h2::Error>).is_some_and(|error| {
-        let refusal = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
-        error.is_remote() && error.reason() == Some(refusal)
-    })
 }
 
 impl fmt::Debug for HttpsClient {
@@ -172,7 +182,6 @@ pub(crate) fn build(
             server_name: name.clone(),
             alpn: &[HTTP1],
             allows_plain: plain,
-            stream_limit: None,
         };
         Arc::new(Pools::new(connector, &environment))
     };

@@ -1,43 +1,35 @@
 //! The connection pools of one client.
 
 use std::{
-    pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
-    task::{Context, Poll},
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
-use http::{Method, Request, Response, header};
-use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
-use hyper_util::{
-    client::legacy::{Builder, Client, Error, ResponseFuture},
-    rt::{TokioExecutor, TokioTimer},
-};
+use http::{Method, Request, Response, StatusCode, Uri, Version, header, uri::Authority};
+use http_body::Body as _;
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use tokio::time::Instant;
 
+use super::{
+    ResponseBody, SendError,
+    channel::{Channel, Closed, IDLE, http1_builder},
+};
 use crate::{
     body::{OutboundBody, full},
-    connector::{Connector, HTTP1, HTTP2},
+    connector::Connector,
     environment::Environment,
+    failure::find,
     forward_proxy::ProxyUrl,
-    stream_limit::StreamLimit,
 };
 
-/// How long an idle connection is kept.
-const IDLE: Duration = Duration::from_secs(90);
-/// The streams on one HTTP/2 connection, unless the server allows fewer.
-const MAX_STREAMS: usize = 100;
-/// The bytes that a server may send ahead on one stream. The connection's window holds those of all its streams, so a
-/// stalled reader blocks nobody else.
-const STREAM_WINDOW: u32 = 1 << 20;
-/// The maximum bytes and lines of a response's head.
-const MAX_HEAD: (u32, usize) = (1 << 20, 1000);
+/// The streams that a server is assumed to allow on a connection (RFC 9113, section 6.5.2).
+const ASSUMED_STREAMS: usize = 100;
+/// The time for which a 503 does not replace HTTP/1.1 connections, so that an overloaded server gets few handshakes.
+const MIN_LIFETIME: Duration = Duration::from_secs(1);
 
 type Pool = Client<Connector, OutboundBody>;
-/// A pool, and the time of its last request.
-type UsedPool = (Arc<Pool>, Instant);
 
 /// A request extension that bypasses forward proxies.
 #[derive(Clone)]
@@ -45,50 +37,38 @@ pub(crate) struct Direct;
 
 pub(super) struct Pools {
     pub(super) connector: Connector,
-    builder: Builder,
+    environment: Environment,
     /// HTTP/1.1 without forward proxies.
     direct: Pool,
     http1: Pool,
-    /// Pools that offer HTTP/2, unless it is disabled. Each has one connection per server, and a reference per
-    /// response in progress. A request beyond a server's stream limit would wait for a watch to end, so a full pool is
-    /// followed by another.
-    http2: Option<Mutex<Vec<UsedPool>>>,
-    stream_limit: StreamLimit,
+    /// Like `direct`, with a new connection for each request, as upstream.
+    upgrades: Pool,
+    channels: Mutex<Channels>,
+}
+
+/// Each server's channels, with the time of their last request. A channel has a reference per response in progress. A
+/// request beyond a server's stream limit would wait for a watch to end, so a full channel is followed by another.
+struct Channels {
+    by_server: HashMap<Authority, Vec<(Arc<Channel>, Instant)>>,
+    swept: Instant,
 }
 
 impl Pools {
     pub(super) fn new(connector: Connector, environment: &Environment) -> Self {
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .timer(TokioTimer::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE)
-            .http1_max_buf_size(MAX_HEAD.0 as usize)
-            .http1_max_headers(MAX_HEAD.1)
-            .http1_allow_obsolete_multiline_headers_in_responses(true)
-            .http1_allow_spaces_after_header_name_in_responses(true)
-            // Each frame that was under way when its request was cancelled can count as an error, and never expires.
-            .http2_max_local_error_reset_streams(None)
-            .http2_max_header_list_size(MAX_HEAD.0)
-            .http2_initial_stream_window_size(STREAM_WINDOW)
-            .http2_initial_connection_window_size(STREAM_WINDOW * (MAX_STREAMS as u32 + 1))
-            .http2_keep_alive_interval(environment.ping_interval)
-            .http2_keep_alive_timeout(environment.ping_timeout)
-            .http2_keep_alive_while_idle(true);
-        let direct: Pool = builder.build(Connector { proxies: Arc::default(), ..connector.clone() });
+        let mut builder = http1_builder();
+        let unproxied = Connector { proxies: Arc::default(), ..connector.clone() };
+        let direct: Pool = builder.build(unproxied.clone());
         let http1 = if connector.proxies.is_empty() { direct.clone() } else { builder.build(connector.clone()) };
-        Pools {
-            connector,
-            builder,
-            direct,
-            http1,
-            http2: environment.allows_http2.then(Mutex::default),
-            stream_limit: StreamLimit::new(MAX_STREAMS),
-        }
+        let upgrades = builder.pool_max_idle_per_host(0).build(unproxied);
+        let channels = Mutex::new(Channels { by_server: HashMap::new(), swept: Instant::now() });
+        Pools { connector, environment: environment.clone(), direct, http1, upgrades, channels }
     }
 
     /// Sends a request over HTTP/1.1.
     pub(super) fn request(&self, mut request: Request<OutboundBody>) -> ResponseFuture {
+        if request.headers().contains_key(header::UPGRADE) {
+            return self.upgrades.request(request);
+        }
         if is_direct(&request) {
             return self.direct.request(request);
         }
@@ -102,43 +82,89 @@ impl Pools {
     }
 
     /// Sends a request over HTTP/2 if possible.
-    pub(super) async fn send(&self, request: Request<OutboundBody>) -> Result<Response<ResponseBody>, Error> {
-        let Some(pools) = self.http2.as_ref().filter(|_| suits_http2(&request)) else {
-            return Ok(self.request(request).await?.map(|body| ResponseBody { body, _lease: None }));
-        };
-        if request.method() != Method::GET || !request.body().is_end_stream() {
-            let (pool, _) = self.lease(pools);
-            return Ok(pool.request(request).await?.map(|body| ResponseBody { body, _lease: Some(pool) }));
-        }
-        // A burst of watches can fill a pool before the server has announced its limit. Those beyond it start over.
-        let (request, mut limit) = (request.map(|_| Bytes::new()), self.stream_limit.subscribe());
-        loop {
-            let (pool, streams) = self.lease(pools);
-            let is_beyond = async { drop(limit.wait_for(|limit| *limit < streams).await) };
-            let response = tokio::select! {
-                biased;
-                () = is_beyond => continue,
-                response = pool.request(request.clone().map(full)) => response?,
+    pub(super) async fn send(&self, request: Request<OutboundBody>) -> Result<Response<ResponseBody>, SendError> {
+        let uri = request.uri().clone();
+        let Some(server) = uri.authority().filter(|_| suits_http2(&request)) else {
+            return match self.request(request).await {
+                Ok(response) => Ok(ResponseBody::of(response, None)),
+                Err(error) => Err(SendError { error, tls: None, uri: uri.into() }),
             };
-            return Ok(response.map(|body| ResponseBody { body, _lease: Some(pool) }));
+        };
+        let (mut channel, mut streams) = self.lease(server);
+        if channel.state.allows(streams) || request.method() != Method::GET || !request.body().is_end_stream() {
+            return self.send_on(channel, &uri, request).await;
+        }
+        // A burst of watches can fill a channel before the server has announced its limit. Those beyond it start over.
+        let request = request.map(|_| Bytes::new());
+        loop {
+            let mut limit = channel.state.streams.subscribe();
+            let is_beyond = async move { drop(limit.wait_for(|limit| *limit < streams).await) };
+            tokio::select! {
+                biased;
+                () = is_beyond => {}
+                outcome = self.send_on(channel, &uri, request.clone().map(full)) => return outcome,
+            }
+            (channel, streams) = self.lease(server);
         }
     }
 
-    /// Returns the first pool with a free stream, and its streams with that one. Drops those that a burst has left idle.
-    fn lease(&self, pools: &Mutex<Vec<(Arc<Pool>, Instant)>>) -> (Arc<Pool>, usize) {
-        let limit = MAX_STREAMS.min(*self.stream_limit.borrow());
-        let (mut pools, now) = (pools.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-        pools.retain(|(pool, used)| Arc::strong_count(pool) > 1 || now.duration_since(*used) < IDLE);
-        if let Some((pool, used)) = pools.iter_mut().find(|(pool, _)| Arc::strong_count(pool) <= limit) {
-            *used = now;
-            let streams = Arc::strong_count(pool);
-            return (pool.clone(), streams);
+    async fn send_on(
+        &self,
+        channel: Arc<Channel>,
+        uri: &Uri,
+        request: Request<OutboundBody>,
+    ) -> Result<Response<ResponseBody>, SendError> {
+        let sending = channel.client(&self.connector, &self.environment, uri).await.request(request);
+        match sending.await {
+            Ok(response) => {
+                // Any of the pooled connections may lead to a retired pod, while a health check gets another.
+                if response.status() == StatusCode::SERVICE_UNAVAILABLE
+                    && response.version() != Version::HTTP_2
+                    && channel.created.elapsed() >= MIN_LIFETIME
+                {
+                    channel.state.close();
+                }
+                Ok(ResponseBody::of(response, Some(channel)))
+            }
+            Err(error) => {
+                if find::<Closed>(&error).is_some() {
+                    channel.state.close();
+                }
+                let tls = channel.state.tls_error.get().cloned().map(Box::new);
+                Err(SendError { error, tls, uri: uri.clone().into() })
+            }
         }
-        let stream_limit = Some(self.stream_limit.clone());
-        let pool =
-            Arc::new(self.builder.build(Connector { alpn: &[HTTP2, HTTP1], stream_limit, ..self.connector.clone() }));
-        pools.push((Arc::clone(&pool), now));
-        (pool, 1)
+    }
+
+    /// Returns the first channel with a free stream, and its streams with that one.
+    fn lease(&self, server: &Authority) -> (Arc<Channel>, usize) {
+        let (mut all, now) = (self.channels(), Instant::now());
+        let is_usable = |(channel, used): &(Arc<Channel>, Instant)| !channel.state.is_closed() && now - *used < IDLE;
+        if now - all.swept >= IDLE {
+            all.by_server.retain(|_, channels| channels.iter().any(is_usable));
+            all.swept = now;
+        }
+        let channels = all.by_server.entry(server.clone()).or_default();
+        let limit = |channel: &Channel| *channel.state.streams.borrow();
+        let likely = channels.first().map_or(ASSUMED_STREAMS, |(channel, _)| limit(channel));
+        channels.retain(is_usable);
+        if let Some((channel, used)) = channels.iter_mut().find(|(it, _)| Arc::strong_count(it) <= limit(it)) {
+            *used = now;
+            let streams = Arc::strong_count(channel);
+            return (channel.clone(), streams);
+        }
+        let channel = Arc::new(Channel::new(likely));
+        channels.push((channel.clone(), now));
+        (channel, 1)
+    }
+
+    /// Gives later requests to a server new connections. Those in progress finish on the old ones.
+    pub(super) fn reconnect(&self, server: &Authority) {
+        self.channels().by_server.remove(server);
+    }
+
+    fn channels(&self) -> MutexGuard<'_, Channels> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -152,50 +178,23 @@ fn suits_http2(request: &Request<OutboundBody>) -> bool {
     request.uri().scheme_str() == Some("https") && !is_direct(request) && !request.headers().contains_key(header::HOST)
 }
 
-/// The body of a response. It occupies one of its connection's streams until it is dropped.
-pub struct ResponseBody {
-    body: Incoming,
-    _lease: Option<Arc<Pool>>,
-}
-
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn idle_pools_are_dropped() {
+    async fn idle_channels_are_dropped() {
         let pools = crate::client(crate::Trust::Anybody, None, None).expect("a client").pools();
-        let http2 = pools.http2.as_ref().expect("enabled");
+        let [busy, other] = ["busy", "other"].map(Authority::from_static);
         let count_after_request = || {
-            pools.lease(http2);
-            http2.lock().expect("not poisoned").len()
+            pools.lease(&busy);
+            pools.channels().by_server.values().map(Vec::len).sum::<usize>()
         };
-        let mut burst: Vec<_> = (0..4 * MAX_STREAMS).map(|_| pools.lease(http2)).collect();
-        let watch = burst.pop();
-        drop(burst);
-        assert_eq!(count_after_request(), 4);
+        pools.lease(&other);
+        drop((0..4 * ASSUMED_STREAMS).map(|_| pools.lease(&busy)).collect::<Vec<_>>());
         tokio::time::advance(IDLE / 2).await;
-        assert_eq!(count_after_request(), 4);
+        assert_eq!(count_after_request(), 5);
         tokio::time::advance(IDLE / 2).await;
-        assert_eq!(count_after_request(), 2);
-        drop(watch);
         assert_eq!(count_after_request(), 1);
     }
 }

@@ -1,8 +1,11 @@
 //! Tests clients against in-process servers and proxies.
 
-use std::sync::{
-    Mutex,
-    atomic::{AtomicUsize, Ordering::SeqCst},
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
 use http::Version;
@@ -20,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use traces::Stream;
 
 use super::*;
-use crate::failure::transport;
+use crate::{body::full, failure::transport};
 
 fn acceptor() -> TlsAcceptor {
     let own = rcgen::generate_simple_self_signed(["server".to_owned()]).expect("a certificate");
@@ -134,6 +137,15 @@ async fn full_connection_gets_sibling() {
     watches.clear();
     let response = client.send(get(&format!("https://{address}/"))).await.expect("a response");
     response.into_body().collect().await.expect("an end");
+    assert_eq!(connections.load(SeqCst), 3);
+}
+
+#[tokio::test]
+async fn burst_shares_dials() {
+    let (address, connections) = server_allowing(150).await;
+    let (client, url) = (client_with(&[]), format!("https://{address}/watch"));
+    let _first = client.send(get(&url)).await.expect("a response");
+    futures_util::future::try_join_all((0..440).map(|_| client.send(get(&url)))).await.expect("responses");
     assert_eq!(connections.load(SeqCst), 3);
 }
 

@@ -28,6 +28,7 @@ use traces::Dial;
 pub use self::target::WebhookTarget;
 use crate::{
     authenticator::Authenticator,
+    balancer::Balancer,
     body::{self, OutboundBody, ReadError},
     certificates::{Asker, ServerCertificates},
     client::{self, Direct, HttpsClient, Kind},
@@ -37,8 +38,7 @@ use crate::{
     failure::{self, CallError},
     forward_proxy::{Proxies, ProxyUrl},
     metrics, redirect,
-    resolve::{Resolver, ServiceRef},
-    tcp::host_and_port,
+    resolve::Resolver,
     tls::{ClientError, Identity, Trust},
     webhook_users::WebhookUsers,
 };
@@ -59,6 +59,8 @@ pub struct Webhook {
     access: Access,
     authenticator: Authenticator,
     services: Option<Arc<Resolver>>,
+    /// The endpoints of its Service, if it has one.
+    balancer: Option<Balancer>,
     /// Whether calls propagate the trace context.
     is_traced: bool,
     client: Mutex<Option<Built>>,
@@ -128,7 +130,14 @@ impl Webhook {
     pub(crate) fn with_access(target: WebhookTarget, access: Access, services: Option<Arc<Resolver>>) -> Self {
         let (origin, path) = target.origin_and_path();
         let shown_host = target.shown_host();
+        let balancer = match (&target, &services) {
+            (WebhookTarget::Service { service, .. }, Some(services)) => {
+                Some(Balancer::new(services.clone(), service.clone()))
+            }
+            _ => None,
+        };
         Webhook {
+            balancer,
             _series: metrics::owner(&shown_host),
             shown_host,
             target,
@@ -301,27 +310,25 @@ impl Webhook {
         if self.access.accepts_gzip {
             request.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        let host = request.uri().host().unwrap_or_default().to_owned();
+        let mut endpoints = None;
         // Otherwise a forward proxy is chosen by the service's name, and resolves that name itself.
         let resolves_first = RESOLVES_FIRST.get().load(Relaxed);
-        if let (WebhookTarget::Service { service, .. }, Some(services)) = (&self.target, services)
+        if let (Some(balancer), Some(services)) = (&self.balancer, services)
             && (resolves_first || services.egress.router.is_some() || !client.is_proxied(request.uri()))
         {
             services.ready().await.map_err(|error| hop.failed(format!("cannot read services: {error}")))?;
-            resolve(services, service, &mut request).map_err(|why| hop.failed(why))?;
+            resolve(balancer, &mut request).map_err(|why| hop.failed(why))?;
+            endpoints = Some(balancer);
             if !resolves_first || services.egress.router.is_some() {
                 request.extensions_mut().insert(Direct);
             }
         }
-        let (to, port) = host_and_port(request.uri());
-        let dialled = format!("{to}:{port}");
-        let response = client.send_buffered(request).await.map_err(|error| {
-            CallError::of_transport(failed(hop.verb, &hop.url, failure::transport(&error, &host, &dialled)), &error)
-        })?;
+        let response = client.send_buffered(request, endpoints).await;
+        let response = response.map_err(|error| CallError::of_transport(failed(hop.verb, &hop.url, &error), &error))?;
         if let Some(issued) = presented.issued.filter(|_| is_own && response.status() == StatusCode::UNAUTHORIZED) {
             issued.reject();
         }
-        Ok(response.map(body::boxed))
+        Ok(response.map(|answer| body::boxed(answer.checked())))
     }
 
     /// Checks that the webhook's client can be built.
@@ -362,11 +369,10 @@ impl Webhook {
 }
 
 /// Points a request at an address of the service that it names.
-fn resolve(services: &Resolver, service: &ServiceRef, request: &mut Request<Bytes>) -> Result<(), String> {
-    let (to, port) = services.route(service)?;
-    let to = if to.contains(':') { format!("[{to}]") } else { to };
+fn resolve(balancer: &Balancer, request: &mut Request<Bytes>) -> Result<(), String> {
+    let address = balancer.pick()?;
     let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
-    let uri = format!("https://{to}:{port}{path}").parse::<Uri>().map_err(|e| e.to_string())?;
+    let uri = format!("https://{address}{path}").parse::<Uri>().map_err(|e| e.to_string())?;
     let named = std::mem::replace(request.uri_mut(), uri);
     if let Some(host) = named.authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok()) {
         request.headers_mut().insert(header::HOST, host);

@@ -1,0 +1,135 @@
+//! Spreads requests over a Service's endpoints, and avoids those that have failed.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use http::uri::Authority;
+use tokio::time::Instant;
+
+use crate::resolve::{Resolver, ServiceRef};
+
+/// How long an endpoint that has failed gets only the requests that no other can take.
+const AVOIDANCE: Duration = Duration::from_secs(10);
+
+/// The addresses of one Service's port. Without endpoint routing, there is only one.
+pub struct Balancer {
+    resolver: Arc<Resolver>,
+    service: ServiceRef,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The serials of the objects that the addresses were read from.
+    source: Vec<u64>,
+    addresses: Vec<Authority>,
+    failed_at: HashMap<Authority, Instant>,
+    next: usize,
+}
+
+impl Balancer {
+    /// Creates a balancer that follows the resolver's caches.
+    pub fn new(resolver: Arc<Resolver>, service: ServiceRef) -> Self {
+        Balancer { resolver, service, state: Mutex::default() }
+    }
+
+    /// Returns the address for a request.
+    ///
+    /// # Errors
+    /// There is no address to dial.
+    pub fn pick(&self) -> Result<Authority, String> {
+        self.pick_except(&[])
+    }
+
+    /// Returns up to `count` different addresses, and at least one.
+    ///
+    /// # Errors
+    /// There is no address to dial.
+    pub fn pick_several(&self, count: usize) -> Result<Vec<Authority>, String> {
+        let mut picked = vec![self.pick()?];
+        let mut state = self.state();
+        while picked.len() < count
+            && let Some(next) = state.pick(&picked)
+        {
+            picked.push(next);
+        }
+        Ok(picked)
+    }
+
+    /// Notes that an address works.
+    pub fn restore(&self, address: &Authority) {
+        self.state().failed_at.remove(address);
+    }
+
+    /// Notes that an address has failed.
+    pub fn avoid(&self, address: &Authority) {
+        self.state().failed_at.insert(address.clone(), Instant::now());
+    }
+
+    pub(crate) fn pick_except(&self, excluded: &[Authority]) -> Result<Authority, String> {
+        let resolver = &self.resolver;
+        if resolver.egress.router.is_some() {
+            return authority(resolver.route(&self.service)?);
+        }
+        let mut state = self.state();
+        let source = resolver.serials(&self.service);
+        if source.is_empty() || source != state.source {
+            let addresses = resolver.addresses(&self.service).map_err(|why| why.to_string())?;
+            state.addresses = addresses.into_iter().map(authority).collect::<Result<_, _>>()?;
+            state.source = source;
+        }
+        state.pick(excluded).ok_or_else(|| "all endpoints have failed".to_owned())
+    }
+
+    /// Returns the number of addresses at the last pick.
+    pub(crate) fn len(&self) -> usize {
+        self.state().addresses.len()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Returns the next address in turn that has not failed, or else the one that failed longest ago.
+    fn pick(&mut self, excluded: &[Authority]) -> Option<Authority> {
+        self.failed_at.retain(|_, at| at.elapsed() < AVOIDANCE);
+        let count = self.addresses.len();
+        let in_turn = (0..count).map(|offset| (self.next + offset) % count);
+        let allowed = in_turn.filter(|at| !excluded.contains(&self.addresses[*at]));
+        let best = allowed.min_by_key(|at| self.failed_at.get(&self.addresses[*at]))?;
+        self.next = best + 1;
+        Some(self.addresses[best].clone())
+    }
+}
+
+fn authority((host, port): (String, u16)) -> Result<Authority, String> {
+    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    address.parse().map_err(|error| format!("{address:?}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_endpoints_come_last() {
+        let [a, b, c] = ["a", "b", "c"].map(Authority::from_static);
+        let mut state = State { addresses: vec![a.clone(), b.clone(), c.clone()], ..State::default() };
+        let picks = |state: &mut State, excluded: &[Authority]| -> String {
+            (0..4).filter_map(|_| state.pick(excluded)).map(|address| address.to_string()).collect()
+        };
+        state.failed_at.insert(b.clone(), Instant::now());
+        assert_eq!(picks(&mut state, &[]), "acac");
+        tokio::time::advance(AVOIDANCE / 2).await;
+        state.failed_at.insert(a.clone(), Instant::now());
+        assert_eq!(picks(&mut state, std::slice::from_ref(&c)), "bbbb");
+        assert_eq!(picks(&mut state, &[a, b, c]), "");
+        tokio::time::advance(AVOIDANCE).await;
+        assert_eq!(picks(&mut state, &[]), "cabc");
+    }
+}

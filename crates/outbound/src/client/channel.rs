@@ -1,0 +1,201 @@
+//! A channel to one server: one HTTP/2 connection, or as many as it takes if the server speaks only HTTP/1.1.
+//!
+//! All requests wait for the first dial, which tells the protocol. hyper's own pool would dial for each of them.
+
+use std::{
+    future::poll_fn,
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, ready},
+    stream::FuturesUnordered,
+};
+use http::Uri;
+use hyper::rt::Executor;
+use hyper_util::{
+    client::legacy::{Builder, Client},
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+};
+use tokio::{
+    sync::{OnceCell, mpsc},
+    time::Instant,
+};
+use tower::Service;
+use traces::Stream;
+
+use super::observed::{ConnectionState, MAX_STREAMS, Observed};
+use crate::{
+    body::OutboundBody,
+    connection::{Connection, Protocol},
+    connector::{Connector, HTTP1, HTTP2},
+    environment::Environment,
+    failure::SharedError,
+};
+
+/// How long an idle connection is kept.
+pub(super) const IDLE: Duration = Duration::from_secs(90);
+/// The bytes that a server may send ahead on one stream, which is what a stalled reader costs. The connection's window
+/// holds those of all its streams, so such a reader blocks nobody else.
+const STREAM_WINDOW: u32 = 256 << 10;
+const FRAME_SIZE: u32 = 64 << 10;
+/// The maximum bytes and lines of a response's head.
+const MAX_HEAD: (u32, usize) = (1 << 20, 1000);
+
+pub(super) struct Channel {
+    client: OnceCell<Client<Dialed, OutboundBody>>,
+    pub(super) state: Arc<ConnectionState>,
+    pub(super) created: Instant,
+}
+
+impl Channel {
+    /// Creates a channel that is assumed to allow this many streams, until its server says otherwise.
+    pub(super) fn new(streams: usize) -> Self {
+        Channel { client: OnceCell::new(), state: Arc::new(ConnectionState::new(streams)), created: Instant::now() }
+    }
+
+    /// Returns the client, after the first dial. If that has failed, the client fails every request in the same way.
+    pub(super) async fn client(
+        &self,
+        connector: &Connector,
+        environment: &Environment,
+        uri: &Uri,
+    ) -> &Client<Dialed, OutboundBody> {
+        self.client.get_or_init(|| Box::pin(self.open(connector, environment, uri))).await
+    }
+
+    async fn open(&self, connector: &Connector, environment: &Environment, uri: &Uri) -> Client<Dialed, OutboundBody> {
+        let dialed = if environment.allows_http2 {
+            Connector { alpn: &[HTTP2, HTTP1], ..connector.clone() }.connect(uri).await.map(Some)
+        } else {
+            Ok(None)
+        };
+        let (builder, first, next) = match dialed {
+            Ok(Some((stream, Protocol::Http2))) => {
+                let stream = Observed::http2(stream, self.state.clone());
+                let first = Connection(TokioIo::new(Box::new(stream)), Protocol::Http2);
+                (http2_builder(environment), Some(first), Next::Fail(io::Error::other(Closed).into()))
+            }
+            Ok(first) => {
+                self.state.set_limit(usize::MAX);
+                (http1_builder(), first.map(|(stream, _)| http1(stream)), Next::Dial(connector.clone()))
+            }
+            Err(error) => {
+                self.state.close();
+                (http1_builder(), None, Next::Fail(error.into()))
+            }
+        };
+        builder.build(Dialed(Arc::new((Mutex::new(first), next))))
+    }
+}
+
+/// Returns the settings of HTTP/1.1 connections.
+pub(super) fn http1_builder() -> Builder {
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(IDLE)
+        .http1_max_buf_size(MAX_HEAD.0 as usize)
+        .http1_max_headers(MAX_HEAD.1)
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true);
+    builder
+}
+
+fn http2_builder(environment: &Environment) -> Builder {
+    let mut builder = Client::builder(OneTask::spawn());
+    builder
+        .timer(TokioTimer::new())
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(IDLE)
+        .http2_only(true)
+        // Each frame that was under way when its request was cancelled can count as an error, and never expires.
+        .http2_max_local_error_reset_streams(None)
+        .http2_max_header_list_size(MAX_HEAD.0)
+        .http2_max_frame_size(FRAME_SIZE)
+        .http2_initial_stream_window_size(STREAM_WINDOW)
+        .http2_initial_connection_window_size(STREAM_WINDOW * (MAX_STREAMS as u32 + 1))
+        .http2_keep_alive_interval(environment.ping_interval)
+        .http2_keep_alive_timeout(environment.ping_timeout)
+        .http2_keep_alive_while_idle(true);
+    builder
+}
+
+fn http1(stream: Box<dyn Stream>) -> Connection {
+    Connection(TokioIo::new(Box::new(Observed::http1(stream))), Protocol::Http1)
+}
+
+/// The channel's HTTP/2 connection ended before a request was sent on it.
+#[derive(Debug, thiserror::Error)]
+#[error("http2: client conn is closed")]
+pub(super) struct Closed;
+
+/// A connector that has its first connection already.
+#[derive(Clone)]
+pub(super) struct Dialed(Arc<(Mutex<Option<Connection>>, Next)>);
+
+enum Next {
+    Dial(Connector),
+    Fail(SharedError),
+}
+
+impl Service<Uri> for Dialed {
+    type Response = Connection;
+    type Error = SharedError;
+    type Future = BoxFuture<'static, Result<Connection, SharedError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), SharedError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let (first, next) = &*self.0;
+        if let Some(first) = first.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            return Box::pin(ready(Ok(first)));
+        }
+        match next {
+            Next::Fail(error) => Box::pin(ready(Err(error.clone()))),
+            Next::Dial(connector) => {
+                let connector = connector.clone();
+                Box::pin(async move { Ok(http1(connector.connect(&uri).await?.0)) })
+            }
+        }
+    }
+}
+
+/// Runs all of a connection's futures in one task.
+///
+/// hyper queues a request, and then reports a GOAWAY that has come meanwhile as if it had refused that request. With the
+/// connection on another thread, the server could have received it, and a resend would be carried out twice.
+#[derive(Clone)]
+struct OneTask(mpsc::UnboundedSender<BoxFuture<'static, ()>>);
+
+impl OneTask {
+    /// Starts the task, which ends with its last future. The connection's streams bound their number.
+    fn spawn() -> Self {
+        let (sender, mut new) = mpsc::unbounded_channel();
+        let mut running = FuturesUnordered::<BoxFuture<'static, ()>>::new();
+        tokio::spawn(poll_fn(move |cx| {
+            loop {
+                while let Poll::Ready(Some(())) = running.poll_next_unpin(cx) {}
+                match std::task::ready!(new.poll_recv(cx)) {
+                    Some(future) => running.push(future),
+                    None if running.is_empty() => return Poll::Ready(()),
+                    None => return Poll::Pending,
+                }
+            }
+        }));
+        OneTask(sender)
+    }
+}
+
+impl Executor<BoxFuture<'static, ()>> for OneTask {
+    fn execute(&self, future: BoxFuture<'static, ()>) {
+        // This fails only while the runtime shuts down.
+        let _ = self.0.send(future);
+    }
+}

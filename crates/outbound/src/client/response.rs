@@ -1,0 +1,80 @@
+//! The body of a response.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use http::{Response, Version};
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+
+use super::{channel::Channel, replay::Replay};
+use crate::body::BoxError;
+
+/// The body of a response. It occupies one of its connection's streams until it is dropped.
+pub struct ResponseBody {
+    body: Incoming,
+    is_http2: bool,
+    _lease: Option<Arc<Channel>>,
+    _request: Option<Replay>,
+}
+
+impl ResponseBody {
+    pub(super) fn of(response: Response<Incoming>, lease: Option<Arc<Channel>>) -> Response<Self> {
+        let is_http2 = response.version() == Version::HTTP_2;
+        response.map(|body| ResponseBody { body, is_http2, _lease: lease, _request: None })
+    }
+
+    /// Lets the request's body go on streaming for as long as this one lasts.
+    pub(super) fn holding(self, request: Replay) -> Self {
+        ResponseBody { _request: Some(request), ..self }
+    }
+
+    /// Returns a body that also fails if the server resets it with NO_ERROR before its end. hyper takes that for the end.
+    pub fn checked(self) -> impl Body<Data = Bytes, Error = BoxError> + Send + Unpin {
+        Checked(self)
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+struct Checked(ResponseBody);
+
+impl Body for Checked {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let next = ready!(Pin::new(&mut self.0).poll_frame(cx));
+        if next.is_none() && self.0.is_http2 && !self.is_end_stream() && self.size_hint().exact() != Some(0) {
+            return Poll::Ready(Some(Err("unexpected EOF".into())));
+        }
+        Poll::Ready(next.map(|frame| frame.map_err(BoxError::from)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
+    }
+}
