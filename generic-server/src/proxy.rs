@@ -5,7 +5,7 @@ pub mod upgrade;
 use apimachinery::meta::status::Status;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version, header};
 use http_body_util::BodyExt as _;
-use outbound::{HttpsClient, ResponseBody, transport};
+use outbound::{Balancer, HttpsClient, ResponseBody};
 use streaming::throttle::{Rate, join};
 use upgrade::{Answer, switch};
 
@@ -95,6 +95,20 @@ pub async fn forward(
     forward_at(client, request, target, headers, None).await
 }
 
+/// Like `forward`, for a target that is one of a balancer's endpoints. If it cannot be reached, others are tried.
+///
+/// # Errors
+/// See [`forward`].
+pub async fn forward_balanced(
+    client: &HttpsClient,
+    balancer: &Balancer,
+    request: &mut Request,
+    target: Uri,
+    headers: HeaderMap,
+) -> Result<Response, ForwardError> {
+    relay(client, Some(balancer), request, target, headers, None).await
+}
+
 /// Like `forward`, but limits an upgraded connection to the given rate in each direction.
 ///
 /// # Errors
@@ -102,6 +116,18 @@ pub async fn forward(
 #[boxed::future]
 pub async fn forward_at(
     client: &HttpsClient,
+    request: &mut Request,
+    target: Uri,
+    headers: HeaderMap,
+    rate: Option<Rate>,
+) -> Result<Response, ForwardError> {
+    relay(client, None, request, target, headers, rate).await
+}
+
+#[boxed::future]
+async fn relay(
+    client: &HttpsClient,
+    balancer: Option<&Balancer>,
     request: &mut Request,
     target: Uri,
     mut headers: HeaderMap,
@@ -120,7 +146,7 @@ pub async fn forward_at(
     }
     let upgrade = headers.contains_key(header::UPGRADE);
     let body = request.body.take().map_or_else(Body::empty, Body::wrap);
-    let mut response = send(client, request.method.clone(), target, headers, body).await?;
+    let mut response = send(client, balancer, request.method.clone(), target, headers, body).await?;
     check_protocol(upgrade, response.status(), response.headers())?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let headers = std::mem::take(response.headers_mut());
@@ -134,7 +160,7 @@ pub async fn forward_at(
     }
     strip(response.headers_mut());
     shield(response.headers_mut());
-    Ok(response.map(Body::wrap))
+    Ok(response.map(|body| Body::wrap(body.checked())))
 }
 
 /// Adds upstream's default User-Agent if there is none. Upstream sends it with upgrades and with its own requests, but
@@ -147,25 +173,26 @@ pub fn with_user_agent(mut headers: HeaderMap) -> HeaderMap {
 /// Sends a request to another server.
 async fn send(
     client: &HttpsClient,
+    balancer: Option<&Balancer>,
     method: Method,
     target: Uri,
     headers: HeaderMap,
     body: Body,
 ) -> Result<http::Response<ResponseBody>, ForwardError> {
-    let (host, address) = (target.host().unwrap_or_default().to_owned(), dialled(&target));
     let mut outgoing = http::Request::new(body.boxed_unsync());
     *outgoing.method_mut() = method;
     *outgoing.uri_mut() = target;
     *outgoing.version_mut() = Version::HTTP_11;
     *outgoing.headers_mut() = if headers.contains_key(header::UPGRADE) { with_user_agent(headers) } else { headers };
-    let unreachable = |error| ForwardError::Unreachable(transport(&error, &host, &address));
-    client.send(outgoing).await.map_err(unreachable)
+    client.send_balanced(outgoing, balancer).await.map_err(|error| ForwardError::Unreachable(error.to_string()))
 }
 
-/// Formats the host and port for error messages.
-fn dialled(target: &Uri) -> String {
-    let port = target.port_u16().unwrap_or(if target.scheme_str() == Some("http") { 80 } else { 443 });
-    format!("{}:{port}", target.host().unwrap_or_default())
+/// Refuses a dry run of a connect subresource, whose backend would carry the request out.
+///
+/// # Errors
+/// 400 if the request has the parameter, whatever its value.
+pub fn refuse_dry_run(request: &Request) -> Result<(), Status> {
+    if request.query.has("dryRun") { Err(Status::bad_request("dryRun is not supported")) } else { Ok(()) }
 }
 
 /// Checks that a backend switches protocols if and only if requested. An error response is also valid.

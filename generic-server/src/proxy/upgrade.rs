@@ -59,7 +59,7 @@ pub async fn ask(
     target: Uri,
     headers: HeaderMap,
 ) -> Result<Answer, ForwardError> {
-    send(client, method, target, headers, Body::empty()).await.map(Answer::of)
+    send(client, None, method, target, headers, Body::empty()).await.map(Answer::of)
 }
 
 /// Upgrades a client connection, responding with the given headers, and runs `work` on it.

@@ -16,6 +16,7 @@ use http::{HeaderMap, header};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use tokio::runtime::Handle;
 
 /// The limits on draining before the response (same as Go's server).
 const BEFORE: Bounds = Bounds { bytes: 256 << 10, time: Duration::from_secs(1) };
@@ -41,7 +42,16 @@ pub struct RequestBody {
 
 /// The unread remainder of a body.
 #[derive(Default)]
-pub(crate) struct Rest(Mutex<Option<Incoming>>);
+pub(crate) struct Rest(Mutex<Remainder>);
+
+#[derive(Default)]
+enum Remainder {
+    #[default]
+    InUse,
+    Returned(Incoming),
+    /// The response is on its way. A proxied request's body may come back only now.
+    Answered(Handle),
+}
 
 impl RequestBody {
     /// Wraps a body. Also returns the slot for its unread remainder, if there can be one.
@@ -69,10 +79,13 @@ impl RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let (Some(rest), Some(incoming)) = (&self.rest, self.incoming.take())
+        if let (Some(rest), Some(mut incoming)) = (&self.rest, self.incoming.take())
             && !incoming.is_end_stream()
         {
-            *rest.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(incoming);
+            match &mut *rest.0.lock().unwrap_or_else(PoisonError::into_inner) {
+                Remainder::Answered(runtime) => drop(runtime.spawn(async move { read(&mut incoming, &AFTER).await })),
+                remainder => *remainder = Remainder::Returned(incoming),
+            }
         }
     }
 }
@@ -109,7 +122,9 @@ impl Rest {
     /// Drains a small remainder inline, and a larger one concurrently with the response. One that the client
     /// withholds is not waited for, but keeps its stream open, since curl loses a response that a reset follows.
     pub(crate) async fn drain(&self, is_withheld: bool) {
-        let Some(mut body) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
+        let answered = Remainder::Answered(Handle::current());
+        let remainder = std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), answered);
+        let Remainder::Returned(mut body) = remainder else { return };
         if !is_withheld && body.size_hint().lower() <= BEFORE.bytes && read(&mut body, &BEFORE).await {
             return;
         }

@@ -126,6 +126,7 @@ impl ConnectEndpoint {
         choose: &Call<ProxyTarget>,
         warnings: &mut Vec<String>,
     ) -> Result<Response, Status> {
+        proxy::refuse_dry_run(request)?;
         let below = path_below(request)?.to_owned();
         self.admit(request, warnings).await?;
         let ProxyTarget { url, headers: own, client } = choose(RequestContext::of(request)).await?;

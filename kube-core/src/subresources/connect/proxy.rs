@@ -6,7 +6,7 @@ use apimachinery::{Value, go_text::quote, meta::status::Status};
 use boxed::async_trait;
 use generic_server::{
     endpoint::Endpoint,
-    proxy::{ForwardError, forward_at, headers_of, target_of, wants_upgrade},
+    proxy::{ForwardError, forward_at, headers_of, refuse_dry_run, target_of, wants_upgrade},
     request::Request,
     response::{self, Response},
 };
@@ -47,6 +47,7 @@ struct Location<'a> {
 #[async_trait]
 impl Endpoint for Proxy {
     async fn serve(&self, mut request: Request) -> Result<Response, Status> {
+        refuse_dry_run(&request)?;
         let mut warnings = Vec::new();
         let answer = self.connect(&mut request, &mut warnings).await;
         warned(answer, &request, &warnings)

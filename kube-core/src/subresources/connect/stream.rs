@@ -9,7 +9,7 @@ use apimachinery::{
 use boxed::async_trait;
 use generic_server::{
     endpoint::Endpoint,
-    proxy::{ForwardError, forward_at, headers_of, wants_upgrade},
+    proxy::{ForwardError, forward_at, headers_of, refuse_dry_run, wants_upgrade},
     request::Request,
     response::Response,
 };
@@ -48,6 +48,7 @@ pub(super) struct Stream {
 #[async_trait]
 impl Endpoint for Stream {
     async fn serve(&self, mut request: Request) -> Result<Response, Status> {
+        refuse_dry_run(&request)?;
         let mut warnings = Vec::new();
         let answer = self.connect(&mut request, &mut warnings).await;
         warned(answer, &request, &warnings)

@@ -70,7 +70,9 @@ async fn proxy_forwards_below_its_target() {
     assert!(code == 202 && text.starts_with("PATCH /base/b%20c/?d=e HTTP/1.1\r\n"), "{code} {text}");
     assert!(text.contains("x-jar: a\r\n") && text.ends_with(r#"{"f":1}"#), "{text}");
     echo.await.expect("it ends");
-    for (rest, code) in [("a/site/../b", 400), ("a/site/%2e%2e/b", 400), ("x/site", 403), ("a/site", 503)] {
+    for (rest, code) in
+        [("a/site/../b", 400), ("a/site/%2e%2e/b", 400), ("a/site?dryRun=All", 400), ("x/site", 403), ("a/site", 503)]
+    {
         assert_eq!(send(&server, "GET", &format!("{JARS}/{rest}"), Value::Null).await.0, code, "{rest}");
     }
     let paths = &get(&server, "/openapi/v3/apis/a.test/v1").await["paths"];
