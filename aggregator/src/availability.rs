@@ -8,50 +8,88 @@ use apimachinery::{
     meta::{TimeForm, Timestamp, status::Status},
     object,
 };
-use futures_util::future::select_ok;
+use futures_util::{
+    FutureExt as _,
+    future::{join_all, select_ok},
+};
 use generic_server::tasks::{Task, TaskResult};
+use http::uri::Authority;
 use outbound::Unavailable;
 use registry::Registry;
 use storage::cache::{CacheEntry, Everything, Followed, Object, Scope, WatchEvent};
+use tokio::time::timeout;
 
-use crate::{backends::Backend, download::Get, remote_discovery, rules::local_condition};
+use crate::{
+    backends::Backend,
+    download::{Get, refusal},
+    problem::{Cause, Problem},
+    remote_discovery,
+    rules::local_condition,
+};
 
 /// The reason if the service has endpoints, but they do not serve the group version.
 pub(crate) const PROBE_FAILED: &str = "FailedDiscoveryCheck";
 /// As upstream, a probe asks for no media type.
 const PROBE: Get = Get { accept: None, ..remote_discovery::GET };
-/// The number of requests of a check, of which one must succeed. Each may reach another endpoint.
-const ATTEMPTS: u32 = 5;
-/// The delay between their starts, so that a working server usually gets only one.
+/// The endpoints that a probe asks at first, on their open connections.
+const ENDPOINTS: usize = 8;
+/// The time after which the silent ones are suspected. If none has succeeded, further requests go on new connections.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The number of those. Each may reach another endpoint, and one must succeed.
+const HEDGES: u32 = 4;
+/// The delay between their starts.
 const STAGGER: Duration = Duration::from_millis(100);
 
 /// Probes the server by requesting its group version.
-pub(crate) async fn probe(backend: &Backend) -> Result<(), Unavailable> {
-    backend.resolver.check(&backend.service)?;
-    let attempts = (0..ATTEMPTS).map(|n| {
-        Box::pin(async move {
+pub(crate) async fn probe(backend: &Backend) -> Result<(), Problem> {
+    let addresses = backend.balancer.pick_several(ENDPOINTS).map_err(|why| Problem::new(Cause::Unroutable, why))?;
+    let mut first: Vec<_> = addresses.iter().map(|address| attempt(backend, address.clone()).boxed()).collect();
+    let outcomes = join_all(first.iter_mut().map(|attempt| timeout(HEDGE_DELAY, attempt)).collect::<Vec<_>>()).await;
+    let mut attempts = Vec::new();
+    for ((address, attempt), outcome) in addresses.iter().zip(first).zip(&outcomes) {
+        if outcome.is_err() {
+            backend.suspect(address);
+            attempts.push(attempt);
+        }
+    }
+    if outcomes.contains(&Ok(Ok(()))) {
+        return Ok(());
+    }
+    for n in 0..HEDGES {
+        attempts.push(Box::pin(async move {
             tokio::time::sleep(STAGGER * n).await;
-            attempt(backend).await
-        })
-    });
-    select_ok(attempts).await.map(drop).map_err(|message| Unavailable { reason: PROBE_FAILED, message })
+            attempt(backend, backend.authority()?).await
+        }));
+    }
+    select_ok(attempts).await.map(drop)
 }
 
-async fn attempt(backend: &Backend) -> Result<(), String> {
-    let (authority, path) = (backend.authority()?, backend.path());
-    let shown = format!("https://{authority}{path}");
-    let why = match PROBE.send(backend, &authority, &path, None).await {
-        Ok(response) if response.status().is_success() => return Ok(()),
-        Ok(response) => format!("bad status from {shown}: {}", response.status().as_u16()),
-        Err(why) => why,
+async fn attempt(backend: &Backend, address: Authority) -> Result<(), Problem> {
+    let path = backend.path();
+    let shown = format!("https://{address}{path}");
+    let problem = match PROBE.send(backend, (&address, None), &path, None).await {
+        Ok(response) if response.status().is_success() => {
+            backend.balancer.restore(&address);
+            return Ok(());
+        }
+        Ok(response) => refusal(response).await.context(&format!("bad status from {shown}")),
+        Err(problem) => problem,
     };
-    Err(format!("failing or missing response from {shown}: {why}"))
+    backend.suspect(&address);
+    Err(problem.context(&format!("failing or missing response from {shown}")))
 }
 
-/// Writes the result of a probe. Returns whether that succeeded.
-pub(crate) async fn report(registry: &Arc<Registry>, backend: &Backend, found: &Result<(), Unavailable>) -> bool {
+/// Writes the result of a check, and returns whether that succeeded. As upstream, a server that answers is available
+/// even if it has a `flaw`.
+pub(crate) async fn report(
+    registry: &Arc<Registry>,
+    backend: &Backend,
+    found: &Result<(), Unavailable>,
+    flaw: Option<&Problem>,
+) -> bool {
+    let flaw = flaw.map(|flaw| format!("the backend answers, but {}", flaw.explained(&backend.service)));
     let (status, reason, message) = match found {
-        Ok(()) => ("True", "Passed", "all checks passed"),
+        Ok(()) => ("True", "Passed", flaw.as_deref().unwrap_or("all checks passed")),
         Err(why) if why.reason == "ServiceAccessError" => ("Unknown", why.reason, why.message.as_str()),
         Err(why) => ("False", why.reason, why.message.as_str()),
     };

@@ -11,12 +11,17 @@ use std::{
 use apimachinery::{Str, Value, codec::base64, meta::GroupVersion};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use generic_server::{discovery::Resources, endpoint::Endpoint, openapi::RemoteSpec};
+use http::uri::Authority;
 use outbound::{
-    Asker, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable, egress::Network,
+    Asker, Balancer, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable,
+    egress::Network,
 };
 use tokio::sync::Notify;
 
-use crate::autoregister::group_version;
+use crate::{
+    autoregister::group_version,
+    problem::{Cause, Problem},
+};
 
 /// One remote APIService.
 pub(crate) struct Backend {
@@ -32,13 +37,20 @@ pub(crate) struct Backend {
     /// Problems found in its certificates.
     pub(crate) certificates: ServerCertificates,
     pub(crate) resolver: Arc<Resolver>,
+    pub(crate) balancer: Balancer,
     pub(crate) proxied: Proxied,
+    /// Brings its next check forward.
+    pub(crate) recheck: Notify,
     /// The last known availability; initially unavailable.
     pub(crate) state: ArcSwap<Result<(), Unavailable>>,
     /// The resources it advertises.
     pub(crate) resources: ArcSwapOption<Resources>,
     /// Whether the last request for them succeeded.
     pub(crate) fresh: AtomicBool,
+    /// Whether they were fetched after the last change of the APIService.
+    pub(crate) confirmed: AtomicBool,
+    /// What is wrong with its OpenAPI v2 and v3.
+    pub(crate) openapi_problems: [ArcSwapOption<Problem>; 2],
     /// Its OpenAPI documents.
     pub(crate) openapi: ArcSwap<RemoteSpec>,
 }
@@ -59,6 +71,10 @@ impl Backend {
             version_priority: number("versionPriority"),
             client: client(spec, &service, all, &certificates),
             certificates,
+            balancer: Balancer::new(all.resolver.clone(), service.clone()),
+            recheck: Notify::new(),
+            confirmed: AtomicBool::new(false),
+            openapi_problems: Default::default(),
             service,
             spec: spec.clone(),
             resolver: all.resolver.clone(),
@@ -89,9 +105,21 @@ impl Backend {
     }
 
     /// Returns a host and port at which to reach it, as in a URL.
-    pub(crate) fn authority(&self) -> Result<String, String> {
-        let (host, port) = self.resolver.route(&self.service)?;
-        Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+    pub(crate) fn authority(&self) -> Result<Authority, Problem> {
+        self.balancer.pick().map_err(|why| Problem::new(Cause::Unroutable, why))
+    }
+
+    /// Prefers other endpoints for a while, and stops using the connections to this one, which may lead to a retired pod.
+    pub(crate) fn suspect(&self, address: &Authority) {
+        self.balancer.avoid(address);
+        if let Ok(client) = &self.client {
+            client.reconnect(address);
+        }
+    }
+
+    /// Returns its resources. Stale ones count only if the APIService is unchanged, since deletions rely on them.
+    pub(crate) fn known_resources(&self) -> Option<Arc<Resources>> {
+        if self.is_fresh() || self.confirmed.load(Ordering::Acquire) { self.resources.load_full() } else { None }
     }
 
     /// Returns the path of its group version.

@@ -4,17 +4,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use generic_server::Body;
-use http::{HeaderValue, Response, StatusCode, header};
-use http_body_util::{BodyExt, Limited};
-use outbound::{full, root_cause};
+use http::{HeaderValue, Response, StatusCode, header, uri::Authority};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use outbound::{Balancer, SendErrorKind, explanation, full, transport};
 use tokio::time::timeout;
 
-use crate::backends::Backend;
+use crate::{
+    backends::Backend,
+    problem::{Cause, Problem},
+};
 
 /// The maximum size of a discovery or OpenAPI document, in bytes.
 pub(crate) const LIMIT: usize = 64 << 20;
 /// Upstream's message for a timeout.
 pub(crate) const TIMED_OUT: &str = "context deadline exceeded";
+/// The bytes that are read of an unsuccessful response, and the time for that.
+const REFUSAL: (usize, Duration) = (16 << 10, Duration::from_millis(500));
 
 /// A kind of request.
 #[derive(Clone, Copy)]
@@ -32,20 +37,21 @@ pub(crate) enum Download {
     Unchanged,
     /// The document, and its ETag.
     Changed(Bytes, Option<HeaderValue>),
-    /// Any other status.
-    Refused(StatusCode),
+    /// The status 404.
+    Missing(Problem),
 }
 
 impl Get {
-    /// Sends the request to this host and port of a backend, and returns the response as soon as it begins.
+    /// Sends the request to this host and port of a backend, and returns the response as soon as it begins. With
+    /// `others`, it goes to another endpoint if that one cannot be reached.
     pub(crate) async fn send(
         self,
         backend: &Backend,
-        authority: &str,
+        (authority, others): (&Authority, Option<&Balancer>),
         path: &str,
         etag: Option<&HeaderValue>,
-    ) -> Result<Response<Body>, String> {
-        let client = backend.client.as_ref().map_err(Clone::clone)?;
+    ) -> Result<Response<Body>, Problem> {
+        let client = backend.client.as_ref().map_err(|why| Problem::new(Cause::Bundle, why))?;
         let mut request = http::Request::get(format!("https://{authority}{path}")).header("x-remote-user", self.user);
         if let Some(accept) = self.accept {
             request = request.header(header::ACCEPT, accept);
@@ -56,9 +62,9 @@ impl Get {
         if let Some(etag) = etag {
             request = request.header(header::IF_NONE_MATCH, etag);
         }
-        let request = request.body(full("")).map_err(|error| error.to_string())?;
-        let response = timeout(self.timeout, client.send(request)).await.map_err(|_| TIMED_OUT)?;
-        Ok(response.map_err(|error| root_cause(&error))?.map(Body::wrap))
+        let request = request.body(full("")).map_err(Problem::document)?;
+        let response = timeout(self.timeout, client.send_balanced(request, others)).await.map_err(|_| timed_out())?;
+        Ok(response?.map(|body| Body::wrap(body.checked())))
     }
 
     /// Downloads a document unless it still has this ETag.
@@ -67,29 +73,56 @@ impl Get {
         backend: &Backend,
         path: &str,
         etag: Option<&HeaderValue>,
-    ) -> Result<Download, String> {
+    ) -> Result<Download, Problem> {
         let download = async {
             let authority = backend.authority()?;
-            let response = self.send(backend, &authority, path, etag).await?;
+            let response = self.send(backend, (&authority, Some(&backend.balancer)), path, etag).await?;
             match response.status() {
                 StatusCode::OK => {}
                 StatusCode::NOT_MODIFIED if etag.is_some() => return Ok(Download::Unchanged),
-                other => return Ok(Download::Refused(other)),
+                StatusCode::NOT_FOUND => return Ok(Download::Missing(refusal(response).await)),
+                _ => return Err(refusal(response).await),
             }
             let etag = response.headers().get(header::ETAG).cloned();
             let body = Limited::new(response.into_body(), LIMIT).collect().await;
-            Ok(Download::Changed(body.map_err(|error| error.to_string())?.to_bytes(), etag))
+            match body {
+                Ok(body) => Ok(Download::Changed(body.to_bytes(), etag)),
+                Err(error) if error.is::<LengthLimitError>() => Err(Problem::document("it is larger than 64 MiB")),
+                Err(error) => {
+                    let why = transport(&*error, authority.host(), authority.as_str());
+                    Err(Problem::new(Cause::Transport(SendErrorKind::Other), why))
+                }
+            }
         };
-        let downloaded = timeout(self.timeout, download).await.unwrap_or_else(|_| Err(TIMED_OUT.to_owned()));
-        downloaded.map_err(|why: String| format!("{path}: {why}"))
+        timeout(self.timeout, download).await.unwrap_or_else(|_| Err(timed_out()))
     }
+}
+
+fn timed_out() -> Problem {
+    Problem::new(Cause::Timeout, TIMED_OUT)
+}
+
+/// Describes an unsuccessful response by its status and the server's own explanation.
+pub(crate) async fn refusal(response: Response<Body>) -> Problem {
+    let (status, mut body, mut start) = (response.status(), response.into_body(), Vec::new());
+    let read = async {
+        while start.len() < REFUSAL.0
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            start.extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
+    };
+    let _ = timeout(REFUSAL.1, read).await;
+    let said = explanation(&start);
+    let colon = if said.is_empty() { "" } else { ": " };
+    Problem::new(Cause::Status(status), format!("{}{colon}{said}", status.as_u16()))
 }
 
 /// The failures in a row of something that is repeated for one backend.
 #[derive(Default)]
 pub(crate) struct Failures {
     count: u32,
-    last: String,
+    pub(crate) last: Option<Problem>,
 }
 
 impl Failures {
@@ -97,17 +130,18 @@ impl Failures {
     const BACKOFF: Duration = Duration::from_millis(500);
 
     /// Records an attempt. Logs a failure that differs from the one before.
-    pub(crate) fn note(&mut self, backend: &Backend, document: &str, result: Result<(), String>) {
+    pub(crate) fn note(&mut self, backend: &Backend, document: &str, result: Result<(), Problem>) {
         let Err(error) = result else { return *self = Failures::default() };
-        if error != self.last {
+        let error = error.context(&format!("its {document} is unusable"));
+        if self.last.as_ref() != Some(&error) {
             tracing::warn!(
                 apiservice = backend.name(),
                 document,
-                error,
-                "failed to fetch discovery or OpenAPI from an aggregated API server; check its pods and Service"
+                error = error.explained(&backend.service),
+                "failed to fetch discovery or OpenAPI from an aggregated API server"
             );
         }
-        *self = Failures { count: self.count.saturating_add(1), last: error };
+        *self = Failures { count: self.count.saturating_add(1), last: Some(error) };
     }
 
     /// Returns the time until the next attempt, which is `interval` at most and after a success.

@@ -4,7 +4,8 @@
 //! `row` and `rules` describe the APIService kind; `autoregister` registers what the chain itself serves;
 //! `registered` reads the remote servers into `backends`, and `proxy` forwards requests to them. `monitor` runs a task
 //! for each, in which `availability` probes it, and `remote_discovery` and `remote_openapi` `download` what it serves.
-//! `triggers` wakes those tasks. `peers` covers the other API servers on the same store.
+//! `triggers` wakes those tasks, and `problem` and `events` explain what they find.
+//! `peers` covers the other API servers on the same store.
 //!
 //! ```
 //! let row = aggregator::api_services();
@@ -17,10 +18,12 @@ mod availability;
 mod backends;
 mod discovery_documents;
 mod download;
+mod events;
 mod metrics;
 mod monitor;
 mod peers;
 mod printer;
+mod problem;
 mod proxy;
 mod registered;
 mod remote_discovery;
@@ -120,10 +123,10 @@ pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -
         discovery = discovery.in_old_version_too();
     }
     let mut tasks = vec![
-        autoregister::registration(registry.clone(), options.core, options.custom),
+        autoregister::registration(registry.clone(), options.core.clone(), options.custom),
         registered.follow(options.table.clone()),
         availability::local(registry.clone()),
-        monitor::task(registry.clone(), backends.clone()),
+        monitor::task(registry.clone(), backends.clone(), options.core),
     ];
     let peers =
         options.peers.map(|peers| peers::build((peers, peer_ca), options.backing, tables.clone(), backends.clone()));

@@ -8,35 +8,47 @@ use std::{
 };
 
 use apimachinery::meta::GroupVersion;
-use generic_server::tasks::{Task, TaskContext, TaskResult};
+use arc_swap::ArcSwap;
+use futures_util::future::join;
+use generic_server::{
+    table::ResourceTable,
+    tasks::{Task, TaskContext, TaskResult},
+};
+use outbound::Unavailable;
 use registry::Registry;
 use storage::cache::CacheEntry;
 use tokio::{
     sync::{mpsc, watch},
     task::{AbortHandle, JoinSet},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use crate::{
     availability,
     backends::{Backend, Backends},
     download::backoff,
+    events::Events,
     metrics,
+    problem::{Cause, service_remedy},
     remote_discovery::Refresher,
     remote_openapi,
-    triggers::{SERVICE_NAME, Triggers},
+    triggers::Triggers,
 };
 
 /// The interval between checks of a server whose Service does not change.
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(8);
+/// The longest interval while it is unavailable. With a probe's timeout, it is noticed to be back within ten seconds.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// The shortest interval at which failed requests bring a check forward.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that readiness waits for the first checks.
 const FIRST_CHECKS: Duration = Duration::from_secs(5);
 
 /// Returns the task that monitors the remote servers. It is ready once those known at startup have been checked, so
 /// that a ready server does not report a working API as unavailable.
-pub(crate) fn task(registry: Arc<Registry>, backends: Arc<Backends>) -> Task {
+pub(crate) fn task(registry: Arc<Registry>, backends: Arc<Backends>, core: Arc<ArcSwap<ResourceTable>>) -> Task {
     let task = Task::new("apiservice-status-remote-available-controller", move |cx| {
-        let monitors = Monitors { registry: registry.clone(), backends: backends.clone() };
+        let monitors = Monitors { registry: registry.clone(), backends: backends.clone(), core: core.clone() };
         async move { cx.cancel_token().run_until_cancelled(monitors.run(&cx)).await.unwrap_or(Ok(())) }
     });
     task.after("start-kube-aggregator-informers")
@@ -49,6 +61,8 @@ type Unchecked = Option<mpsc::Sender<()>>;
 struct Monitors {
     registry: Arc<Registry>,
     backends: Arc<Backends>,
+    /// The built-in resources, among them events.
+    core: Arc<ArcSwap<ResourceTable>>,
 }
 
 impl Monitors {
@@ -105,19 +119,26 @@ impl Monitors {
         mut unchecked: Unchecked,
     ) {
         let (mut discovery, mut failures, mut was_available) = (Refresher::default(), 0, false);
+        let mut events = Events::new(self.registry.clone(), self.core.clone(), backend.name());
+        let mut created = None;
         loop {
             // Until then the service is unknown, not missing.
             while backend.resolver.ready().await.is_err() {
                 let _ = timeout(INTERVAL, trigger.changed()).await;
             }
             let inputs = self.inputs(backend);
-            let found = availability::probe(backend).await;
+            // An APIService that is recreated with the same spec keeps its backend.
+            if std::mem::replace(&mut created, inputs.0) != inputs.0 {
+                backend.confirmed.store(false, Ordering::Release);
+                self.backends.changed();
+                events.clear();
+            }
+            let (found, answers) = availability_of(backend).await;
             let before = backend.state.swap(Arc::new(found.clone()));
             if let (Err(why), Ok(())) = (&found, &*before) {
                 metrics::lost(&backend.name(), why.reason);
             }
-            let has_address = found.as_ref().err().is_none_or(|why| why.reason == availability::PROBE_FAILED);
-            if (!has_address || found.is_err() && before.is_ok()) && backend.fresh.swap(false, Ordering::AcqRel) {
+            if (!answers || found.is_err() && before.is_ok()) && backend.fresh.swap(false, Ordering::AcqRel) {
                 self.backends.changed();
             }
             if found.is_ok() && !was_available {
@@ -130,30 +151,45 @@ impl Monitors {
                 changed.send_replace(());
             }
             drop(unchecked.take());
-            let is_written = availability::report(&self.registry, backend, &found).await;
+            match &found {
+                Err(why) if let Some(remedy) = service_remedy(why.reason) => {
+                    events.warn(why.reason, format!("{}; {remedy}", why.message)).await;
+                }
+                _ => events.clear(),
+            }
+            let openapi = backend.openapi_problems.iter().find_map(|problem| problem.load_full());
+            let flaw = discovery.problem().or(openapi.as_deref());
+            let is_written = availability::report(&self.registry, backend, &found, flaw).await;
             // As upstream, discovery does not depend on the probe.
-            if !was_available && has_address && discovery.refresh(backend).await {
+            if !was_available && answers && discovery.refresh(backend).await {
                 self.backends.changed();
             }
             let is_well = was_available && is_written && backend.is_fresh();
             failures = if is_well { 0 } else { u32::saturating_add(failures, 1) };
             let new_inputs = async { while trigger.changed().await.is_ok() && self.inputs(backend) == inputs {} };
-            let _ = timeout(backoff(failures, INTERVAL), new_inputs).await;
+            let is_polled = found.is_err_and(|why| why.reason == availability::PROBE_FAILED);
+            tokio::select! {
+                () = new_inputs => {}
+                () = sleep(backoff(failures, if is_polled { RETRY_INTERVAL } else { INTERVAL })) => {}
+                _ = join(sleep(RECHECK_INTERVAL), backend.recheck.notified()) => {}
+            }
         }
     }
 
     /// Returns numbers that change with what a check depends on: the APIService's creation, its Service and its endpoints.
-    fn inputs(&self, backend: &Backend) -> Vec<u64> {
-        let (resolver, namespace, name) = (&backend.resolver, &backend.service.namespace, &backend.service.name);
-        let caches = (self.registry.cache().synced(), resolver.services.synced(), resolver.slices.synced());
-        let (Ok(registered), Ok(services), Ok(slices)) = caches else { return Vec::new() };
-        let registered = registered.get(&self.registry.key("", &backend.name())).and_then(CacheEntry::object);
-        let service = services.get(&format!("{}{namespace}/{name}", resolver.service_prefix));
-        let prefix = format!("{}{namespace}/", resolver.slice_prefix);
-        let slices = slices.range(&prefix, None).filter_map(CacheEntry::object);
-        let slices = slices.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(name.as_str()));
-        let created = registered.map(|object| object.create_revision());
-        let objects = service.and_then(CacheEntry::object).into_iter().chain(slices);
-        created.into_iter().chain(objects.map(|object| object.serial())).collect()
+    fn inputs(&self, backend: &Backend) -> (Option<u64>, Vec<u64>) {
+        let (all, key) = (self.registry.cache().synced().ok(), self.registry.key("", &backend.name()));
+        let created = all.and_then(|all| all.get(&key).and_then(CacheEntry::object).map(|it| it.create_revision()));
+        (created, backend.resolver.serials(&backend.service))
     }
+}
+
+/// Returns whether a server is available, and whether it answers requests at all.
+async fn availability_of(backend: &Backend) -> (Result<(), Unavailable>, bool) {
+    if let Err(why) = backend.resolver.check(&backend.service) {
+        return (Err(why), false);
+    }
+    let Err(problem) = availability::probe(backend).await else { return (Ok(()), true) };
+    let why = Unavailable { reason: availability::PROBE_FAILED, message: problem.explained(&backend.service) };
+    (Err(why), matches!(problem.cause, Cause::Status(_)))
 }

@@ -28,13 +28,13 @@ impl Endpoint for Backend {
             Ok(client) => client,
             Err(why) => return Ok(terminated(StatusCode::INTERNAL_SERVER_ERROR, why)),
         };
-        let Ok((host, port)) = self.resolver.route(&self.service) else { return Ok(unavailable()) };
-        let host = if host.contains(':') { format!("[{host}]") } else { host };
+        let Ok(address) = self.balancer.pick() else { return Ok(unavailable()) };
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let uri: Uri = generic_server::proxy::target_of(&request, &format!("https://{host}:{port}{path}"))?;
+        let (host, url) = (address.host(), ["https://", address.as_str(), path].concat());
+        let uri: Uri = generic_server::proxy::target_of(&request, &url)?;
         let mut headers = generic_server::proxy::headers_of(&request);
         // Upstream puts the backend here, not the host the client requested.
-        if let Ok(backend) = HeaderValue::try_from(format!("{host}:{port}")) {
+        if let Ok(backend) = HeaderValue::from_str(address.as_str()) {
             headers.insert("x-forwarded-host", backend);
         }
         if let Err(why) = identify(&mut headers, &request.user, self.proxied.sends_uids) {
@@ -45,7 +45,7 @@ impl Endpoint for Backend {
         }
         let span = match generic_server::proxy::wants_upgrade(&request.headers) {
             true => ClientSpan::default(),
-            false => ClientSpan::begin(&request.method, &mut headers, &uri.to_string()),
+            false => ClientSpan::begin(&request.method, &mut headers, &url),
         };
         let audit = request.audit.clone();
         let annotate = |key: String, why: &'static str| audit.annotate(key, why);
@@ -53,22 +53,25 @@ impl Endpoint for Backend {
         request.extensions.get::<WatchSeat>().into_iter().for_each(WatchSeat::release);
         // Clients request every group version's resources in turn, so one server must not keep them waiting.
         let is_discovery = !request.info.is_resource && request.info.path.trim_end_matches('/') == self.path();
-        let forwarding = generic_server::proxy::forward(client, &mut request, uri, headers);
+        let forwarding = generic_server::proxy::forward_balanced(client, &self.balancer, &mut request, uri, headers);
         let forwarded = match is_discovery {
             true => tokio::time::timeout(remote_discovery::GET.timeout, forwarding).await,
             false => Ok(forwarding.await),
         };
+        if !matches!(&forwarded, Ok(Ok(response)) if response.status() != StatusCode::SERVICE_UNAVAILABLE) {
+            self.recheck.notify_one();
+        }
         match forwarded.unwrap_or_else(|_| Err(ForwardError::Unreachable(TIMED_OUT.to_owned()))) {
             Ok(response) => {
                 span.answered(response.status());
-                self.certificates.answered(&host, annotate);
+                self.certificates.answered(host, annotate);
                 let redirects = self.proxied.rejects_redirects && sends_elsewhere(&response);
                 Ok(if redirects { redirected() } else { response.map(|body| body.holding(Box::new(span))) })
             }
             Err(error) => {
                 let why = error.to_string();
                 span.failed(&why);
-                self.certificates.failed(&host, &why, annotate);
+                self.certificates.failed(host, &why, annotate);
                 Ok(match error {
                     ForwardError::Unreachable(why) => unreachable(&why),
                     ForwardError::Protocol(why) | ForwardError::Broken(why) => {

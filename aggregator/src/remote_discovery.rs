@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{compatibility::has_change, meta::GroupVersion};
+use apimachinery::{codec::scan, compatibility::has_change, meta::GroupVersion};
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version},
     offload,
@@ -17,6 +17,7 @@ use crate::{
     backends::{Backend, Backends},
     discovery_documents::{self, items},
     download::{Download, Failures, Get},
+    problem::{Cause, Problem},
 };
 
 /// A request for one group version's resources.
@@ -44,13 +45,21 @@ pub(crate) struct Refresher {
     /// The ETag of the aggregated document that the resources are from.
     etag: Option<HeaderValue>,
     failures: Failures,
+    /// Set if the last document was not about the group version. As upstream, that counts as having no resources.
+    omission: Option<Problem>,
 }
 
 impl Refresher {
+    /// Returns what was wrong at the last refresh.
+    pub(crate) fn problem(&self) -> Option<&Problem> {
+        self.failures.last.as_ref().or(self.omission.as_ref())
+    }
+
     /// Fetches a server's resources, or else keeps the previous ones as stale. Returns whether anything changed.
     pub(crate) async fn refresh(&mut self, backend: &Backend) -> bool {
         let mut changed = false;
         let fetched = self.fetch(backend).await.map(|new| {
+            backend.confirmed.store(true, Ordering::Release);
             if let Some(new) = new.filter(|new| backend.resources.load().as_deref() != Some(new)) {
                 backend.resources.store(Some(Arc::new(new)));
                 changed = true;
@@ -63,37 +72,50 @@ impl Refresher {
 
     /// Fetches the resources of all groups at once, falling back to the single group version. Returns `None` if they
     /// have not changed.
-    async fn fetch(&mut self, backend: &Backend) -> Result<Option<Resources>, String> {
+    async fn fetch(&mut self, backend: &Backend) -> Result<Option<Resources>, Problem> {
         let get_all = if has_change("BackendDiscoveryV2Only") { GET_ALL_STABLE } else { GET_ALL };
-        match get_all.download(backend, "/apis", self.etag.as_ref()).await? {
-            Download::Unchanged => return Ok(None),
-            Download::Refused(status @ StatusCode::SERVICE_UNAVAILABLE) => return Err(format!("/apis: {status}")),
-            Download::Refused(_) => {}
-            Download::Changed(text, etag) => {
-                if let Some(resources) =
-                    offload::once(text.len(), || read_all(&text, &backend.group, &backend.version))?
-                {
+        match get_all.download(backend, "/apis", self.etag.as_ref()).await {
+            Ok(Download::Unchanged) => return Ok(None),
+            Ok(Download::Changed(text, etag)) => {
+                let read = offload::once(text.len(), || read_all(&text, &backend.group, &backend.version));
+                if let Some((resources, is_listed)) = read.map_err(|why| Problem::document(why).context("/apis"))? {
                     self.etag = etag;
+                    self.omission = (!is_listed).then(|| omission(backend, "/apis"));
                     return Ok(Some(resources));
                 }
             }
+            Ok(Download::Missing(_)) => {}
+            Err(Problem { cause: Cause::Status(status), .. }) if status != StatusCode::SERVICE_UNAVAILABLE => {}
+            Err(problem) => return Err(problem.context("/apis")),
         }
         self.etag = None;
-        match GET.download(backend, &backend.path(), None).await? {
-            Download::Changed(text, _) => offload::once(text.len(), || read_list(&text)).map(Some),
-            Download::Refused(status) => Err(format!("{}: {status}", backend.path())),
-            Download::Unchanged => Ok(None),
+        let path = backend.path();
+        match GET.download(backend, &path, None).await {
+            Ok(Download::Changed(text, _)) => {
+                let read = offload::once(text.len(), || read_list(&text));
+                let resources = read.map_err(|why| Problem::document(why).context(&path))?;
+                let is_listed = scan::field(&text, &["resources"]).is_some()
+                    || !resources.list.as_array().is_some_and(<[_]>::is_empty);
+                self.omission = (!is_listed).then(|| omission(backend, &path));
+                Ok(Some(resources))
+            }
+            Ok(Download::Missing(problem)) | Err(problem) => Err(problem.context(&path)),
+            Ok(Download::Unchanged) => Ok(None),
         }
     }
 }
 
-/// Reads a group version from an APIGroupDiscoveryList. Returns `None` for any other document.
-fn read_all(text: &[u8], group: &str, version: &str) -> Result<Option<Resources>, String> {
+fn omission(backend: &Backend, path: &str) -> Problem {
+    Problem::document(format!("its discovery at {path} lists no resources of {}/{}", backend.group, backend.version))
+}
+
+/// Reads a group version from an APIGroupDiscoveryList, and whether it is listed. Returns `None` for any other document.
+fn read_all(text: &[u8], group: &str, version: &str) -> Result<Option<(Resources, bool)>, String> {
     let Some(groups) = discovery_documents::groups(text)? else { return Ok(None) };
     let group = groups.iter().find(|g| g.str_at(&["metadata", "name"]) == Some(group));
     let version = group.and_then(|g| items(g, "versions").iter().find(|v| v.str_at(&["version"]) == Some(version)));
     let resources = version.map(|version| items(version, "resources")).unwrap_or_default();
-    Ok(Some(Resources::from_aggregated(&resources.to_vec().into())))
+    Ok(Some((Resources::from_aggregated(&resources.to_vec().into()), version.is_some())))
 }
 
 /// Reads an APIResourceList.
@@ -124,7 +146,7 @@ impl RemoteGroups for Backends {
             versions: vec![Version {
                 name: backend.version.clone(),
                 priority: backend.version_priority,
-                resources: backend.resources.load_full(),
+                resources: backend.known_resources(),
                 freshness: match backend.is_fresh() {
                     true => Freshness::Current,
                     false => Freshness::Stale,
@@ -162,7 +184,7 @@ mod tests {
                 {{"metadata":{{"name":"other"}},"versions":[{{"version":"v1","resources":[]}}]}},
                 {{"metadata":{{"name":"g"}},"versions":[{{"version":"v1","resources":{resources}}}]}}]}}"#
         );
-        read_all(text.as_bytes(), "g", "v1").map(|read| read.expect("aggregated").aggregated)
+        read_all(text.as_bytes(), "g", "v1").map(|read| read.expect("aggregated").0.aggregated)
     }
 
     #[test]

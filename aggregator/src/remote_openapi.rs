@@ -14,6 +14,7 @@ use tokio::{sync::watch, time::timeout};
 use crate::{
     backends::Backend,
     download::{Download, Failures, Get},
+    problem::{Cause, Problem},
 };
 
 const GET: Get =
@@ -38,11 +39,15 @@ impl Version {
         while !matches!(timeout(failures.delay(INTERVAL), changes.changed()).await, Ok(Err(_))) {
             if backend.state.load().is_ok() {
                 failures.note(backend, self.name(), self.refresh(backend, &mut etag).await);
+                let before = backend.openapi_problems[self as usize].swap(failures.last.clone().map(Arc::new));
+                if before.as_deref() != failures.last.as_ref() {
+                    backend.recheck.notify_one();
+                }
             }
         }
     }
 
-    async fn refresh(self, backend: &Backend, etag: &mut Option<HeaderValue>) -> Result<(), String> {
+    async fn refresh(self, backend: &Backend, etag: &mut Option<HeaderValue>) -> Result<(), Problem> {
         let download = match self {
             Version::V2 => GET.download(backend, "/openapi/v2", etag.as_ref()).await?,
             Version::V3 => download_v3(backend, etag.as_ref()).await?,
@@ -50,12 +55,11 @@ impl Version {
         let (text, new_etag) = match download {
             Download::Unchanged => return Ok(()),
             Download::Changed(text, etag) => (Some(text), etag),
-            Download::Refused(StatusCode::NOT_FOUND) => (None, None),
-            Download::Refused(status) => return Err(format!("unexpected status {status}")),
+            Download::Missing(_) => (None, None),
         };
         // Both versions are updated in one task, so neither overwrites the other. Any update may convert a document.
         let spec = offload::once(usize::MAX, || self.with(&backend.openapi.load_full(), text.as_deref()));
-        backend.openapi.store(Arc::new(spec.map_err(|why| why.to_string())?));
+        backend.openapi.store(Arc::new(spec.map_err(Problem::document)?));
         *etag = new_etag;
         Ok(())
     }
@@ -76,7 +80,7 @@ impl Version {
 }
 
 /// Downloads the v3 document that the server's index names for the group version.
-async fn download_v3(backend: &Backend, etag: Option<&HeaderValue>) -> Result<Download, String> {
+async fn download_v3(backend: &Backend, etag: Option<&HeaderValue>) -> Result<Download, Problem> {
     let index = match GET.download(backend, "/openapi/v3", None).await? {
         Download::Changed(index, _) => index,
         refused => return Ok(refused),
@@ -84,16 +88,16 @@ async fn download_v3(backend: &Backend, etag: Option<&HeaderValue>) -> Result<Do
     let entry = object("handler3.OpenAPIV3DiscoveryGroupVersion", [text("serverRelativeURL")]);
     let shape = object("handler3.OpenAPIV3Discovery", [map("paths", entry)]);
     let index = offload::once(index.len(), || unmarshal(&shape, &index));
-    let (index, _) = index.map_err(|error| format!("/openapi/v3: {error}"))?;
+    let (index, _) = index.map_err(|error| Problem::document(error).context("/openapi/v3"))?;
     match index.str_at(&["paths", &format!("apis/{}/{}", backend.group, backend.version), "serverRelativeURL"]) {
-        Some(path) if !path.starts_with('/') => Err(format!("/openapi/v3: {path:?} is not a path")),
-        Some(path) => match GET.download(backend, path, etag).await? {
+        Some(path) if !path.starts_with('/') => Err(Problem::document(format!("/openapi/v3: {path:?} is not a path"))),
+        Some(path) => match GET.download(backend, path, etag).await {
             // The document has changed since the index was read, or another replica has answered.
-            Download::Refused(StatusCode::MOVED_PERMANENTLY) => {
+            Err(Problem { cause: Cause::Status(StatusCode::MOVED_PERMANENTLY), .. }) => {
                 GET.download(backend, path.split_once('?').map_or(path, |(path, _)| path), etag).await
             }
-            download => Ok(download),
+            download => download,
         },
-        None => Ok(Download::Refused(StatusCode::NOT_FOUND)),
+        None => Ok(Download::Missing(Problem::document("/openapi/v3 lacks the group version"))),
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::{autoregister::group_version, backends::Backends};
 
 /// The label by which an EndpointSlice names its Service.
-pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The subscriptions of the monitors. The caches are followed only while there are any.
 pub(crate) struct Triggers {

@@ -51,12 +51,7 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// Describes the discovery failures, or returns `None` if discovery was complete.
-    pub(crate) fn failure(&self) -> Option<String> {
-        failure(self.stale.iter().map(|(version, _)| version))
-    }
-
-    /// Like `failure`, but ignores group versions known to have no matching resources.
+    /// Describes the discovery failures, except those of group versions known to have no matching resources.
     pub(crate) fn unknown(&self) -> Option<String> {
         failure(self.stale.iter().filter(|(_, may_have)| *may_have).map(|(version, _)| version))
     }
@@ -173,9 +168,8 @@ mod tests {
                 each.collect::<Vec<_>>().join(", ")
             ))
         };
-        let (gone, metrics, never) = ("down.example.com/v1", "metrics.example.com/v1", "never.example.com/v1");
-        assert_eq!(found.failure(), down(3, &[gone, metrics, never]));
+        let (gone, never) = ("down.example.com/v1", "never.example.com/v1");
         assert_eq!(found.unknown(), down(2, &[gone, never]), "nothing can be deleted of the other one");
-        assert_eq!((Found::default().failure(), Found::default().unknown()), (None, None));
+        assert_eq!(Found::default().unknown(), None);
     }
 }

@@ -215,6 +215,9 @@ impl Pki {
         let allowed_names = &mut self.request_header.allowed_names;
         if is_unset(&self.front_proxy_ca) {
             self.front_proxy_ca = ca.certificate_path();
+            if self.request_header.uid_headers.is_empty() {
+                self.request_header.uid_headers.push("X-Remote-Uid".to_owned());
+            }
             if allowed_names.is_empty() {
                 allowed_names.push(FRONT_PROXY_CLIENT.to_owned());
             }

@@ -135,7 +135,7 @@ fn a_name_is_no_endpoint() {
     let condition =
         || server.request("GET", &format!("{path}/v1.sample.test"), None).json()["status"]["conditions"][0].clone();
     wait_for("checked", || condition()["reason"] == "FailedDiscoveryCheck");
-    assert_eq!(condition()["message"], "unsupported service type \"ExternalName\"");
+    assert!(condition()["message"].as_str().unwrap().starts_with("unsupported service type \"ExternalName\"; "));
     assert_eq!(server.request("GET", "/apis/sample.test/v1/widgets", None).status, 503);
 }
 
@@ -150,6 +150,7 @@ fn aggregated_servers_are_told_whom_to_believe() {
             std::fs::read_to_string(server.data().join("pki/front-proxy-ca.crt")).expect("a file").replace('\r', ""),
         "requestheader-allowed-names": "[\"front-proxy-client\"]",
         "requestheader-username-headers": "[\"X-Remote-User\"]",
+        "requestheader-uid-headers": "[\"X-Remote-Uid\"]",
         "requestheader-group-headers": "[\"X-Remote-Group\"]",
         "requestheader-extra-headers-prefix": "[\"X-Remote-Extra-\"]",
     });

@@ -269,7 +269,8 @@ impl Controller {
 
     async fn delete_remote_content(&self, content: &Content<'_>, pass: &mut Pass) {
         let found = remote::discover(&self.client, &self.shared.kinds, &[Verb::Delete]).await;
-        let failure = found.as_ref().map_or_else(|status| Some(status.message.clone()), remote::Found::failure);
+        // Differs: upstream also waits for a server that had nothing to delete, such as a metrics API.
+        let failure = found.as_ref().map_or_else(|status| Some(status.message.clone()), remote::Found::unknown);
         if let Some(failure) = failure {
             pass.conditions.discovery_failed(&failure);
             pass.errors.push(failure);
