@@ -1,9 +1,9 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
-.PHONY: differential differential-short bench-cluster bench-patches bench-scale bench-standalone bench-in-process allocations outside-crate
+.PHONY: differential differential-short bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-in-process allocations outside-crate
 .PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate bench-versions instructions
-.PHONY: ownership ownership-short survival survival-short
+.PHONY: ownership ownership-short survival survival-short aggregation aggregation-short
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -160,6 +160,20 @@ survival-short: deps
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=10,17 --steps=3
 
+# Puts aggregated servers through an operator's mistakes, seeded faults and a rolling restart. The time limit needs a quiet
+# machine. ARGS=--help lists the options.
+aggregation: SEEDS = 1-40
+aggregation: deps
+	cargo build --release -p kube-apiserver -p samples
+	$(LIFECYCLE) -m aggregation "$(TARGET)/release/kube-apiserver" --mistakes --seeds=$(SEEDS) --max-recovery=10 \
+		--rollout="$(TARGET)/release/lamp-apiserver" $(ARGS)
+
+# The same on the debug build, with one seed for each HTTP version, and without the time limit.
+aggregation-short: deps
+	$(BUILD_DEBUG)
+	$(LIFECYCLE) -m aggregation "$(TARGET)/debug/kube-apiserver" --mistakes --seeds=1-2 \
+		--rollout="$(TARGET)/debug/lamp-apiserver" --requests=300
+
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.
 cluster: deps dist
@@ -274,7 +288,7 @@ bench:
 # Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds.
-bench-cluster bench-patches bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
+bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \

@@ -15,6 +15,7 @@ mod options;
 mod patches;
 mod process;
 mod profile;
+mod proxy;
 mod report;
 mod scale;
 mod server;
@@ -52,6 +53,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
             "cluster" => cluster_parts(&options, &report).await,
             "patches" => patches::run(&options, &report).await,
             "versions" => versions::run(&options, &report).await,
+            "proxy" => proxy::run(&options, &report).await,
             "scale" => scale::run(&options, &report).await,
             "standalone" => standalone::run(&options, &report).await,
             "simulation" => simulation::run(&options, &report).await,

@@ -18,6 +18,7 @@ bench cluster [PART...]    Compares this server, embedded and on etcd, with the 
 bench patches [TARGET...]  Patches large pods under ten watchers, at --pod-rate [100] and then at full speed. By default,
                            on all servers: embedded etcd go
 bench versions             Reads --count custom resources [10000] in another version, with and without a webhook
+bench proxy [TARGET...]    Proxies to an aggregated server. By default, through all: embedded go nginx
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests

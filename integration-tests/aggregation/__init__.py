@@ -1,0 +1,1 @@
+"""Aggregated servers under faults, mistakes and rollouts."""
