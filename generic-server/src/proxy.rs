@@ -1,11 +1,13 @@
 //! Proxies requests, streaming bodies in both directions and passing upgrades through.
 
+mod pieces;
 pub mod upgrade;
 
-use apimachinery::meta::status::Status;
+use apimachinery::{meta::status::Status, request::Verb};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version, header};
 use http_body_util::BodyExt as _;
 use outbound::{Balancer, HttpsClient, ResponseBody};
+use pieces::Pieces;
 use streaming::throttle::{Rate, join};
 use upgrade::{Answer, switch};
 
@@ -160,7 +162,11 @@ async fn relay(
     }
     strip(response.headers_mut());
     shield(response.headers_mut());
-    Ok(response.map(|body| Body::wrap(body.checked())))
+    // Some clients expect each of a watch's events in one chunk.
+    let is_divided =
+        request.info.verb != Verb::Watch && request.extensions.get::<Peer>().is_some_and(|peer| !peer.http2);
+    Ok(response
+        .map(|body| if is_divided { Body::wrap(Pieces::new(body.checked())) } else { Body::wrap(body.checked()) }))
 }
 
 /// Adds upstream's default User-Agent if there is none. Upstream sends it with upgrades and with its own requests, but

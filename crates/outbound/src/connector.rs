@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::{io::BufReader, time::timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower::Service;
 use traces::{Dial, Stream};
@@ -28,8 +28,6 @@ use crate::{
 /// The time that a proxy has to open a connection.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(60);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The bytes read at once from a connection that many requests may share. rustls would read less than one record.
-const READ_BUFFER: usize = 64 << 10;
 
 // ALPN protocol names.
 pub(crate) const HTTP1: &[u8] = b"http/1.1";
@@ -54,10 +52,6 @@ pub(crate) struct Connector {
 impl Connector {
     pub(crate) async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
         match (uri.scheme_str().unwrap_or_default(), self.proxies.select(uri)) {
-            ("https", _) if self.alpn.contains(&HTTP2) => {
-                let stream = BufReader::with_capacity(READ_BUFFER, self.tunnel(uri).await?);
-                self.secure(Box::new(stream), host_and_port(uri).0, self.alpn).await
-            }
             ("https", _) => self.secure(self.tunnel(uri).await?, host_and_port(uri).0, self.alpn).await,
             ("http", Some(proxy)) if self.allows_plain && proxy.scheme != Scheme::Socks5 => {
                 Ok((self.reach(proxy).await?, Protocol::Http1Proxy))

@@ -41,7 +41,8 @@ use crate::{
 pub(super) const IDLE: Duration = Duration::from_secs(90);
 /// The bytes that a server may send ahead on one stream, which is what a stalled reader costs. The connection's window
 /// holds those of all its streams, so such a reader blocks nobody else.
-const STREAM_WINDOW: u32 = 256 << 10;
+const STREAM_WINDOW: u32 = 192 << 10;
+/// A large response costs a tenth less CPU time in frames of this size than in those of the default size.
 const FRAME_SIZE: u32 = 64 << 10;
 /// The maximum bytes and lines of a response's head.
 const MAX_HEAD: (u32, usize) = (1 << 20, 1000);
