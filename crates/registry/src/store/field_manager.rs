@@ -175,16 +175,12 @@ pub(crate) async fn track(
     })
     .await;
     drop(written); // lets `new` change in place
-    *new = with_managers_of(&tracked, std::mem::take(new));
-}
-
-/// Gives an object the managed fields of another.
-pub(super) fn with_managers_of(other: &Value, mut object: Value) -> Value {
-    match other.at(&["metadata", "managedFields"]) {
-        Some(managers) => object.set(&["metadata", "managedFields"], managers.clone()),
-        None => drop(object.remove_at(&["metadata", "managedFields"])),
+    match tracked.at(&["metadata", "managedFields"]) {
+        Some(managers) => new.set(&["metadata", "managedFields"], managers.clone()),
+        None => {
+            new.remove_at(&["metadata", "managedFields"]);
+        }
     }
-    object
 }
 
 /// Records the managed fields of a virtual object (a review), which is returned but not stored.

@@ -192,14 +192,6 @@ impl Registry {
         self.keep_in_place(write, &mut new)?;
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let (mut new, old) = match self.row.built_in {
-            // A round trip through the request's version may change an object that the apply has left alone.
-            true if write.row.conversion.is_some()
-                && change.tracks_fields()
-                && !is_mutated
-                && field_manager::same_fields(&new, &old_versioned) =>
-            {
-                (field_manager::with_managers_of(&new, current.value.clone()), &current.value)
-            }
             true => (self.in_stored_version(write.row, new).await?, &current.value),
             false => (new, &old_versioned),
         };
