@@ -2,8 +2,10 @@
 
 import itertools
 import os
+import random
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -20,10 +22,12 @@ SAMPLES: dict[str, tuple[str, str, Json]] = {
 ETCD = f"http://{HOST}:19010"
 PORTS = 19001, 19002
 CALLERS, RESTARTS = 8, 4
+# The longest time between two of a caller's objects, in seconds. It leaves a starting replica some CPU.
+PAUSE = 0.3
 
 
 def roll_out(cluster: Cluster, program: Path, requests: int) -> list[Response]:
-    """Returns at least so many responses. An endpoint stays ready until its replica has exited."""
+    """Returns at least so many responses. A lamp server's endpoint stays ready until its replica has exited."""
     group, version = SAMPLES[program.name][0].split("/")
     certificate, etcd = cluster.certificate(group.partition(".")[0]), Process("etcd", cluster.directory)
     etcd.arguments = [os.environ.get("ETCD", "etcd"), f"--listen-client-urls={ETCD}", f"--advertise-client-urls={ETCD}"]
@@ -47,6 +51,10 @@ def roll_out(cluster: Cluster, program: Path, requests: int) -> list[Response]:
         try:
             for port in itertools.islice(itertools.cycle(PORTS), RESTARTS):
                 await_share()
+                if program.name == "sample-apiserver":
+                    # It has no shutdown delay, and itself answers 503 from the signal on. This is a preStop hook.
+                    cluster.set_ready(port, is_ready=False)
+                    time.sleep(1)
                 replicas[port].end(signal.SIGTERM)
                 cluster.set_ready(port, is_ready=False)
                 _start(replicas[port], port)
@@ -71,7 +79,7 @@ def _call(cluster: Cluster, sample: str, responses: list[Response], is_over: thr
     """A create or a delete that is carried out twice fails by itself."""
     (api_version, kind, spec), client = SAMPLES[sample], Client(timeout=60)
     path = f"/apis/{api_version}/namespaces/default/{kind.lower()}s"
-    while not is_over.is_set():
+    while not is_over.wait(random.uniform(0, PAUSE)):
         name = os.urandom(8).hex()
         body = {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": spec}
         responses.append(client.request(cluster.endpoint, "POST", path, body))
