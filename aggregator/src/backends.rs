@@ -71,7 +71,7 @@ impl Backend {
             version_priority: number("versionPriority"),
             client: client(spec, &service, all, &certificates),
             certificates,
-            balancer: Balancer::new(all.resolver.clone(), service.clone()),
+            balancer: all.resolver.balancer(service.clone()),
             recheck: Notify::new(),
             confirmed: AtomicBool::new(false),
             openapi_problems: Default::default(),

@@ -2,38 +2,43 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use http::uri::Authority;
 use tokio::time::Instant;
 
-use crate::resolve::{Resolver, ServiceRef};
-
 /// How long an endpoint that has failed gets only the requests that no other can take.
 const AVOIDANCE: Duration = Duration::from_secs(10);
 
 /// The addresses of one Service's port. Without endpoint routing, there is only one.
 pub struct Balancer {
-    resolver: Arc<Resolver>,
-    service: ServiceRef,
+    source: Box<dyn AddressSource>,
     state: Mutex<State>,
+}
+
+/// Where a balancer's addresses come from.
+pub(crate) trait AddressSource: Send + Sync {
+    /// Returns numbers that change with the addresses, or none if those must be read each time.
+    fn serials(&self) -> Vec<u64>;
+
+    /// Returns at least one host and port.
+    fn addresses(&self) -> Result<Vec<(String, u16)>, String>;
 }
 
 #[derive(Default)]
 struct State {
     /// The serials of the objects that the addresses were read from.
-    source: Vec<u64>,
+    serials: Vec<u64>,
     addresses: Vec<Authority>,
     failed_at: HashMap<Authority, Instant>,
     next: usize,
 }
 
 impl Balancer {
-    /// Creates a balancer that follows the resolver's caches.
-    pub fn new(resolver: Arc<Resolver>, service: ServiceRef) -> Self {
-        Balancer { resolver, service, state: Mutex::default() }
+    pub(crate) fn of(source: impl AddressSource + 'static) -> Self {
+        Balancer { source: Box::new(source), state: Mutex::default() }
     }
 
     /// Returns the address for a request.
@@ -70,16 +75,11 @@ impl Balancer {
     }
 
     pub(crate) fn pick_except(&self, excluded: &[Authority]) -> Result<Authority, String> {
-        let resolver = &self.resolver;
-        if resolver.egress.router.is_some() {
-            return authority(resolver.route(&self.service)?);
-        }
         let mut state = self.state();
-        let source = resolver.serials(&self.service);
-        if source.is_empty() || source != state.source {
-            let addresses = resolver.addresses(&self.service).map_err(|why| why.to_string())?;
-            state.addresses = addresses.into_iter().map(authority).collect::<Result<_, _>>()?;
-            state.source = source;
+        let serials = self.source.serials();
+        if serials.is_empty() || serials != state.serials {
+            state.addresses = self.source.addresses()?.into_iter().map(authority).collect::<Result<_, _>>()?;
+            state.serials = serials;
         }
         state.pick(excluded).ok_or_else(|| "all endpoints have failed".to_owned())
     }

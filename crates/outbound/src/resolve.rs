@@ -5,7 +5,10 @@ use std::sync::Arc;
 use apimachinery::{Str, Value, codec::json};
 use storage::cache::{Cache, CacheError, Object};
 
-use crate::egress::Egress;
+use crate::{
+    balancer::{AddressSource, Balancer},
+    egress::Egress,
+};
 
 /// A reference to a service and port.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,7 +98,7 @@ impl Resolver {
     }
 
     /// Returns the hosts and ports that may be dialed, of which there is at least one.
-    pub(crate) fn addresses(&self, service: &ServiceRef) -> Result<Vec<(String, u16)>, ResolveError> {
+    fn addresses(&self, service: &ServiceRef) -> Result<Vec<(String, u16)>, ResolveError> {
         let ServiceRef { name, port, .. } = service;
         let found = self.find(service).ok_or_else(|| ResolveError::NotFound(name.clone()))?;
         let kind = found.str_at(&["spec", "type"]).unwrap_or_default();
@@ -140,6 +143,11 @@ impl Resolver {
         }
         let no_port = || ResolveError::NoPort { name: name.clone(), port: *port }.to_string();
         router(&found, service_port(&found, *port).ok_or_else(no_port)?, &self.slices_of(service))
+    }
+
+    /// Returns a balancer over the addresses that [`route`](Self::route) chooses from.
+    pub fn balancer(self: &Arc<Self>, service: ServiceRef) -> Balancer {
+        Balancer::of(ServiceAddresses { resolver: self.clone(), service })
     }
 
     /// Checks that the service exists and, if it has a cluster IP, has endpoints.
@@ -206,6 +214,24 @@ impl Resolver {
             .filter(|o| o.labels().get("kubernetes.io/service-name") == Some(&service.name))
             .cloned()
             .collect()
+    }
+}
+
+struct ServiceAddresses {
+    resolver: Arc<Resolver>,
+    service: ServiceRef,
+}
+
+impl AddressSource for ServiceAddresses {
+    fn serials(&self) -> Vec<u64> {
+        if self.resolver.egress.router.is_some() { Vec::new() } else { self.resolver.serials(&self.service) }
+    }
+
+    fn addresses(&self) -> Result<Vec<(String, u16)>, String> {
+        if self.resolver.egress.router.is_some() {
+            return Ok(vec![self.resolver.route(&self.service)?]);
+        }
+        self.resolver.addresses(&self.service).map_err(|why| why.to_string())
     }
 }
 

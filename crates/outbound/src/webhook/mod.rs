@@ -131,9 +131,7 @@ impl Webhook {
         let (origin, path) = target.origin_and_path();
         let shown_host = target.shown_host();
         let balancer = match (&target, &services) {
-            (WebhookTarget::Service { service, .. }, Some(services)) => {
-                Some(Balancer::new(services.clone(), service.clone()))
-            }
+            (WebhookTarget::Service { service, .. }, Some(services)) => Some(services.balancer(service.clone())),
             _ => None,
         };
         Webhook {
