@@ -195,7 +195,7 @@ differential-short: deps
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=3000 --mutate=0.1
 	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --families=combinations \
-		--kinds=customresourcedefinitions,deployments --seeds=7,8,13 --requests=3 --shrink-seconds=120
+		--kinds=customresourcedefinitions,deployments --seeds=7,8,12,13 --requests=4 --shrink-seconds=120
 
 # Runs only the scenarios of `make differential`, against the debug build.
 compare: deps

@@ -32,7 +32,7 @@ def named(name="a", **spec):
 
 def definition(**fields):
     version = {"name": "v1", "schema": {"openAPIV3Schema": {"properties": {"spec": {"properties": fields}}}}}
-    return named("things", versions=[version]) | {"kind": "CustomResourceDefinition"}
+    return named("things", versions=[version | {"storage": True}]) | {"kind": "CustomResourceDefinition"}
 
 
 class Premises(unittest.TestCase):
@@ -78,13 +78,18 @@ class Premises(unittest.TestCase):
         def stored(**spec):
             return Answer(200, {}, stored=named(**spec) | {"apiVersion": "a.example.com/v1"})
 
-        for ours, expected in [(stored(a="x"), False), (stored(a="y"), True), (stored(a="x", b="y"), True)]:
+        for version, ours, expected in [
+            ("v2", stored(a="x"), False),
+            ("v1", stored(a="x"), True),
+            ("v2", stored(a="y"), True),
+            ("v2", stored(a="x", b="y"), True),
+        ]:
             session, crd = Session(PAIR, "title", "purpose"), Answer(201, definition(a=TEXT, b=TEXT))
             session.exchanges.append(Exchange(Step(1, "POST", CRD), crd, crd))
             session.exchanges.append(
                 Exchange(Step(2, "PUT", THING, {}, {STORED_AT: "a"}), stored(a="x"), stored(a="x"))
             )
-            exchange = Exchange(Step(3, "DELETE", THING, None, {STORED_AT: "a"}), ours, stored())
+            exchange = Exchange(Step(3, "DELETE", THING.replace("v1", version), None, {STORED_AT: "a"}), ours, stored())
             session._judge(exchange)
             self.assertEqual(bool(exchange.unexplained), expected)
 
