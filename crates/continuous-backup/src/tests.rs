@@ -114,6 +114,19 @@ fn unrelated_stores_time_is_refused() {
 }
 
 #[test]
+fn repeated_time_of_unrelated_store_is_ambiguous() {
+    let (repaired, later) = (GenerationId { store: 2, ..FIRST }, GenerationId { store: 2, ..SECOND });
+    let mut slow = chain(later, 1, &[2, 12]);
+    if let Name::Base(_, base) = &mut slow[0] {
+        base.moment.revision = 10;
+    }
+    let names = [chain(FIRST, 1, &[5, 7]), chain(repaired, 1, &[8, 9]), link(later, repaired, 9, 9), slow];
+    let catalog = catalog(&names.concat());
+    let is_ambiguous = |head, at| choose(&catalog, Some(head), Target::Time(hour(at))).unwrap().is_ambiguous;
+    assert_eq!([is_ambiguous(later, 6), is_ambiguous(later, 3), is_ambiguous(FIRST, 6)], [true, false, false]);
+}
+
+#[test]
 fn disordered_history_has_several_candidates() {
     let history: Vec<_> = (1..).zip([5, 7, 2, 9]).map(|(revision, at)| Moment { revision, time: hour(at) }).collect();
     for (at, expected) in [(1, &[][..]), (3, &[3]), (6, &[1, 3]), (8, &[2, 3]), (9, &[4])] {

@@ -115,6 +115,12 @@ impl<'a> Choice<'a> {
             self.spans = self.ranked(|span| span.has(time));
         }
         if !self.spans.is_empty() {
+            // A clock that was set back may repeat a time of the store that this one was repaired from.
+            let is_reset = self.timeline.spans.first().is_some_and(|first| first.epoch < self.spans[0].epoch);
+            if is_reset && !self.is_ambiguous && unrelated_at(catalog, self.head, time).is_some() {
+                self.spans.truncate(1);
+                self.is_ambiguous = true;
+            }
             return Ok(());
         }
         // If the clock is behind what it once showed, the last writes may be later than they claim.
@@ -182,7 +188,7 @@ impl<'a> Choice<'a> {
 
 /// Returns a fork that has a time, and that no parent links to `head`. Only their clocks could say which came first, as
 /// after a repair.
-fn unrelated_at(catalog: &Catalog, head: GenerationId, time: Time) -> Option<GenerationId> {
+pub(super) fn unrelated_at(catalog: &Catalog, head: GenerationId, time: Time) -> Option<GenerationId> {
     let root = |id| catalog.lineage(id).last().map(|(root, _)| root);
     let has_it = |id| Timeline::of(catalog, id).retained().any(|span| span.has(time));
     catalog.heads().into_iter().find(|other| root(*other) != root(head) && has_it(*other))

@@ -98,7 +98,9 @@ impl Remote {
             && let Target::Time(time) = target
         {
             let moments: Vec<_> = choice.spans.iter().map(|span| download.moment_at(span, time)).collect();
-            return Err(choice::ambiguous(time, &moments));
+            let refusal = choice::ambiguous(time, &moments);
+            let Some(other) = choice::unrelated_at(catalog, choice.head, time) else { return Err(refusal) };
+            anyhow::bail!("{refusal}. Another store has that time too: --generation={}", catalog.describe(other));
         }
         let mut damages = Vec::<Damage>::new();
         for span in &choice.spans {
