@@ -52,9 +52,13 @@ fn rules(version: &str) -> Value {
 }
 
 fn register(server: &Server, kind: &str, name: &str, version: &str, webhook: &Webhook) {
+    register_for(server, kind, name, &rules(version), webhook);
+}
+
+fn register_for(server: &Server, kind: &str, name: &str, rules: &Value, webhook: &Webhook) {
     let hook = json!({
         "name": "hook.shop.test", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-        "clientConfig": client_config(webhook), "rules": rules(version),
+        "clientConfig": client_config(webhook), "rules": rules,
     });
     let configuration = json!({"metadata": {"name": name}, "webhooks": [hook]});
     server.made(&format!("{ADMISSION}/{kind}webhookconfigurations"), configuration);
@@ -138,4 +142,35 @@ fn webhook_null_is_invalid() {
     register(&server, "mutating", "a", "v2", &webhook);
     let refused = create(&server);
     assert_eq!((refused.status, &refused.json()["details"]["causes"][0]["field"]), (422, &json!("spec.site")));
+}
+
+#[test]
+fn webhook_metrics_survive_autoscaling_v1() {
+    let metric = |name: &str, percent: u32| {
+        let target = json!({"type": "Utilization", "averageUtilization": percent});
+        json!({"type": "Resource", "resource": {"name": name, "target": target}})
+    };
+    let metrics = json!([metric("cpu", 50), metric("memory", 60), metric("cpu", 70)]);
+    let (server, webhook) = (Server::start(), adding("/spec/metrics", metrics.clone()));
+    let rules = json!([{"operations": ["*"], "apiGroups": ["autoscaling"], "apiVersions": ["v2"], "resources": ["*"]}]);
+    register_for(&server, "mutating", "a", &rules, &webhook);
+    let path = |version: &str| format!("/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers");
+    let stored = || server.request("GET", &(path("v2") + "/a"), None).json()["spec"]["metrics"].take();
+    let spec =
+        json!({"maxReplicas": 3, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}});
+    server.made(&path("v1"), json!({"metadata": {"name": "a"}, "spec": spec}));
+    assert_eq!(stored(), metrics);
+    assert_eq!(server.request("PATCH", &(path("v1") + "/a"), Some(&json!({"spec": {"maxReplicas": 4}}))).status, 200);
+    assert_eq!(stored(), metrics);
+}
+
+#[test]
+fn later_webhook_sees_string_data() {
+    let server = Server::start();
+    let rules = json!([{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"]}]);
+    let (first, second) = (adding("/stringData", json!({"a": "1"})), adding("/stringData/b", json!("2")));
+    register_for(&server, "mutating", "a", &rules, &first);
+    register_for(&server, "mutating", "b", &rules, &second);
+    let secret = server.made("/api/v1/namespaces/default/secrets", json!({"metadata": {"name": "a"}}));
+    assert_eq!((&secret["data"], &secret["stringData"]), (&json!({"a": "MQ==", "b": "Mg=="}), &Value::Null));
 }

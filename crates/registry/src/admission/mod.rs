@@ -96,8 +96,9 @@ pub struct Attributes<'a> {
 }
 
 impl Attributes<'_> {
-    /// Returns the write's objects in other versions, if the resource is a library server's and has several. `old` and
-    /// the plugin's object are in the request's version, which may lack fields that the write keeps.
+    /// Returns the write's objects in other versions, if the resource is a library server's and has several, or if the
+    /// request's version is lossy. `old` and the plugin's object are in the request's version, which may lack fields that
+    /// the write keeps.
     pub fn whole_objects(&self) -> Option<Arc<WholeObjects>> {
         self.rounds.whole_objects()
     }

@@ -34,6 +34,12 @@ pub trait Conversion: Send + Sync {
         None
     }
 
+    /// Returns whether a round trip through the served version can alter a stored object, such as the order of a list.
+    #[doc(hidden)]
+    fn is_lossy(&self) -> bool {
+        false
+    }
+
     /// Returns whether the two versions differ only in name.
     fn renames(&self) -> bool {
         false

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use apimachinery::{Value, meta::status::Status};
 use boxed::async_trait;
 
-use super::{Registry, Write};
-use crate::admission::{PartialVersions, WholeObjects};
+use super::{Registry, Write, lossy::LossyVersion};
+use crate::{
+    admission::{PartialVersions, WholeObjects},
+    resource::Resource,
+};
 
 /// The object that an update replaces.
 #[derive(Clone, Copy, Debug)]
@@ -44,8 +47,27 @@ pub trait Complete: Send + Sync {
 
 impl Registry {
     /// Returns what admission needs to see a write in other versions. `old` is the object as it is stored.
-    pub(super) fn whole_objects(&self, old: Option<&Value>) -> Option<Arc<WholeObjects>> {
-        Some(Arc::new(WholeObjects::new(self.complete.as_ref()?.partial_versions()?, old)))
+    pub(super) fn whole_objects(&self, row: &Resource, old: Option<&Value>) -> Option<Arc<WholeObjects>> {
+        let versions = match &self.complete {
+            Some(step) => step.partial_versions()?,
+            None => Arc::new(LossyVersion::of(row)?),
+        };
+        Some(Arc::new(WholeObjects::new(versions, old)))
+    }
+
+    /// Returns an admitted object in the version that its rules apply to: the storage version for a built-in kind, and
+    /// the request's for any other. `whole` is the object in the storage version, if admission has had it in that.
+    pub(super) async fn in_version_of_rules(
+        &self,
+        row: &Resource,
+        object: Value,
+        whole: Option<&Value>,
+    ) -> Result<Value, Status> {
+        match LossyVersion::of(row).zip(whole) {
+            Some((version, whole)) => Ok(version.to_storage(object, whole)),
+            None if self.row.built_in => self.in_stored_version(row, object).await,
+            None => Ok(object),
+        }
     }
 
     /// Makes a completed object the one that validating admission sees. `shown` is in the request's version.
@@ -55,7 +77,7 @@ impl Registry {
         completed: &Value,
         old: Option<&Value>,
     ) -> Result<Option<Arc<WholeObjects>>, Status> {
-        let whole = self.whole_objects(old);
+        let whole = self.whole_objects(&self.row, old);
         *shown = match &whole {
             Some(whole) => whole.replace(shown, completed.clone())?,
             None if shown.get("apiVersion") == completed.get("apiVersion") => completed.clone(),

@@ -92,7 +92,8 @@ impl Registry {
             field_manager::track(write, self, None, &mut object).await;
         }
         let name = metadata::text(&object, "name").to_owned();
-        let attributes = write.attributes(Operation::Create, &name, None).with_whole_objects(self.whole_objects(None));
+        let attributes =
+            write.attributes(Operation::Create, &name, None).with_whole_objects(self.whole_objects(write.row, None));
         if change.is_some() {
             attributes.rounds.note_create_by_update();
         }
@@ -106,8 +107,7 @@ impl Registry {
             metadata::wipe_deletion(&mut object);
         }
         self.keep_in_place(write, &mut object)?;
-        // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
-        let object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
+        let object = self.in_version_of_rules(write.row, object, mutated.as_ref()).await?;
         let patched = attributes.rounds.take_notation();
         let notation = &|| patched.clone().unwrap_or_else(notation);
         let creation = Creation { asked_name: &name, change, mutated: mutated.as_ref(), notation };

@@ -191,7 +191,7 @@ impl Registry {
             options: OperationOptions::Delete(&shown),
             ..write
                 .attributes(Operation::Delete, asked_name, Some(old))
-                .with_whole_objects(self.whole_objects(Some(stored)))
+                .with_whole_objects(self.whole_objects(write.row, Some(stored)))
         };
         self.admission.mutate(&attributes, &mut Value::Null, write.warnings).await?;
         self.admission.validate(&attributes, &Value::Null, write.warnings).await

@@ -85,15 +85,27 @@ impl Versions for Siblings<'_> {
             *self.asked.borrow_mut() = Some(question);
             return Err(ConvertError(Str::new_static("not known yet")));
         }
+        let object = as_typed(from_row, object.clone());
         let stored = match &from_row.conversion {
-            Some(Converter::Rule(rule)) => rule.to_sibling(object.clone()),
-            _ => object.clone(),
+            Some(Converter::Rule(rule)) => rule.to_sibling(object),
+            _ => object,
         };
-        Ok(match &to_row.conversion {
+        let converted = match &to_row.conversion {
             Some(Converter::Rule(rule)) => rule.from_sibling(stored),
             _ => stored,
-        })
+        };
+        Ok(as_typed(to_row, converted))
     }
+}
+
+/// Drops the nulls and empty values of a built-in object, as upstream does by converting it through its Go types.
+fn as_typed(row: &Resource, object: Value) -> Value {
+    if !row.built_in {
+        return object;
+    }
+    let Ok((mut typed, _)) = schema::decode(&row.schema, object.clone()) else { return object };
+    schema::omit_empty(&row.schema, &mut typed);
+    typed
 }
 
 /// Reruns a function until it has all the remote conversions it needs.

@@ -17,6 +17,7 @@ mod guaranteed_update;
 mod internal_writes;
 mod lister;
 mod listers;
+mod lossy;
 pub mod metadata;
 mod metrics;
 mod reserve;

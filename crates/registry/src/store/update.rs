@@ -20,7 +20,9 @@ use super::{
     Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
-    is_too_large, metadata,
+    is_too_large,
+    lossy::LossyVersion,
+    metadata,
     reserve::HeldReservation,
     versions::VersionForm,
 };
@@ -174,7 +176,15 @@ impl Registry {
         let has_raw_text = schema::raw::is_in(new.str_at(&["apiVersion"]).unwrap_or_default(), &self.row.kind);
         let (mutated, patched) = {
             let attributes = write.attributes(Operation::Update, name, Some(&old_versioned));
-            let attributes = attributes.with_whole_objects(self.whole_objects(Some(&current.value)));
+            let whole = self.whole_objects(write.row, Some(&current.value));
+            // An apply that changes no field leaves the stored object as it is.
+            if let Some((whole, version)) = whole.as_ref().zip(LossyVersion::of(write.row))
+                && change.tracks_fields()
+                && field_manager::same_fields(&old_versioned, &new)
+            {
+                new = whole.replace(&new, version.to_storage(new.clone(), &current.value))?;
+            }
+            let attributes = attributes.with_whole_objects(whole);
             attributes.note_requested_version(change.requested_version());
             if let Some(scale) = change.scale() {
                 attributes.rounds.note_scale(scale);
@@ -190,11 +200,8 @@ impl Registry {
         change.admitted(&mut new, &old_versioned)?;
         self.check_version(name, &mut new, current)?;
         self.keep_in_place(write, &mut new)?;
-        // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
-        let (mut new, old) = match self.row.built_in {
-            true => (self.in_stored_version(write.row, new).await?, &current.value),
-            false => (new, &old_versioned),
-        };
+        let mut new = self.in_version_of_rules(write.row, new, mutated.as_ref()).await?;
+        let old = if self.row.built_in { &current.value } else { &old_versioned };
         if has_raw_text {
             as_sent::check_raw_text(write, change, (&new, old), is_mutated);
         }

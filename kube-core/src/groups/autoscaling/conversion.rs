@@ -32,6 +32,11 @@ impl Conversion for V1 {
         object
     }
 
+    /// The CPU target becomes the last metric, a second one goes, and a current percentage gains an average value.
+    fn is_lossy(&self) -> bool {
+        true
+    }
+
     /// Upstream's conversion itself adds the default metric. Pruning thus never sees the metrics go, and an applier that
     /// moves from v2 to v1 leaves them in place.
     fn to_sibling(&self, object: Value) -> Value {
