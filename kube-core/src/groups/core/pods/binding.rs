@@ -19,10 +19,11 @@ use boxed::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, features::Features, resource::Resource};
 
-use super::conditions;
+use super::{conditions, validation::validate_bound};
 use crate::{
     defaults::is_empty,
     subresources::create_only::{CreateOnlyRequest, check_name, done, plainly},
+    validation::{Errors, Field},
 };
 
 /// The handler for both the pod subresource and the collection, where the body names the pod.
@@ -63,7 +64,16 @@ impl Binding {
         let wanted = Preconditions { uid: binding.uid().into(), resource_version: binding.resource_version().into() };
         let place = (posted.request.info.namespace.as_str(), name.as_str());
         let features = &self.pods.settings().features;
-        let change = |pod: &mut Value| assign(pod, &posted.document, features).map_err(|why| conflict(&name, &why));
+        let is_checked =
+            !is_empty(posted.document.at(&["metadata", "annotations"])) && features.is_on("ValidatedBindings");
+        let change = |pod: &mut Value| {
+            let old = is_checked.then(|| pod.clone());
+            assign(pod, &posted.document, features).map_err(|why| conflict(&name, &why))?;
+            let Some(old) = old else { return Ok(()) };
+            let mut errors = Errors::with(features);
+            validate_bound(&Field::root(pod), &old, &mut errors);
+            plainly(&errors.into_vec())
+        };
         self.pods.rewrite(place, &wanted, posted.options.dry_run, change).await.map(|_| ())
     }
 }

@@ -97,6 +97,17 @@ pub(super) fn validate_status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Fie
     status::status(new, old.value(), &scope, errors);
 }
 
+/// Validates the annotations of a pod that has received those of a binding.
+pub(super) fn validate_bound(pod: &Field<'_>, old: &Value, errors: &mut Errors) {
+    let (metadata, value) = (pod.at("metadata"), pod.value());
+    let annotations = metadata.at("annotations");
+    if let Some(all) = annotations.value().as_object() {
+        errors.extend(validation::validate_annotations(all, annotations.path()));
+    }
+    let scope = Scope::new(spec::of(value), Some(spec::of(old)), value.get("metadata"));
+    update::annotation_changes(&annotations, old, &scope, errors);
+}
+
 /// Validates a pod written through a subresource, without checking the change itself.
 pub(crate) fn validate_pod(new: &Field<'_>, old: &Value, errors: &mut Errors) {
     let metadata = new.at("metadata");
