@@ -39,6 +39,7 @@ use super::{
     interim::Interim,
     long_target,
     refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
+    tls::explain_invalid_server_name,
     turn::Turns,
     usage::Hold,
 };
@@ -293,7 +294,8 @@ async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest
         }
         return Ok(None);
     }
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(stream, guest.clone())).await?;
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(stream, guest.clone()));
+    let hello = hello.await.inspect_err(explain_invalid_server_name)?;
     guest.set_in_handshake(true);
     let stream = hello.into_stream(tls).await?;
     guest.set_in_handshake(false);

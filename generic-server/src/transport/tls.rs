@@ -356,3 +356,18 @@ impl ResolvesServerCert for ByName {
         Some(Arc::clone(named.unwrap_or(&self.default)))
     }
 }
+
+/// Logs the remedy if a handshake has failed for its server name, which rustls cannot be told to ignore. Anyone can cause
+/// that, so it is logged once.
+pub(super) fn explain_invalid_server_name(error: &std::io::Error) {
+    static LOGGED: std::sync::Once = std::sync::Once::new();
+    let invalid = rustls::Error::PeerMisbehaved(rustls::PeerMisbehaved::ServerNameMustContainOneHostName);
+    if error.get_ref().and_then(|cause| cause.downcast_ref()) == Some(&invalid) {
+        LOGGED.call_once(|| {
+            tracing::warn!(
+                "TLS handshake failed: the server name (SNI) is not a host name. A proxy that copies the Host header must \
+                 remove the port; in HAProxy, use `sni req.hdr(host),host_only`. This is logged once"
+            );
+        });
+    }
+}

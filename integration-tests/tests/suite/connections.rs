@@ -265,3 +265,19 @@ fn headers_that_are_no_ascii_are_read() {
     let seen = ask(b"Impersonate-User: j\xfcrgen\r\nImpersonate-Group: gr\xfcn\r\n");
     assert_eq!(seen["status"]["userInfo"]["groups"][0], "gr\u{fffd}n", "never left out: {seen}");
 }
+
+#[test]
+fn server_name_with_port_is_explained() {
+    use std::io::Write as _;
+
+    let server = Server::start();
+    let name = ServerName::try_from("api.test-6443").expect("a name");
+    let mut hello = Vec::new();
+    let mut client = rustls::ClientConnection::new(Arc::new(tls_config()), name).expect("a client");
+    client.write_tls(&mut hello).expect("a hello");
+    let dash = hello.windows(5).position(|bytes| bytes == b"-6443").expect("the name");
+    hello[dash] = b':';
+    let mut socket = std::net::TcpStream::connect(("127.0.0.1", server.port())).expect("a connection");
+    socket.write_all(&hello).expect("sent");
+    server.in_the_end("the log has the remedy", || server.log().contains("host_only"));
+}
