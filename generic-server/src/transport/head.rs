@@ -11,7 +11,13 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{long_target::RequestLine, target::FirstLine, usage::Hold};
+use super::{
+    header_names::HeaderNames,
+    long_target::RequestLine,
+    refuse::{MAX_HEADERS, max_header_lines},
+    target::FirstLine,
+    usage::Hold,
+};
 use crate::activity::Activity;
 
 /// The number of request head bytes retained to diagnose errors.
@@ -30,6 +36,9 @@ pub(super) struct Heads<S> {
     line: FirstLine,
     long_line: RequestLine,
     position: Position,
+    /// Absent if the limit on lines is low enough to limit the names too.
+    names: Option<Box<HeaderNames>>,
+    has_too_many_names: bool,
     /// Bytes that did not fit in the caller's buffer because the request line grew.
     rest: Vec<u8>,
     /// The response that replaces hyper's, and the number of bytes sent.
@@ -48,6 +57,8 @@ impl<S> Heads<S> {
             line,
             long_line,
             position,
+            names: (max_header_lines() > MAX_HEADERS).then(Box::default),
+            has_too_many_names: false,
             rest: Vec::new(),
             refusal: None,
             _hold: None,
@@ -97,6 +108,10 @@ impl<S> Heads<S> {
             (self.line, self.long_line, self.position) = Default::default();
         }
         self.position = self.position.after(read);
+        if self.names.as_mut().is_some_and(|names| names.exceed_limit(read)) {
+            self.has_too_many_names = true;
+            return Some(Vec::new());
+        }
         if !self.usage.in_head() {
             self.head = Vec::new();
             return None;
@@ -112,10 +127,17 @@ impl<S> Heads<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Heads<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Heads<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         while self.rest.is_empty() {
+            if self.has_too_many_names {
+                if self.usage.in_head() {
+                    ready!(self.poll_refusal(cx, b"HTTP/1.1 431"))?;
+                    ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+                }
+                return Poll::Ready(Err(io::Error::other("too many header names")));
+            }
             if buf.remaining() <= MAX_READ {
                 ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
             } else {

@@ -11,6 +11,7 @@ mod connection;
 mod frames;
 mod gather;
 mod head;
+mod header_names;
 mod hpack;
 mod interim;
 mod lifecycle;

@@ -11,7 +11,7 @@ use crate::Body;
 /// adds.
 pub(super) const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
 /// Upstream knows no limit; the parser needs one.
-const MAX_HEADERS: usize = 4096;
+pub(super) const MAX_HEADERS: usize = 4096;
 /// The limit on header values that upstream has from 1.37.2 on.
 const MAX_HEADER_LINES: usize = 16_384;
 

@@ -96,6 +96,18 @@ fn users_may_have_many_groups() {
 }
 
 #[test]
+fn colliding_header_names_get_431() {
+    // The place of a name in the `http` crate's table: the low bits of its FNV hash.
+    let slot = |name: &str| {
+        let bytes = 1_u64.to_le_bytes().into_iter().chain(name.bytes());
+        bytes.fold(0x2325, |hash, byte| ((hash ^ u32::from(byte)) * 0x1B3) & 0x7FFF)
+    };
+    let colliding = (0..1_000_000).map(|n| format!("y-{n}")).filter(|name| slot(name) < 256).take(1000);
+    let headers: String = (0..15_000).map(|n| format!("x-{n}")).chain(colliding).map(|name| name + ": 1\r\n").collect();
+    assert_eq!(get_with(&start(&[NEWER]), "/version", &headers).status, 431);
+}
+
+#[test]
 fn loopback_is_not_advertised() {
     let loopback = "--advertise-address=127.0.0.1";
     start(&["--emulated-version=1.36", loopback]);
