@@ -161,3 +161,23 @@ fn what_upstreams_server_has_stored_is_served() {
     let pods = &found[" Pod"];
     assert!(pods.iter().any(|pod| pod["spec"]["containers"][0]["name"].is_string()), "protobuf is read in full");
 }
+
+#[test]
+fn repeated_eviction_writes_nothing() {
+    let etcd = Etcd::start();
+    let mut server = Server::prepare();
+    server.set_arguments(&[&format!("--etcd-servers={}", etcd.url()), "--disable-admission-plugins=ServiceAccount"]);
+    server.run();
+    let pods = "/api/v1/namespaces/default/pods";
+    let spec = json!({"nodeName": "n", "containers": [{"name": "a", "image": "a"}]});
+    server.made(pods, json!({"metadata": {"name": "a"}, "spec": spec}));
+    let evict = || {
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}});
+        server.made(&format!("{pods}/a/eviction"), eviction);
+        // A list waits for the cache, from which the next eviction then starts.
+        server.request("GET", pods, None).json()["items"][0]["metadata"]["resourceVersion"].take()
+    };
+    let first = evict();
+    assert!(first.is_string());
+    assert_eq!(evict(), first);
+}

@@ -90,12 +90,16 @@ impl Registry {
         let mut new = current.value.clone();
         change(&mut new)?;
         let stored = self.form.encode_normalized(&mut new);
-        if dry_run || current.is_latest && metadata::unchanged(&new, &current.value) {
+        let subject = Subject { key, name, verb: "update" };
+        let is_unchanged = metadata::unchanged(&new, &current.value);
+        if dry_run
+            || is_unchanged && (current.is_latest || self.backend.holds(self, subject, &current, &stored).await?)
+        {
             return self.unwritten(&stored, &current).map(Attempt::Done);
         }
         let span = self.update_span(key);
         let put = Put::replacing(current.revision, stored.clone());
-        let put = self.backend.put(self, Subject { key, name, verb: "update" }, put);
+        let put = self.backend.put(self, subject, put);
         span.within(pin!(put)).await?.try_map(|committed| self.written(key, &stored, committed, false))
     }
 
