@@ -15,6 +15,7 @@ use registry::resource::Resource;
 
 use crate::{
     endpoint::{Endpoint, VersionEndpoints, WILDCARD},
+    grants::Trackers,
     handlers,
     metrics::Metrics,
     request::Request,
@@ -45,9 +46,22 @@ pub struct GenericServer {
     pub(crate) versions: Option<Arc<dyn VersionEndpoints>>,
     pub(crate) delegate: Option<Arc<GenericServer>>,
     pub(crate) deferred: Mutex<Deferred>,
+    /// Set only on the front of a chain.
+    pub(crate) trackers: Trackers,
 }
 
-thread_safe::prove!(GenericServer { name, claims, table, paths, prefixes, unlisted, versions, delegate, deferred });
+thread_safe::prove!(GenericServer {
+    name,
+    claims,
+    table,
+    paths,
+    prefixes,
+    unlisted,
+    versions,
+    delegate,
+    deferred,
+    trackers
+});
 
 /// What a server leaves for the front of its chain to start.
 #[derive(Default)]
@@ -120,6 +134,7 @@ impl GenericServer {
             versions: None,
             delegate: None,
             deferred: Mutex::default(),
+            trackers: Trackers::default(),
         }
     }
 

@@ -30,6 +30,11 @@ pub trait Check: Send + Sync {
     /// # Errors
     /// Returns the reason, which is logged and shown to clients that query this check individually.
     async fn check(&self) -> Result<(), Unhealthy>;
+
+    /// Returns whether the check is named in listings and metrics. If not, a listing has it only while it fails.
+    fn is_listed(&self) -> bool {
+        true
+    }
 }
 
 /// The reason a health check failed.
@@ -138,6 +143,10 @@ impl Health {
         self.results(|_| true).await.iter().all(|(_, result)| result.is_ok())
     }
 
+    fn is_listed(&self, name: &str) -> bool {
+        self.checks.iter().all(|(known, check)| check.is_listed() || known != name)
+    }
+
     fn is_lenient(&self) -> bool {
         self.grace.is_some_and(|until| Instant::now() < until)
             || self.loaded.as_ref().is_some_and(|caches| caches.iter().all(|cache| cache.synced().is_ok()))
@@ -197,7 +206,7 @@ impl Health {
         if let Some(slis) = &self.slis {
             results
                 .iter()
-                .filter(|(name, _)| wanted(name))
+                .filter(|(name, _)| wanted(name) && self.is_listed(name))
                 .for_each(|(name, result)| slis.note(self.path, name, result.is_ok()));
         }
         results
@@ -217,6 +226,7 @@ impl Health {
                 continue;
             }
             match result {
+                Ok(()) if !self.is_listed(&name) => {}
                 Ok(()) => report.push_str(&format!("[+]{name} ok\n")),
                 Err(why) => {
                     report.push_str(&format!("[-]{name} failed: reason withheld\n"));
@@ -270,7 +280,7 @@ impl Endpoint for Health {
     fn listed(&self) -> Vec<String> {
         let tasks = self.own().map(|task| format!("poststarthook/{}", task.name));
         let checks = self.checks.iter().chain(&self.last).map(|(name, _)| name.clone());
-        checks.chain(tasks).map(|name| format!("/{}/{name}", self.path)).collect()
+        checks.filter(|name| self.is_listed(name)).chain(tasks).map(|name| format!("/{}/{name}", self.path)).collect()
     }
 }
 

@@ -38,6 +38,8 @@ pub mod endpoint;
 #[doc(hidden)]
 pub mod flow_control;
 #[doc(hidden)]
+pub mod grants;
+#[doc(hidden)]
 pub mod handlers;
 pub mod health;
 #[doc(hidden)]

@@ -21,6 +21,7 @@ use super::{
     internal::Known,
 };
 use crate::{
+    grants::{CertificateTracker, Grant, NotAdmitted},
     metrics::Metrics,
     request::Request,
     transport::{Peer, PeerInfo},
@@ -78,12 +79,39 @@ impl Anonymous {
 enum Objection {
     #[error(transparent)]
     Certificate(#[from] CertificateError),
+    #[error(transparent)]
+    NotAdmitted(#[from] NotAdmitted),
     #[error("the client certificate has no common name")]
     NamesNobody,
     #[error(transparent)]
     Token(#[from] UnknownToken),
     #[error(transparent)]
     WebSocket(#[from] WebSocketTokenError),
+}
+
+/// Asks the chain's tracker about a verified certificate, once for each connection.
+struct RevocationCheck<'a> {
+    tracker: Option<&'a dyn CertificateTracker>,
+    /// Receives the certificate's grant.
+    grant: &'a mut Option<Arc<Grant>>,
+}
+
+impl RevocationCheck<'_> {
+    async fn run(&mut self, peer: &PeerInfo, path: &str) -> Result<(), NotAdmitted> {
+        let (Some(tracker), Some(leaf)) = (self.tracker, peer.certificates.first()) else { return Ok(()) };
+        *self.grant = peer.grant.load_full().filter(|grant| !grant.is_withdrawn());
+        if self.grant.is_none() {
+            match tracker.admit(leaf).await {
+                Ok(grant) => *self.grant = Some(Arc::new(grant)),
+                // The health checks are how an administrator learns why the list is not loaded.
+                Err(NotAdmitted::Unknown) if matches!(path.split('/').nth(1), Some("healthz" | "livez" | "readyz")) => {
+                }
+                Err(why) => return Err(why),
+            }
+            peer.grant.store(self.grant.clone());
+        }
+        Ok(())
+    }
 }
 
 /// Identifies the user or rejects the request. Credentials are not passed beyond this step.
@@ -94,7 +122,10 @@ pub(super) async fn step(
     reply: &mut Reply,
 ) -> Result<(), Stop> {
     recorder.authenticating();
-    let outcome = deadline::within(request.deadline, pipeline.authentication.authenticate(request)).await.flatten();
+    let tracker = pipeline.front.trackers.certificates.as_deref();
+    let check = RevocationCheck { tracker, grant: &mut reply.grants.certificate };
+    let outcome =
+        deadline::within(request.deadline, pipeline.authentication.authenticate(request, check)).await.flatten();
     recorder.authenticated(request, &outcome);
     reply.token_notes = request.extensions.remove();
     // Unauthenticated HTTP/2 connections are costly, so close them after each response, as upstream does
@@ -108,7 +139,7 @@ pub(super) async fn step(
 }
 
 impl Authentication {
-    async fn authenticate(&self, request: &mut Request) -> Result<(), Status> {
+    async fn authenticate(&self, request: &mut Request, check: RevocationCheck<'_>) -> Result<(), Status> {
         if let Some(Known(user)) = request.extensions.remove::<Known>() {
             request.user = user;
             return Ok(());
@@ -120,7 +151,7 @@ impl Authentication {
             Some(trusted) => (trusted.request_header.as_deref(), trusted.clients.as_deref()),
             None => (self.request_header.as_ref(), self.client_certificates.as_deref()),
         };
-        let found = self.find(request, peer.as_deref(), proxy, clients).await;
+        let found = self.find(request, peer.as_deref(), proxy, clients, check).await;
         request.headers.remove(AUTHORIZATION);
         RequestHeader::clear(proxy.map(|proxy| &proxy.options), &mut request.headers);
         let (attempt, outcome) = match found {
@@ -135,6 +166,9 @@ impl Authentication {
                 // The reason names stored objects, which an unauthenticated client must not learn about.
                 tracing::info!(error = %why, "token cannot be verified yet, asking the client to retry");
                 (Attempt::Error, Err(Status { message: "the token cannot be verified yet".to_owned(), ..retry }))
+            }
+            Err(Objection::NotAdmitted(why @ NotAdmitted::Unknown)) => {
+                (Attempt::Error, Err(Status::service_unavailable(why.to_string()).with_retry_after(1)))
             }
             Err(why) => {
                 tracing::info!(error = %why, "unable to authenticate the request");
@@ -151,23 +185,32 @@ impl Authentication {
         peer: Option<&PeerInfo>,
         proxy: Option<&RequestHeader>,
         clients: Option<&ClientCertificates>,
+        mut check: RevocationCheck<'_>,
     ) -> Result<Option<Arc<User>>, Objection> {
         let mut objection = None;
         let chain = peer.map_or(&[][..], |peer| &peer.certificates);
         let websocket_token = websocket::take_token(&mut request.headers);
-        if let Some(proxy) = proxy {
+        if let (Some(proxy), Some(peer)) = (proxy, peer) {
             match proxy.authenticate(chain, &mut request.headers) {
-                Ok(Some(user)) => return Ok(Some(Arc::new(user))),
+                Ok(Some(user)) => {
+                    check.run(peer, &request.info.path).await?;
+                    return Ok(Some(Arc::new(user)));
+                }
                 Ok(None) => {}
                 Err(why) => objection = Some(why.into()),
             }
         }
         if let (Some(authorities), Some(peer), false) = (clients, peer, chain.is_empty()) {
             match authorities.user_of(chain, &peer.memo, self.certificates_name_uids) {
-                Ok(Some(user)) => {
-                    note_expiration(request, peer);
-                    return Ok(Some(user));
-                }
+                Ok(Some(user)) => match check.run(peer, &request.info.path).await {
+                    Ok(()) => {
+                        note_expiration(request, peer);
+                        return Ok(Some(user));
+                    }
+                    // A token must not decide who this is while the certificate may be good.
+                    Err(NotAdmitted::Unknown) => return Err(NotAdmitted::Unknown.into()),
+                    Err(why) => objection = Some(why.into()),
+                },
                 // The certificate is not a front proxy's either, which upstream treats as an error.
                 Ok(None) => objection = Some(Objection::NamesNobody),
                 Err(why) => objection = Some(why.into()),

@@ -1,17 +1,21 @@
 //! Authorization filter.
 
 use apimachinery::meta::go_text::quote;
-use auth::{Attributes, Decision, escape, refusal_of};
+use auth::{Attributes, Authorizer, Decision, escape, refusal_of};
 use http::StatusCode;
 
-use super::{Pipeline, StepRecorder, Stop, deadline};
+use super::{StepRecorder, Stop, deadline};
 use crate::{metrics::PipelineStep, request::Request, response};
 
 /// Authorizes the request within its deadline.
-pub(super) async fn step(pipeline: &Pipeline, request: &Request, recorder: &mut StepRecorder<'_>) -> Result<(), Stop> {
+pub(super) async fn step(
+    authorizer: &dyn Authorizer,
+    request: &Request,
+    recorder: &mut StepRecorder<'_>,
+) -> Result<(), Stop> {
     recorder.enter(PipelineStep::Authorization);
     let attributes = Attributes { user: &request.user, info: &request.info };
-    let decision = deadline::within(request.deadline, pipeline.authorizer.authorize(&attributes)).await?;
+    let decision = deadline::within(request.deadline, authorizer.authorize(&attributes)).await?;
     recorder.decided(&decision);
     if decision.is_allowed() { Ok(()) } else { Err(refusal(&decision, request)) }
 }

@@ -18,6 +18,7 @@ mod recorder;
 mod reply;
 mod resolve;
 mod trace;
+mod tracked;
 
 use std::{
     pin::pin,
@@ -32,13 +33,13 @@ pub use authenticate::{Anonymous, Authentication};
 pub use authentication_metrics::AuthenticationMetrics;
 pub use concurrency::{Concurrency, WatchSeat};
 pub use cors::{Cors, OriginError};
-use hyper::body::Incoming;
+use hyper::{body::Incoming, upgrade::OnUpgrade};
 pub use impersonate::Impersonation;
 use tokio_util::sync::CancellationToken;
 use traces::Tracer;
 use tracing::Instrument;
 
-use self::{recorder::StepRecorder, reply::Reply, trace::Trace};
+use self::{recorder::StepRecorder, reply::Reply, trace::Trace, tracked::TrackedAuthorizer};
 use crate::{
     body::Body,
     delegation::GenericServer,
@@ -118,11 +119,23 @@ impl Pipeline {
         cors::step(self, &request)?;
         authenticate::step(self, &mut request, recorder, reply).await?;
         audit::step(&request, recorder).await?;
-        impersonate::step(self, &mut request, recorder).await?;
+        let tracked = TrackedAuthorizer::of(self, &request);
+        let authorizer: &dyn Authorizer = match &tracked {
+            Some(tracked) => tracked,
+            None => &*self.authorizer,
+        };
+        impersonate::step(self, authorizer, &mut request, recorder).await?;
         not_ready::step(self, &request)?;
         concurrency::step(self, &mut request, recorder, reply).await?;
-        authorize::step(self, &request, recorder).await?;
-        deadline::enforce(request.deadline, pin!(self.front.serve(request))).await.map_err(Stop::Status)
+        authorize::step(authorizer, &request, recorder).await?;
+        reply.grants.permissions = tracked.map(TrackedAuthorizer::into_grants).unwrap_or_default();
+        if request.extensions.get::<OnUpgrade>().is_some() {
+            request.extensions.insert(reply.grants.clone());
+        }
+        let deadline = request.deadline;
+        let handler = pin!(self.front.serve(request));
+        let served = reply.grants.unless_revoked(pin!(deadline::enforce(deadline, handler))).await;
+        served.unwrap_or_else(|| Err(Status::unauthorized("Unauthorized"))).map_err(Stop::Status)
     }
 
     /// Handles one request.
@@ -172,6 +185,6 @@ impl Pipeline {
         }
         let response = reply.complete(recorder.count_abort(response), self.cors.as_ref());
         recorder.finish(&response);
-        reply.hold_seat(trace.answered(response))
+        reply.hold(trace.answered(response))
     }
 }

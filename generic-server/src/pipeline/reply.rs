@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, codec::Media, meta::status::Status};
+use apimachinery::{Str, codec::Media, meta::status::Status, request::Verb};
 use authn::TokenNotes;
 use http::{HeaderValue, header};
 
 use super::{Cors, Pipeline, authenticate, concurrency::Admitted, resolve::AUDIT_ID};
 use crate::{
     compress,
+    grants::{Ending, Grants},
     negotiate::Accepted,
     request::Request,
     response::{self, NO_CACHE, Response},
@@ -34,6 +35,9 @@ pub(super) struct Reply {
     pub(super) token_notes: Option<Arc<TokenNotes>>,
     /// The request's flow, and its seat or permit.
     pub(super) admitted: Option<Admitted>,
+    /// The access that the request depends on.
+    pub(super) grants: Grants,
+    ending: Ending,
 }
 
 impl Reply {
@@ -53,6 +57,8 @@ impl Reply {
             closes_connection: false,
             token_notes: None,
             admitted: None,
+            grants: Grants::default(),
+            ending: if request.info.verb == Verb::Watch { Ending::Close } else { Ending::Abort },
         }
     }
 
@@ -98,8 +104,11 @@ impl Reply {
         response
     }
 
-    /// Makes the body hold the request's seat or permit until it is sent.
-    pub(super) fn hold_seat(self, response: Response) -> Response {
+    /// Makes the body hold the request's seat or permit until it is sent, and a long-running one its grants.
+    pub(super) fn hold(self, mut response: Response) -> Response {
+        if self.lasts {
+            response = response.map(|body| self.grants.limit(body, self.ending));
+        }
         match self.admitted.and_then(Admitted::lasting) {
             Some(place) => response.map(|body| body.holding(place)),
             None => response,

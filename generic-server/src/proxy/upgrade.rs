@@ -10,6 +10,7 @@ use outbound::HttpsClient;
 use super::{ForwardError, send};
 use crate::{
     body::Body,
+    grants::Grants,
     recorded::{OfTunnel, Tunnel},
     request::Request,
     response::Response,
@@ -79,13 +80,18 @@ type Work = Box<dyn FnOnce(Switched) -> BoxFuture<'static, ()> + Send>;
 fn switch_boxed(request: &mut Request, headers: HeaderMap, work: Work) -> Result<Response, Status> {
     let client = request.extensions.remove::<OnUpgrade>();
     let client = client.ok_or_else(|| Status::bad_request("Upgrade request required"))?;
+    let grants = request.extensions.remove::<Grants>().unwrap_or_default();
     let tunnel = Tunnel::default();
     let held = tunnel.clone();
     tokio::spawn(async move {
         let _held = held;
         // The client may disconnect before it receives the response.
         if let Ok(client) = client.await {
-            work(TokioIo::new(client)).await;
+            tokio::select! {
+                biased;
+                () = grants.withdrawn() => {}
+                () = work(TokioIo::new(client)) => {}
+            }
         }
     });
     let mut response = Response::new(Body::empty());

@@ -15,6 +15,7 @@ use crate::{
     delegation::{Deferred, GenericServer, ServerScope},
     endpoint::{Endpoint, VersionEndpoints},
     flow_control::FlowControl,
+    grants::Trackers,
     health::Check,
     metrics::{Metrics, MetricsFilter},
     options::Options,
@@ -244,6 +245,15 @@ impl Builder {
     #[must_use]
     pub fn build_info(mut self, build: Build) -> Self {
         self.front("build_info").build = Some(build);
+        self
+    }
+
+    /// Sets what can withdraw access from connections and requests that have it.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn trackers(mut self, trackers: Trackers) -> Self {
+        self.front("trackers");
+        self.server.trackers = trackers;
         self
     }
 

@@ -46,6 +46,7 @@ use crate::{
     Body,
     activity::{Activity, InUse},
     body::BodyError,
+    grants::Grant,
     unauthenticated::{Counted, Guest, UnauthenticatedConnections},
 };
 
@@ -133,6 +134,8 @@ pub struct PeerInfo {
     pub memo: Memo,
     /// The connection's handle in the set of unauthenticated connections.
     pub(crate) guest: Option<Guest>,
+    /// The grant of the certificate, once a request has used it.
+    pub(crate) grant: ArcSwapOption<Grant>,
 }
 
 impl Peer {
@@ -270,6 +273,7 @@ where
         lasts_until: OnceLock::new(),
         http2: session.alpn_protocol() == Some(b"h2"),
         guest: Some(guest),
+        grant: ArcSwapOption::empty(),
     });
     if peer.http2 { speak_http2(server, stream, peer).await } else { speak_http1(server, stream, peer, hold).await }
 }

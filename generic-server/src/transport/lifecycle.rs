@@ -111,7 +111,9 @@ impl Lifecycle {
         &self.0.end_streams
     }
 
-    pub(crate) fn close_connections(&self) -> &CancellationToken {
+    /// Returns the token that is canceled when the remaining connections are closed.
+    #[doc(hidden)]
+    pub fn close_connections(&self) -> &CancellationToken {
         &self.0.close_connections
     }
 

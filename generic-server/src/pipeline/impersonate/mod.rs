@@ -46,16 +46,17 @@ pub struct Impersonation {
 /// Continues the request as the user whom it impersonates, if any.
 pub(super) async fn step(
     pipeline: &Pipeline,
+    authorizer: &dyn Authorizer,
     request: &mut Request,
     recorder: &mut StepRecorder<'_>,
 ) -> Result<(), Stop> {
-    let Pipeline { impersonation, authorizer, .. } = pipeline;
+    let impersonation = &pipeline.impersonation;
     recorder.enter(if impersonation.constrained {
         PipelineStep::ConstrainedImpersonation
     } else {
         PipelineStep::Impersonation
     });
-    deadline::within(request.deadline, impersonation.impersonate(&**authorizer, request)).await??;
+    deadline::within(request.deadline, impersonation.impersonate(authorizer, request)).await??;
     recorder.passed();
     Ok(())
 }

@@ -1,0 +1,191 @@
+//! Access that can be withdrawn while a request runs.
+
+use std::{
+    any::Any,
+    future::poll_fn,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll, Waker},
+};
+
+use apimachinery::request::RequestInfo;
+use auth::User;
+use boxed::async_trait;
+use bytes::Bytes;
+use http_body::{Frame, SizeHint};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+use crate::body::{Body, BodyError};
+
+/// Decides whether a verified client certificate is still accepted.
+#[async_trait]
+pub trait CertificateTracker: Send + Sync {
+    /// Admits a connection's certificate, given as DER, until the grant is withdrawn.
+    async fn admit(&self, certificate: &[u8]) -> Result<Grant, NotAdmitted>;
+}
+
+/// The reason a verified certificate is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum NotAdmitted {
+    /// The certificate of this user is revoked.
+    #[error("the client certificate of {0:?} is revoked")]
+    Revoked(String),
+    /// It is not known to be revoked, but the list may be incomplete.
+    #[error(
+        "the list of revoked certificates is not loaded, because the store is unavailable or the list is \
+         damaged; see /readyz/revocations"
+    )]
+    Unknown,
+}
+
+/// Follows the permissions that open watches depend on.
+pub trait PermissionTracker: Send + Sync {
+    /// Returns a number that changes with the policy.
+    fn version(&self) -> u64;
+
+    /// Follows a permission that was allowed at `version` or later. Returns `None` if nothing can withdraw it.
+    fn track(self: Arc<Self>, user: &User, info: &RequestInfo, version: u64) -> Option<Grant>;
+}
+
+/// The trackers of a server chain.
+#[derive(Default)]
+pub struct Trackers {
+    /// Without it, a certificate is accepted until it expires.
+    pub certificates: Option<Arc<dyn CertificateTracker>>,
+    /// Without it, a watch is authorized only when it opens.
+    pub permissions: Option<Arc<dyn PermissionTracker>>,
+}
+
+/// A tracker's end of a [`Grant`].
+#[derive(Debug, Default)]
+pub struct Withdrawal {
+    /// Repeats the token's state, which takes a lock to read.
+    is_done: AtomicBool,
+    token: CancellationToken,
+}
+
+impl Withdrawal {
+    /// Ends the requests that hold the grant.
+    pub fn withdraw(&self) {
+        self.is_done.store(true, Ordering::SeqCst);
+        self.token.cancel();
+    }
+}
+
+/// Access that lasts until its tracker withdraws it.
+#[derive(Debug)]
+pub struct Grant {
+    withdrawal: Arc<Withdrawal>,
+    _registration: Box<dyn Any + Send + Sync>,
+}
+
+impl Grant {
+    /// Creates a grant. `registration` is dropped when no connection or request holds it any longer.
+    pub fn new(withdrawal: Arc<Withdrawal>, registration: impl Any + Send + Sync) -> Self {
+        Grant { withdrawal, _registration: Box::new(registration) }
+    }
+
+    /// Returns whether it has been withdrawn.
+    pub fn is_withdrawn(&self) -> bool {
+        self.withdrawal.is_done.load(Ordering::SeqCst)
+    }
+}
+
+/// The grants that one request depends on.
+#[derive(Clone, Default)]
+pub(crate) struct Grants {
+    pub(crate) certificate: Option<Arc<Grant>>,
+    pub(crate) permissions: Vec<Arc<Grant>>,
+}
+
+impl Grants {
+    fn all(&self) -> impl Iterator<Item = &Arc<Grant>> {
+        self.certificate.iter().chain(&self.permissions)
+    }
+
+    fn cutoff(self) -> Cutoff {
+        let wait = |grant: &Arc<Grant>| Box::pin(grant.withdrawal.token.clone().cancelled_owned());
+        Cutoff { waits: self.all().map(wait).collect(), grants: self, waker: None }
+    }
+
+    /// Waits until one of them is withdrawn.
+    pub(crate) async fn withdrawn(self) {
+        let mut cutoff = self.cutoff();
+        poll_fn(|cx| if cutoff.is_due(cx) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    /// Runs a handler until the certificate is revoked. Unlike [`Self::withdrawn`], it does not allocate.
+    pub(crate) async fn unless_revoked<F: Future + Unpin>(&self, handler: F) -> Option<F::Output> {
+        match &self.certificate {
+            Some(grant) => grant.withdrawal.token.run_until_cancelled(handler).await,
+            None => Some(handler.await),
+        }
+    }
+
+    /// Ends a long-running body when one of them is withdrawn.
+    pub(crate) fn limit(self, body: Body, ending: Ending) -> Body {
+        if self.all().next().is_none() || body.is_in_memory() {
+            return body;
+        }
+        Body::wrap(Limited { body, cutoff: self.cutoff(), ending })
+    }
+}
+
+/// How a body ends when access is withdrawn.
+#[derive(Clone, Copy)]
+pub(crate) enum Ending {
+    /// As a watch does at its timeout. The client opens it again, and is told why it may not.
+    Close,
+    /// With an error, so that a part of a download does not pass for the whole.
+    Abort,
+}
+
+/// Notices a withdrawal, without taking a lock for every event of a watch.
+struct Cutoff {
+    grants: Grants,
+    waits: Vec<Pin<Box<WaitForCancellationFutureOwned>>>,
+    /// The waker that `waits` have.
+    waker: Option<Waker>,
+}
+
+impl Cutoff {
+    fn is_due(&mut self, cx: &mut Context<'_>) -> bool {
+        if !self.waker.as_ref().is_some_and(|known| known.will_wake(cx.waker())) {
+            self.waits.retain_mut(|wait| wait.as_mut().poll(cx).is_pending());
+            self.waker = Some(cx.waker().clone());
+        }
+        self.grants.all().any(|grant| grant.is_withdrawn())
+    }
+}
+
+struct Limited {
+    body: Body,
+    cutoff: Cutoff,
+    ending: Ending,
+}
+
+impl http_body::Body for Limited {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        if !self.cutoff.is_due(cx) {
+            return Pin::new(&mut self.body).poll_frame(cx);
+        }
+        Poll::Ready(match self.ending {
+            Ending::Close => None,
+            Ending::Abort => Some(Err("access was withdrawn".into())),
+        })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
