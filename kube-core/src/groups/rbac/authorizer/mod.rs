@@ -9,7 +9,10 @@ mod escalation;
 mod policy;
 mod rule;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicU64, Ordering},
+};
 
 use apimachinery::meta::Status;
 use arc_swap::ArcSwapOption;
@@ -31,6 +34,8 @@ pub struct Rbac {
     policy: ArcSwapOption<Policy>,
     /// Held while the index is built or updated, to avoid duplicate work.
     making: Mutex<()>,
+    /// The number of indexes made so far.
+    version: AtomicU64,
 }
 
 /// The rules that apply to a user, and any resolution errors.
@@ -42,7 +47,36 @@ pub(crate) struct Held {
 impl Rbac {
     /// Creates an authorizer over a server's roles and bindings.
     pub fn new(listers: &Listers) -> Self {
-        Rbac { sources: super::sources(listers), policy: ArcSwapOption::empty(), making: Mutex::default() }
+        Rbac {
+            sources: super::sources(listers),
+            policy: ArcSwapOption::empty(),
+            making: Mutex::default(),
+            version: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the listers of the roles and bindings.
+    pub fn sources(&self) -> &[Arc<Lister>] {
+        &self.sources
+    }
+
+    /// Returns a number that is the same in two calls only if all decisions between them used the same policy.
+    pub fn version(&self) -> u64 {
+        // Without synced caches there is no index, and the first one changes the number.
+        let _ = self.cached_policy();
+        self.version.load(Ordering::SeqCst)
+    }
+
+    /// Returns the storage keys of a cached binding and its role that allow a request.
+    pub fn granting_keys(&self, attributes: &Attributes<'_>) -> Option<[Arc<str>; 2]> {
+        let policy = self.cached_policy().ok()?;
+        let (binding, role) = policy.origin(policy.decide(attributes.user, attributes.info).ok()?);
+        let [cluster_roles, _, roles, _] = &self.sources;
+        let role = match &role.namespace {
+            Some(namespace) => roles.key(namespace, &role.name),
+            None => cluster_roles.key("", &role.name),
+        };
+        Some([binding, role.into()])
     }
 
     /// Returns the index for the latest cached state.
@@ -80,11 +114,13 @@ impl Rbac {
     }
 
     fn indexed(&self, states: States) -> Arc<Policy> {
-        match self.policy.load_full() {
-            Some(policy) if policy.shows(&states) => policy,
-            Some(policy) => Arc::new(policy.mended(&self.sources, states)),
-            None => Arc::new(Policy::new(&self.sources, states)),
-        }
+        let policy = match self.policy.load_full() {
+            Some(policy) if policy.shows(&states) => return policy,
+            Some(policy) => policy.mended(&self.sources, states),
+            None => Policy::new(&self.sources, states),
+        };
+        self.version.fetch_add(1, Ordering::SeqCst);
+        Arc::new(policy)
     }
 }
 

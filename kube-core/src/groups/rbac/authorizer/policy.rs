@@ -335,6 +335,11 @@ impl Policy {
         }
     }
 
+    /// Returns the key of a grant's binding, and its role.
+    pub(crate) fn origin(&self, grant: &Grant) -> (Arc<str>, &RoleRef) {
+        (grant.binding.clone(), &self.roles.at(grant.role).name)
+    }
+
     /// Returns a role's rules, if the role exists.
     pub(crate) fn role(&self, role: &RoleRef) -> Option<&[Rule]> {
         self.roles.get(role).map(Role::rules)
