@@ -17,6 +17,7 @@ mod pages;
 mod parts;
 mod refusals;
 pub mod remotes;
+mod revocations;
 mod servers;
 pub mod stores;
 mod uncached;
@@ -37,6 +38,7 @@ use outbound::egress::Egress;
 pub use parts::{Chain, build};
 use pki::Pki;
 pub use refusals::{Refusal, RefusalLog};
+use revocations::Revocation;
 use storage::encrypt::Encryption;
 
 /// The linked servers. Every configuration file has been read, and no task has written anything.
@@ -44,6 +46,7 @@ pub(crate) struct Assembled<'a> {
     assembly: Assembly<'a>,
     storage: Storage,
     front: Builder,
+    revocation: Revocation,
     pipeline_slot: PipelineSlot,
 }
 
@@ -57,6 +60,7 @@ pub(crate) async fn assemble<'a>(
     let assembly = Assembly::new(config, pki, lifecycle, environment)?;
     let storage = assembly.storage().await?;
     let access = assembly.access(&storage)?;
+    let revocation = Revocation::new(&assembly, &access)?;
 
     let extensions = assembly.apiextensions(&storage, &access);
     let (core, token_keys) = assembly.kube_core(&storage, &access, extensions.server.clone()).await?;
@@ -69,13 +73,14 @@ pub(crate) async fn assemble<'a>(
         .storage(storage.opened())
         .caches(storage.caches([&extensions.definitions, &aggregator.registry]))
         .tasks([core.tasks, extensions.tasks, aggregator.tasks, controllers].into_iter().flatten());
-    Ok(Assembled { assembly, storage, front, pipeline_slot })
+    Ok(Assembled { assembly, storage, front, revocation, pipeline_slot })
 }
 
 impl Assembled<'_> {
     /// Binds the port, and starts the background tasks.
     pub(crate) async fn prepare(self) -> Result<PreparedServer> {
-        let Assembled { mut assembly, storage, front, pipeline_slot } = self;
+        let Assembled { mut assembly, storage, front, revocation, pipeline_slot } = self;
+        let front = revocation.start(front, &assembly, &storage);
         let mut server = front.listener(assembly.listener()?).prepare().await?;
         pipeline_slot.open(&server.pipeline);
         assembly.connect(&mut server, &storage)?;

@@ -8,7 +8,9 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 use super::{
     authority::{Authority, base_params, pair, subject, validity},
+    issued::ClientCertificate,
     pass::{DAY, Pass, Phase},
+    revocations::Revocations,
     store::{Folder, PkiError},
 };
 
@@ -83,8 +85,8 @@ impl Leaf {
         Self { sans, usage: ExtendedKeyUsagePurpose::ServerAuth, ..Self::client(common_name, None) }
     }
 
-    /// Returns the certificate stored under this name. Issues it first if it is missing, due for renewal, from another
-    /// CA, or has other names; a dry run then returns empty paths.
+    /// Returns the certificate stored under this name. Issues it first if it is missing, due for renewal, revoked, from
+    /// another CA, or has other names; a dry run then returns empty paths.
     pub(super) fn ensure(
         &self,
         folder: &Folder,
@@ -104,12 +106,16 @@ impl Leaf {
         if stored.is_none() && pass.phase == Phase::Running {
             return Ok(files);
         }
+        // Whoever enforces the list reports its damage.
+        let revocations = Revocations::read(folder).unwrap_or_default();
+        let revoked = |pem: &str| ClientCertificate::from_pem(pem.as_bytes()).filter(|it| revocations.covers(it));
+        let is_revoked = found.as_ref().is_some_and(|(pem, _)| revoked(pem).is_some());
         if stored.is_none() && found.is_some_and(|(pem, key)| pair(&pem, &key).is_err()) {
             tracing::warn!("{} or {} is damaged; a start issues both anew", files.certificate.display(), names.1);
         }
         let stored = stored.filter(|stored| stored.is_from_ca);
         let sans = self.sans_after(stored.as_ref(), pass);
-        let current = stored.as_ref().filter(|stored| !stored.is_due(pass));
+        let current = stored.as_ref().filter(|stored| !stored.is_due(pass) && !is_revoked);
         if current.is_some_and(|current| current.sans == sans) {
             return Ok(files);
         }
@@ -122,6 +128,10 @@ impl Leaf {
             }
             let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
             let certificate = self.sign(&sans, &key, issuer, pass).map_err(failed)?;
+            // It is valid from 1970, so it looks older than any revocation of its user.
+            if let Some(new) = revoked(&certificate) {
+                Revocations::edit(folder, |list| list.exempt(&new))?;
+            }
             folder.write_all(&[(&names.1, &key.serialize_pem()), (&names.0, &certificate)])
         };
         let is_usable =

@@ -3,11 +3,13 @@
 
 mod authority;
 mod expiry;
+mod issued;
 mod kubeconfig;
 mod leaf;
 mod lock;
 mod pass;
 mod renewal;
+mod revocations;
 mod root_keys;
 mod store;
 mod trust;
@@ -22,14 +24,16 @@ use authority::Authority;
 use configuration::config::{Config, RequestHeader};
 pub use expiry::Expiry;
 use generic_server::transport::{CertificateFiles, SniCertificate, TlsOptions};
+pub use issued::{ClientCertificate, ISSUED, Issued};
 pub use kubeconfig::{Cluster, Credentials};
 use leaf::{Leaf, San};
 pub use lock::DataDirLock;
 use pass::{Pass, Phase};
 pub use renewal::Renewal;
+pub use revocations::{DamagedList, REVOKED_KEY, Revocations, UserRevocations};
 pub use root_keys::{ROOT_KEYS, RootKey};
 use store::Folder;
-pub use store::{PkiError, skip_syncs, write_if_changed};
+pub use store::{PkiError, REVOKED, skip_syncs, write_if_changed};
 use trust::Trust;
 pub use user::User;
 

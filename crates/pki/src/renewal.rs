@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Pki, PkiError, folder,
+    Pki, PkiError, REVOKED, folder,
     pass::{Pass, Phase},
     store::Folder,
 };
@@ -55,6 +55,7 @@ impl Renewal {
         let mut paths = self.pki.server_trust().paths();
         paths.push(self.pki.tls.default.certificate.clone());
         paths.extend(self.pki.admin.iter().map(|admin| admin.certificate.clone()));
+        paths.push(self.config.data_dir.join(REVOKED));
         let due = Arc::new(Notify::new());
         let notify = due.clone();
         let _subscription = reload::on_change(move || Stamp::of(&paths), move || notify.notify_one());

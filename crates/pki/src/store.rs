@@ -8,7 +8,11 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use configuration::owner::Owner;
 use server_local::ServerLocal;
+
+/// The path of the revocation list in a data directory and in a backup.
+pub const REVOKED: &str = "pki/revoked.json";
 
 /// An error with a PKI file.
 #[derive(Debug, thiserror::Error)]
@@ -149,6 +153,12 @@ fn write(files: &[(PathBuf, &[u8])]) -> Result<(), PkiError> {
             _ => {}
         }
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary(path))?;
+        // A running server must be able to read what root's `revoke` writes, from its first moment.
+        if path.ends_with(REVOKED)
+            && let Some(owner) = Owner::of(parent(parent(path)))
+        {
+            owner.give_entry(&temporary(path))?;
+        }
         file.write_all(content)?;
         sync(&file)
     };

@@ -14,12 +14,11 @@ use x509_parser::asn1_rs::{Any, Tag, ToDer as _};
 
 use super::{
     Credentials, folder,
+    issued::BACKDATE,
     pass::{Pass, Phase},
     store::read,
 };
 
-/// How long before its issue a certificate is valid, to allow for clock skew.
-const BACKDATE: i64 = 300;
 const CLIENT_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 const DIGITAL_SIGNATURE: u16 = 1;
 

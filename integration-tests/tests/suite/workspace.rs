@@ -26,7 +26,7 @@ const LAYERS: [&[&str]; 20] = [
     &["simulation", "activity", "run-as"],
     &["configuration"],
     &["pki"],
-    &["backup"],
+    &["backup", "revocation"],
     &["continuous-backup"],
     &["assembly"],
     &["kube-apiserver", "integration-tests"],

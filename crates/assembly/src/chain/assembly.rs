@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use apimachinery::{Str, meta::ip};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
+use authz::config::AuthorizerType;
 use configuration::config::Config;
 use generic_server::{
     flow_control::FlowControl,
@@ -18,6 +19,7 @@ use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::Nod
 use outbound::{Resolver, egress::Egress};
 use pki::Pki;
 use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission};
+use revocation::WatchPermissions;
 use storage::cache::Cache;
 
 use super::{Environment, admission_chain, authorization, encryption, identity, remotes, stores, uncached};
@@ -86,6 +88,8 @@ pub(super) struct Access {
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) admission: Arc<dyn Admission>,
     pub(super) flow_control: Option<Arc<FlowControl>>,
+    /// Set if RBAC is one of the authorizers.
+    pub(super) watches: Option<Arc<WatchPermissions>>,
 }
 
 impl<'a> Assembly<'a> {
@@ -171,6 +175,8 @@ impl<'a> Assembly<'a> {
         let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
         let authorizer = authorization::authorizer(self, &rbac, &nodes);
         let authorizer = environment.step(authorizer)?.unwrap_or_else(|| rbac.clone());
+        let has_rbac = config.authorization.authorizers.iter().any(|one| one.of_type == AuthorizerType::Rbac);
+        let watches = has_rbac.then(|| WatchPermissions::new(rbac.clone(), authorizer.clone(), registry));
         let authorizer = self.activity().map_or(authorizer.clone(), |log| log.authorizer(authorizer));
         let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
         let policies = if environment.collector.is_some() { policies.offline() } else { policies };
@@ -184,7 +190,7 @@ impl<'a> Assembly<'a> {
             stop.clone(),
         );
         let admission = admission_chain::chain(self, listers, (&policies, &manifests), (rbac, &authorizer))?;
-        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics) })
+        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics), watches })
     }
 }
 

@@ -1,0 +1,232 @@
+//! The list of revoked client certificates, and its file.
+//!
+//! Copies of the list are merged, and never replace one another. The order of merges does not matter, so an old copy
+//! from a backup or a replica undoes nothing.
+
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    issued::ClientCertificate,
+    store::{Folder, PkiError},
+};
+
+/// The list's key in the store, below `--etcd-prefix`. No resource has it, so no request or controller can delete it.
+pub const REVOKED_KEY: &str = "revocations/certificates";
+const FILE: &str = "revoked.json";
+
+/// The revoked certificates, by user name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Revocations(BTreeMap<String, UserRevocations>);
+
+/// The revoked certificates of one user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct UserRevocations {
+    /// The IDs of certificates that are revoked whatever the other fields say.
+    pub certificates: BTreeSet<String>,
+    /// All certificates whose validity begins at this Unix second or earlier are revoked.
+    pub until: Option<i64>,
+    /// The IDs of certificates that `until` does not apply to: they were issued later, and backdated.
+    pub except: BTreeSet<String>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Document {
+    checksum: String,
+    users: BTreeMap<String, UserRevocations>,
+}
+
+/// The error for a list that is cut short, edited or overwritten.
+#[derive(Debug, thiserror::Error)]
+#[error("the list of revoked certificates is damaged")]
+pub struct DamagedList;
+
+impl Revocations {
+    /// Returns whether nothing is revoked.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the users who have revoked certificates.
+    pub fn users(&self) -> &BTreeMap<String, UserRevocations> {
+        &self.0
+    }
+
+    /// Returns whether a certificate is revoked.
+    pub fn covers(&self, certificate: &ClientCertificate) -> bool {
+        let is_named = self.0.get(&certificate.user).is_some_and(|user| user.certificates.contains(&certificate.id));
+        is_named || self.cutoff_for(certificate).is_some()
+    }
+
+    /// Returns the time at which a certificate's user was revoked, if that is the only reason to refuse it.
+    pub fn cutoff_for(&self, certificate: &ClientCertificate) -> Option<i64> {
+        let user = self.0.get(&certificate.user)?;
+        if user.except.contains(&certificate.id) || user.certificates.contains(&certificate.id) {
+            return None;
+        }
+        user.until.filter(|until| certificate.not_before <= *until)
+    }
+
+    /// Revokes one certificate.
+    pub fn revoke(&mut self, certificate: &ClientCertificate) {
+        self.0.entry(certificate.user.clone()).or_default().certificates.insert(certificate.id.clone());
+    }
+
+    /// Revokes the certificates that a user has at `now`, and returns the cutoff. That is always later than the user's
+    /// previous one, whatever the clock says.
+    pub fn revoke_user(&mut self, name: &str, now: i64) -> i64 {
+        let user = self.0.entry(name.to_owned()).or_default();
+        let until = user.until.map_or(now, |previous| now.max(previous.saturating_add(1)));
+        user.until = Some(until);
+        user.except.clear();
+        until
+    }
+
+    /// Exempts a certificate from its user's last revocation. Returns whether that has changed the list.
+    pub fn exempt(&mut self, certificate: &ClientCertificate) -> bool {
+        self.cutoff_for(certificate).is_some()
+            && self.0.get_mut(&certificate.user).is_some_and(|user| user.except.insert(certificate.id.clone()))
+    }
+
+    /// Adds what another copy has. Returns whether that has changed this one.
+    pub fn merge(&mut self, other: &Revocations) -> bool {
+        let mut has_changed = false;
+        for (name, theirs) in &other.0 {
+            let own = self.0.entry(name.clone()).or_default();
+            let before = (own.certificates.len(), own.until, own.except.len());
+            own.certificates.extend(theirs.certificates.iter().cloned());
+            match own.until.cmp(&theirs.until) {
+                Ordering::Less => (own.until, own.except) = (theirs.until, theirs.except.clone()),
+                Ordering::Equal => own.except.extend(theirs.except.iter().cloned()),
+                Ordering::Greater => {}
+            }
+            has_changed |= before != (own.certificates.len(), own.until, own.except.len());
+        }
+        has_changed
+    }
+
+    /// Returns the JSON that the file and the store hold.
+    pub fn encode(&self) -> String {
+        let document = Document { checksum: self.checksum(), users: self.0.clone() };
+        serde_json::to_string(&document).expect("its keys are strings") + "\n"
+    }
+
+    /// Reads what [`Self::encode`] wrote.
+    pub fn decode(content: &[u8]) -> Result<Self, DamagedList> {
+        let Document { checksum, users } = serde_json::from_slice(content).map_err(|_| DamagedList)?;
+        let list = Revocations(users);
+        if list.checksum() == checksum { Ok(list) } else { Err(DamagedList) }
+    }
+
+    fn checksum(&self) -> String {
+        reload::hash(&serde_json::to_vec(&self.0).expect("its keys are strings"))
+    }
+
+    /// Reads the file of a data directory. Only a missing file is an empty list. Blocks.
+    pub fn load(data_dir: &Path) -> Result<Self, PkiError> {
+        let dir = data_dir.join("pki");
+        if dir.is_dir() { Self::read(&Folder::existing(&dir)) } else { Ok(Self::default()) }
+    }
+
+    /// Merges this list into the file of a data directory that has `pki/`. Blocks.
+    pub fn save(&self, data_dir: &Path) -> Result<(), PkiError> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let folder = Folder::existing(&data_dir.join("pki"));
+        let _lock = folder.lock()?;
+        Self::edit(&folder, |list| list.merge(self))
+    }
+
+    pub(super) fn read(folder: &Folder) -> Result<Self, PkiError> {
+        const ADVICE: &str = "delete the file, and the server restores it from the store. Then repeat any revocation \
+                              that `kube-apiserver revoke --list` lacks";
+        let Some(text) = folder.read(FILE)? else { return Ok(Self::default()) };
+        Self::decode(text.as_bytes()).map_err(|error| PkiError::new(&folder.path(FILE), format!("{error}; {ADVICE}")))
+    }
+
+    /// Rewrites the file if `change` returns true. The caller holds the folder's lock.
+    pub(super) fn edit(folder: &Folder, change: impl FnOnce(&mut Self) -> bool) -> Result<(), PkiError> {
+        let mut list = Self::read(folder)?;
+        if change(&mut list) { folder.write(FILE, &list.encode()) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn certificate(id: usize, not_before: i64) -> ClientCertificate {
+        let (id, user) = (id.to_string(), "jane".to_owned());
+        ClientCertificate { id, user, groups: Vec::new(), not_before, not_after: i64::MAX, is_ca: false }
+    }
+
+    /// Plays every history of six steps. The model knows only their order, and no times.
+    #[test]
+    fn old_copies_undo_nothing() {
+        for history in 0..5_usize.pow(6) {
+            let (mut list, mut copies, mut now) = (Revocations::default(), Vec::new(), 1000);
+            let mut model: Vec<(ClientCertificate, bool)> = Vec::new();
+            for step in 0..6 {
+                match history / 5_usize.pow(step) % 5 {
+                    0 => {
+                        let new = certificate(model.len(), now - 300);
+                        list.exempt(&new);
+                        model.push((new, false));
+                    }
+                    1 => {
+                        list.revoke_user("jane", now);
+                        model.iter_mut().for_each(|(_, is_revoked)| *is_revoked = true);
+                    }
+                    2 => {
+                        if let Some((last, is_revoked)) = model.last_mut() {
+                            list.revoke(last);
+                            *is_revoked = true;
+                        }
+                    }
+                    3 => now += 200,
+                    _ => now -= 50,
+                }
+                copies.push(list.clone());
+            }
+            assert!(model.iter().all(|(one, is_revoked)| list.covers(one) == *is_revoked), "{history}");
+            for mut copy in copies {
+                assert!(!list.merge(&copy), "{history}");
+                let was_behind = copy != list;
+                assert_eq!((copy.merge(&list), &copy), (was_behind, &list), "{history}");
+            }
+        }
+    }
+
+    #[test]
+    fn damage_never_changes_the_list() {
+        let mut list = Revocations::default();
+        list.revoke(&certificate(1, 0));
+        list.revoke_user("jane", 1000);
+        let text = list.encode().trim_end().as_bytes().to_vec();
+        assert_eq!(Revocations::decode(&text).expect("intact"), list);
+        for at in 0..text.len() {
+            assert!(Revocations::decode(&text[..at]).is_err());
+            for bit in 0..8 {
+                let mut flipped = text.clone();
+                flipped[at] ^= 1 << bit;
+                assert!(Revocations::decode(&flipped).is_err(), "{at}");
+            }
+        }
+    }
+
+    #[test]
+    fn id_ignores_the_signature() {
+        let made = rcgen::generate_simple_self_signed(["a".to_owned()]).expect("a certificate");
+        let mut der = made.cert.der().to_vec();
+        let id = ClientCertificate::from_der(&der).expect("parsed").id;
+        *der.last_mut().expect("a signature") ^= 1;
+        assert_eq!(ClientCertificate::from_der(&der).expect("parsed").id, id);
+    }
+}

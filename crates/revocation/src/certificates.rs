@@ -1,0 +1,127 @@
+//! The list in memory, and the connections that it has admitted.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use boxed::async_trait;
+use generic_server::{
+    grants::{CertificateTracker, Grant, NotAdmitted, Withdrawal},
+    health::{Check, Unhealthy},
+};
+use pki::{ClientCertificate, Revocations};
+use tokio::{sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::lock;
+
+/// How long a request waits for the store's copy after a start.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a certificate that may be newer than its user's revocation waits for its exemption to arrive.
+const EXEMPTION_TIMEOUT: Duration = Duration::from_millis(1500);
+
+type Connections = Mutex<HashMap<u64, (ClientCertificate, Arc<Withdrawal>)>>;
+
+/// The certificates that a server refuses. As a health check, it fails while a copy of the list is unread or damaged.
+pub struct RevokedCertificates {
+    list: watch::Sender<Revocations>,
+    /// Canceled once the list includes the store's copy.
+    pub(crate) loaded: CancellationToken,
+    pub(crate) file_error: Mutex<Option<String>>,
+    pub(crate) store_error: Mutex<Option<String>>,
+    connections: Arc<Connections>,
+    next_id: AtomicU64,
+}
+
+impl RevokedCertificates {
+    /// Starts from the file's copy.
+    pub fn new(list: Revocations) -> Arc<Self> {
+        Arc::new(RevokedCertificates {
+            list: watch::Sender::new(list),
+            loaded: CancellationToken::new(),
+            file_error: Mutex::default(),
+            store_error: Mutex::default(),
+            connections: Arc::default(),
+            next_id: AtomicU64::new(0),
+        })
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Revocations> {
+        self.list.subscribe()
+    }
+
+    /// Edits the list. If `change` returns true, the requests of the certificates that it now covers end.
+    pub(crate) fn edit(&self, change: impl FnOnce(&mut Revocations) -> bool) {
+        if !self.list.send_if_modified(change) {
+            return;
+        }
+        let mut connections = lock(&self.connections);
+        let list = self.list.borrow();
+        for (_, (certificate, withdrawal)) in connections.extract_if(|_, (certificate, _)| list.covers(certificate)) {
+            tracing::info!(
+                user = certificate.user,
+                id = certificate.id,
+                "ending the requests of a revoked certificate"
+            );
+            withdrawal.withdraw();
+        }
+    }
+
+    async fn wait_for_exemption(&self, certificate: &ClientCertificate) {
+        // Generated certificates are valid from 1970, which says nothing of their age.
+        let may_be_newer = |cutoff| certificate.not_before == 0 || certificate.issued_at() > cutoff;
+        let mut changes = self.subscribe();
+        let settled = changes.wait_for(|list| !list.cutoff_for(certificate).is_some_and(may_be_newer));
+        let _ = timeout(EXEMPTION_TIMEOUT, settled).await;
+    }
+}
+
+#[async_trait]
+impl CertificateTracker for RevokedCertificates {
+    async fn admit(&self, certificate: &[u8]) -> Result<Grant, NotAdmitted> {
+        let certificate = ClientCertificate::from_der(certificate).ok_or(NotAdmitted::Unknown)?;
+        let is_loaded = timeout(LOAD_TIMEOUT, self.loaded.cancelled()).await.is_ok();
+        self.wait_for_exemption(&certificate).await;
+        // Under this lock, an edit either shows in the list or finds the connection.
+        let mut connections = lock(&self.connections);
+        if self.list.borrow().covers(&certificate) {
+            return Err(NotAdmitted::Revoked(certificate.user));
+        }
+        if !is_loaded {
+            return Err(NotAdmitted::Unknown);
+        }
+        let (id, withdrawal) = (self.next_id.fetch_add(1, Ordering::Relaxed), Arc::<Withdrawal>::default());
+        connections.insert(id, (certificate, withdrawal.clone()));
+        Ok(Grant::new(withdrawal, Registration { connections: self.connections.clone(), id }))
+    }
+}
+
+struct Registration {
+    connections: Arc<Connections>,
+    id: u64,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        lock(&self.connections).remove(&self.id);
+    }
+}
+
+#[async_trait]
+impl Check for RevokedCertificates {
+    async fn check(&self) -> Result<(), Unhealthy> {
+        if !self.loaded.is_cancelled() {
+            return Err(lock(&self.store_error).clone().map_or(Unhealthy::Starting, Unhealthy::Task));
+        }
+        lock(&self.file_error).clone().map_or(Ok(()), |error| Err(Unhealthy::Task(error)))
+    }
+
+    fn is_listed(&self) -> bool {
+        false
+    }
+}

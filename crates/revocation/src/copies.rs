@@ -1,0 +1,123 @@
+//! Merges the list in memory with its file and with the store, in both directions.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use pki::{REVOKED, Revocations};
+use storage::{Event, Expect, Revision, Sink};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use super::{RevokedCertificates, StoredList, StoredListError, lock};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) async fn follow_file(revoked: Arc<RevokedCertificates>, data_dir: PathBuf) {
+    let (path, due) = (data_dir.join(REVOKED), Arc::new(Notify::new()));
+    let notify = due.clone();
+    let _subscription = reload::on_change(move || reload::Stamp::of([&path]), move || notify.notify_one());
+    let mut changes = revoked.subscribe();
+    loop {
+        let (revoked, data_dir) = (revoked.clone(), data_dir.clone());
+        // The panic hook reports a failure.
+        let _ = tokio::task::spawn_blocking(move || merge_file(&revoked, &data_dir)).await;
+        tokio::select! {
+            () = due.notified() => {}
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+fn merge_file(revoked: &RevokedCertificates, data_dir: &Path) {
+    match Revocations::load(data_dir) {
+        Ok(file) => revoked.edit(|list| list.merge(&file)),
+        // It may have had a revocation that no other copy has, so it is not overwritten.
+        Err(error) => return report(&revoked.file_error, error.to_string()),
+    }
+    *lock(&revoked.file_error) = None;
+    let list = revoked.subscribe().borrow().clone();
+    // A server on etcd need not have a directory.
+    if data_dir.join("pki").is_dir()
+        && let Err(error) = list.save(data_dir)
+    {
+        tracing::warn!(%error, "cannot save the list of revoked certificates, retrying in a minute");
+    }
+}
+
+pub(crate) async fn follow_store(revoked: Arc<RevokedCertificates>, stored: StoredList) {
+    loop {
+        if let Err(error) = watch_store(&revoked, &stored).await {
+            report(&revoked.store_error, error.to_string());
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Merges after each change on either side, until the watch ends or the store goes back in time.
+async fn watch_store(revoked: &RevokedCertificates, stored: &StoredList) -> Result<(), StoredListError> {
+    let (store, signals, mut changes) = (&stored.store, Arc::new(Signals::default()), revoked.subscribe());
+    let epoch = store.epoch();
+    let _watch = store.watch(&stored.key, store.revision().await?, signals.clone()).await?;
+    loop {
+        merge_store(revoked, stored).await?;
+        *lock(&revoked.store_error) = None;
+        tokio::select! {
+            () = signals.changed.notified() => {}
+            _ = changes.changed() => {}
+            () = signals.closed.cancelled() => return Ok(()),
+            () = epoch.ended() => return Ok(()),
+        }
+    }
+}
+
+async fn merge_store(revoked: &RevokedCertificates, stored: &StoredList) -> Result<(), StoredListError> {
+    let own = revoked.subscribe().borrow().clone();
+    // A local store has no other writer, so the file has all that it had. On etcd, the file may have missed something.
+    let is_complete = revoked.loaded.is_cancelled() || stored.store.delivered_revision().is_some();
+    match stored.load().await {
+        Ok(mut found) => {
+            revoked.edit(|list| list.merge(&found));
+            revoked.loaded.cancel();
+            if found.merge(&own) { stored.save(&own).await } else { Ok(()) }
+        }
+        Err(StoredListError::Damaged { key, revision }) if is_complete && !own.is_empty() => {
+            revoked.loaded.cancel();
+            stored.write(&own, Expect::Revision(revision)).await?;
+            tracing::warn!(key, "replaced the damaged list of revoked certificates with this server's copy");
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Keeps an error for the health check, and logs it unless it repeats the last one.
+fn report(last: &Mutex<Option<String>>, error: String) {
+    if lock(last).replace(error.clone()).as_ref() != Some(&error) {
+        tracing::warn!(error, "cannot synchronize the list of revoked certificates; the known ones stay revoked");
+    }
+}
+
+#[derive(Default)]
+struct Signals {
+    changed: Notify,
+    closed: CancellationToken,
+}
+
+impl Sink for Signals {
+    fn apply(&self, _: &[Event]) {
+        self.changed.notify_one();
+    }
+
+    fn progress(&self, _: Revision) {}
+
+    fn closed(&self, _: storage::Error) {
+        self.closed.cancel();
+    }
+
+    fn wants_previous(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,45 @@
+//! Takes access away while the server runs. docs/revocation.md describes the behavior.
+//!
+//! [`RevokedCertificates`] holds the list of `pki::Revocations` in memory, and withdraws the grants of the connections
+//! that it covers. `copies` merges it with its file and its key in the store, and `signing_requests` exempts what was
+//! signed after a revocation. [`WatchPermissions`] withdraws the grants of watches that RBAC no longer allows.
+//!
+//! The file lets a command revoke without a server or credentials, and outlasts a restore of the store. The key reaches
+//! other replicas, and travels with snapshots.
+
+mod certificates;
+mod copies;
+mod signing_requests;
+mod stored;
+mod watches;
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+pub use certificates::RevokedCertificates;
+use registry::Listers;
+pub use stored::{StoredList, StoredListError};
+use tokio_util::sync::CancellationToken;
+pub use watches::WatchPermissions;
+
+/// Keeps the list current until `stop`. Each source has its own task, so a store that hangs does not delay the file.
+pub fn follow(
+    revoked: &Arc<RevokedCertificates>,
+    data_dir: PathBuf,
+    stored: StoredList,
+    listers: &Listers,
+    stop: &CancellationToken,
+) {
+    tokio::spawn(stop.clone().run_until_cancelled_owned(copies::follow_file(revoked.clone(), data_dir)));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(copies::follow_store(revoked.clone(), stored)));
+    if let Some(requests) = listers.get("certificates.k8s.io", "certificatesigningrequests") {
+        let following = signing_requests::follow(revoked.clone(), requests.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(following));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
