@@ -51,6 +51,7 @@ fn run(flags: &Parsed) -> Result<()> {
         "--data-dir is required with --cert-dir, because its default differs between the two stores"
     );
     backup::refuse_interrupted_restore(&config.data_dir)?;
+    let revocations = pki::Revocations::load(&config.data_dir)?;
     crate::run::runtime()?.block_on(async {
         let clusters = Clusters::connect(&config, remote).await?;
         let (count, next) = match is_to_etcd {
@@ -64,6 +65,12 @@ fn run(flags: &Parsed) -> Result<()> {
                 "to the embedded store. Start the server without --etcd-servers.",
             ),
         };
+        if is_to_etcd && !revocations.is_empty() {
+            // What was revoked since the server stopped is only in the file, which other replicas do not have.
+            let stored = revocation::StoredList::new(clusters.all[0].etcd.clone(), &config.storage.prefix);
+            let advice = "all is copied but the latest revocations; start the first server with this --data-dir";
+            stored.save(&revocations).await.context(advice)?;
+        }
         // The migration is complete even if nobody reads this.
         let _ = writeln!(std::io::stdout(), "Copied and verified {count} keys {next}");
         Ok(())

@@ -15,6 +15,7 @@ use configuration::{
     record::{Record, command_line},
 };
 use generic_server::logging::escaped;
+use pki::Revocations;
 
 use super::{
     Command,
@@ -75,15 +76,15 @@ fn run(flags: &Parsed) -> Result<()> {
     }
     #[cfg(feature = "continuous-backup")]
     if continuous_backup::is_encrypted(file) {
-        let restore = |plain: &Path| restore_file(flags, plain, &name, &data_dir);
+        let restore = |plain: &Path| restore_file(flags, plain, &name, &data_dir, None);
         return continuous_backup::read_encrypted(&flags.list("identity"), file, &restore);
     }
     ensure!(!flags.is_given("identity") || !file.exists(), "--identity needs a URL, or a readable age file");
-    restore_file(flags, file, &name, &data_dir)
+    restore_file(flags, file, &name, &data_dir, None)
 }
 
-/// Verifies and restores a file, which messages call by `name`.
-fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path) -> Result<()> {
+/// Verifies and restores a file, which messages call by `name`. `later` has the revocations since, if they are known.
+fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later: Option<&Revocations>) -> Result<()> {
     let mut progress = progress::phases();
     let verified = backup::verify(file, Some(flags), &mut progress);
     let verified = verified.with_context(|| format!("cannot use {name}"))?;
@@ -96,9 +97,15 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path) -> Res
         bail!("{name} does not restore the whole cluster: {why}");
     }
     let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
-    let restored = backup::restore(file, &verified, data_dir, existing, &mut interrupt::failing(progress)?);
-    let Restored { replaced, owner, record } = restored.with_context(|| format!("cannot restore {name}"))?;
+    let (known, mut progress) = (later.cloned().unwrap_or_default(), interrupt::failing(progress)?);
+    let restored = backup::restore_with_revocations(file, &verified, data_dir, existing, &known, &mut progress);
+    drop(progress);
+    let (Restored { replaced, owner, record }, notes) = restored.with_context(|| format!("cannot restore {name}"))?;
     say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
+    notes.iter().for_each(|note| say(note));
+    if later.is_none() && notes.is_empty() {
+        say("If you revoked certificates after this backup, repeat those that `kube-apiserver revoke --list` lacks.");
+    }
     if let Some(replaced) = replaced {
         say(&format!("What it replaced is in {}; delete that when you no longer need it.", replaced.display()));
     }
@@ -132,6 +139,6 @@ fn say_how_to_start(record: &Record, data_dir: &Path) {
     say(&format!("If the old server is gone for good, turn it on again: add --{URL}={url}"));
 }
 
-fn warning(text: &str) {
+pub(super) fn warning(text: &str) {
     let _ = writeln!(std::io::stderr(), "Warning: {}", escaped(text));
 }

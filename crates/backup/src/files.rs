@@ -180,6 +180,12 @@ impl Sources {
             }
             Err(error) => files.listing.left_out.push(format!("any renewed certificates: {error}")),
         }
+        // A running server has put the revocations that it knows into the store, so its backups can go on.
+        let is_running = !self.pki.is_empty();
+        if is_running && files.contents.get(pki::REVOKED).is_some_and(|list| pki::Revocations::decode(list).is_err()) {
+            files.contents.remove(pki::REVOKED);
+            files.listing.left_out.push(format!("{}, which is damaged; the store has the list in use", pki::REVOKED));
+        }
         let is_usable = |all: &BTreeMap<String, Vec<u8>>, stem: &str| match self.pki.get(&format!("{stem}.key")) {
             Some(_) => is_pair(all.get(&format!("{stem}.crt")), all.get(&format!("{stem}.key"))),
             None => all.get(&format!("{stem}.crt")).is_some_and(|pem| Pem::parse(pem).chain().is_ok()),

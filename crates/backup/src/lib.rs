@@ -17,6 +17,7 @@ mod references;
 mod repair;
 mod restore;
 mod retention;
+mod revocations;
 mod schedule;
 mod scratch;
 mod socket;
@@ -45,7 +46,8 @@ pub use objects::{is_snapshot, objects};
 use pki::Pki;
 pub use preflight::{KeyReview, refuse_missing_store};
 pub use repair::{REPAIR_STAGING, Repair};
-pub use restore::{Existing, Restored, refuse_interrupted_restore, restore, restore_store};
+pub use restore::{Existing, Restored, refuse_interrupted_restore, restore, restore_store, restore_with_revocations};
+pub use revocations::revocations_in;
 pub use scratch::ScratchFile;
 pub use source::{FilesDigest, Source};
 use storage::{

@@ -15,7 +15,8 @@ use super::archive;
 const MAX_BYTES: usize = 256 << 20;
 
 /// The resources that no manifest depends on, as their keys name them.
-const LEFT_OUT: [&str; 5] = ["/events/", "/ipaddresses/", "/masterleases/", "/peerserverleases/", "/ranges/"];
+const LEFT_OUT: [&str; 6] =
+    ["/events/", "/ipaddresses/", "/masterleases/", "/peerserverleases/", "/ranges/", "/revocations/"];
 
 /// Returns whether a path names a backup or a snapshot.
 pub fn is_snapshot(path: &Path) -> bool {

@@ -21,7 +21,7 @@ use configuration::{
     record::{CERTIFICATE_FILES, RECORD, Record},
 };
 use jiff::Timestamp;
-use pki::DataDirLock;
+use pki::{DataDirLock, Revocations};
 use storage::{
     Store as _,
     embedded::{self, Embedded, EmbeddedOptions},
@@ -32,7 +32,7 @@ use super::{
     archive::{self, Contents, Manifest},
     cannot, check_space,
     files::FLAG_FILES,
-    parent, references, sync_dir,
+    parent, references, revocations, sync_dir,
 };
 
 const STAGING: &str = "restore.partial";
@@ -87,6 +87,18 @@ pub fn restore(
     existing: Existing,
     observe: Observer<'_>,
 ) -> Result<Restored> {
+    Ok(restore_with_revocations(file, verified, data_dir, existing, &Revocations::default(), observe)?.0)
+}
+
+/// Like [`restore`]. A backup also gets the `later` revocations. Returns sentences on those kept and those lost.
+pub fn restore_with_revocations(
+    file: &Path,
+    verified: &Verified,
+    data_dir: &Path,
+    existing: Existing,
+    later: &Revocations,
+    observe: Observer<'_>,
+) -> Result<(Restored, Vec<String>)> {
     let data_dir = &std::path::absolute(data_dir).context("--data-dir")?;
     let missing: Vec<_> = data_dir.ancestors().take_while(|dir| dir.symlink_metadata().is_err()).collect();
     let nearest = data_dir.ancestors().nth(missing.len()).unwrap_or(data_dir);
@@ -101,7 +113,8 @@ pub fn restore(
     if existing == Existing::Refuse && !is_interrupted(data_dir) {
         refuse_used(data_dir, if is_disk_empty { &["lost+found", STORE] } else { &["lost+found"] })?;
     }
-    let mut job = Job { file, verified, data_dir, disk, moved: Vec::new(), asides: Vec::new() };
+    let mut job =
+        Job { file, verified, data_dir, disk, later, notes: Vec::new(), moved: Vec::new(), asides: Vec::new() };
     let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
     let restored = job.run(owner, &missing, observe);
     let is_consistent = restored.is_ok() || (job.undo() && !was_interrupted);
@@ -115,7 +128,7 @@ pub fn restore(
             let _ = fs::remove_dir(dir);
         }
     }
-    restored
+    Ok((restored?, job.notes))
 }
 
 /// Creates a data directory that has only the store of `file`, which has been verified. Blocks.
@@ -143,6 +156,9 @@ struct Job<'a> {
     data_dir: &'a Path,
     /// The store's directory, if it is on a disk of its own.
     disk: Option<&'a Path>,
+    later: &'a Revocations,
+    /// What became of revocations.
+    notes: Vec<String>,
     /// The renames so far.
     moved: Vec<(PathBuf, PathBuf)>,
     /// The directories for what is replaced, at most one on each disk.
@@ -176,6 +192,10 @@ impl Job<'_> {
         create_store(self.file, &store, observe)?;
         sync_tree(&store)?;
         let record = self.write_files(&new, observe)?;
+        // A bare snapshot leaves `pki/` in place.
+        if self.verified.manifest.is_some() {
+            self.notes = revocations::carry_over(self.data_dir, &new, self.later)?;
+        }
         if let Some(record) = &record {
             // The store keeps a copy, wherever it is.
             record.save(&store).map_err(cannot("write to", &store))?;

@@ -74,7 +74,9 @@ impl Verified {
 
 fn digest(files: &Files) -> FilesDigest {
     let mut sum = Context::new(&SHA256);
-    for part in files.contents.iter().flat_map(|(name, content)| [name.as_bytes(), content]) {
+    // The record of issued certificates is not worth a new base.
+    let needed = files.contents.iter().filter(|(name, _)| *name != pki::ISSUED);
+    for part in needed.flat_map(|(name, content)| [name.as_bytes(), content]) {
         sum.update(&part.len().to_le_bytes());
         sum.update(part);
     }

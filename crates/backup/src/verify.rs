@@ -151,6 +151,8 @@ fn damaged_key(Contents { manifest, files, .. }: &Contents) -> Option<String> {
     let mut given = manifest.listing.files.iter().filter(|file| is_key(&file.flag));
     let blank = given.find(|file| files.get(&file.name).is_some_and(|content| damage::is_zeroed(content)));
     let generated = KeyPair::needed(&manifest.record().parsed(), files).iter().find_map(KeyPair::damage);
+    let list = files.get(pki::REVOKED).and_then(|list| pki::Revocations::decode(list).err());
+    let generated = generated.or(list.map(|_| format!("{} is damaged", pki::REVOKED)));
     generated.or(blank.map(|file| format!("{} of --{} is damaged", file.path.display(), file.flag)))
 }
 

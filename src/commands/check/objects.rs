@@ -20,7 +20,7 @@ use crate::commands::progress::Progress;
 /// The number of errors that are listed for one resource, and of unknown key prefixes.
 const MAX_LISTED: usize = 100;
 /// The prefixes of the keys that servers keep for themselves.
-const INTERNAL: [&str; 4] = ["deletedkinds", "masterleases", "peerserverleases", "ranges"];
+const INTERNAL: [&str; 5] = ["deletedkinds", "masterleases", "peerserverleases", "ranges", "revocations"];
 
 /// A pass over all keys.
 struct Scan<'a> {

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use configuration::flags::Parsed;
 use continuous_backup::{Fetched, Remote};
+use pki::Revocations;
 
 use super::{progress, restore_file, say, warning};
 
@@ -18,13 +19,31 @@ pub(super) fn run(flags: &Parsed, url: &str, data_dir: &Path) -> Result<()> {
         return Ok(());
     }
     let fetched = fetch(flags, &remote, None).with_context(|| format!("cannot restore {url}"))?;
-    restore_file(flags, fetched.file(), &fetched.describe(), data_dir)?;
+    let later = (!flags.bool("verify-only")).then(|| later_revocations(flags, &remote, &fetched));
+    restore_file(flags, fetched.file(), &fetched.describe(), data_dir, later.as_ref())?;
     if !flags.bool("verify-only")
         && let Err(error) = fetched.note_origin(data_dir)
     {
         warning(&format!("{error:#}; this server's backups will be a fork"));
     }
     Ok(())
+}
+
+/// Returns the revocations in the newest state of each fork. Damage there must not prevent an earlier restore.
+fn later_revocations(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Revocations {
+    let mut later = Revocations::default();
+    for generation in remote.generations_beyond(fetched) {
+        let newest = remote.fetch(&flags.list("identity"), Some(&generation), None, &mut progress::phases());
+        if let Ok(list) = newest.and_then(|newest| backup::revocations_in(newest.file())) {
+            later.merge(&list);
+        } else {
+            warning(&format!(
+                "the newest state of generation {generation} cannot be read, so its later revocations are not kept; \
+                 repeat those that `kube-apiserver revoke --list` lacks"
+            ));
+        }
+    }
+    later
 }
 
 /// Fetches the moment that `--generation`, and `--at` or `--revision`, select, and prints its warnings.

@@ -12,6 +12,7 @@ use configuration::{
     owner::Owner,
     record::{ENCRYPTION, RECORD, Record},
 };
+use pki::{REVOKED, Revocations};
 
 use super::Repair;
 use crate::{
@@ -42,6 +43,7 @@ pub(super) fn files(
     for pair in &pairs {
         mender.key(pair, are_all_gone(&pairs, repair.old))?;
     }
+    mender.revocations()?;
     mender.flag_files(&stopped_files(&flags, repair.old)?)
 }
 
@@ -101,6 +103,25 @@ impl Mender<'_> {
             None => format!("lost: {}: the server makes it anew", key.public),
         });
         self.replace_key_file(key.public, content)
+    }
+
+    /// Adds the backup's revocations, and drops a damaged list. The server adds those in the store when it starts.
+    fn revocations(&mut self) -> Result<()> {
+        let mut list = match Revocations::load(self.repair.old) {
+            Ok(list) => list,
+            Err(_) => {
+                self.replace_key_file(REVOKED, None)?;
+                let advice = "after the next start, repeat any revocation that `revoke --list` lacks";
+                self.lines.push(format!("lost: {REVOKED}: {advice}"));
+                Revocations::default()
+            }
+        };
+        let saved = self.saved.and_then(|saved| Revocations::decode(saved.files.get(REVOKED)?).ok());
+        if saved.is_some_and(|saved| list.merge(&saved)) {
+            self.replace_key_file(REVOKED, Some(&list.encode().into_bytes()))?;
+            self.lines.push(format!("from backup: {REVOKED}"));
+        }
+        Ok(())
     }
 
     /// Writes or removes a file in the new `pki/`.

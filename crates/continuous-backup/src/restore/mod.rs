@@ -55,6 +55,13 @@ impl Remote {
         self.catalog.lineage(parent.generation).find(|(_, it)| it.end().is_some()).map(|(id, _)| id.to_string())
     }
 
+    /// Returns the newest generation of each fork that has writes which `fetched` lacks.
+    pub fn generations_beyond(&self, fetched: &Fetched) -> Vec<String> {
+        let Parent { generation, moment } = fetched.parent;
+        let is_fetched = |id: &GenerationId| *id == generation && self.catalog.generations[id].end() == Some(moment);
+        self.catalog.heads().into_iter().filter(|id| !is_fetched(id)).map(|id| id.to_string()).collect()
+    }
+
     /// Describes the generations, their sizes, and the times that can be restored.
     pub fn describe(&self) -> Vec<String> {
         listing::lines(&self.catalog)
