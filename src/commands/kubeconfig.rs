@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, net::SocketAddr, path::Path};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use apimachinery::{
     config::redact_urls,
     meta::{TimeForm, Timestamp},
@@ -14,23 +14,27 @@ use configuration::{
     record,
 };
 use generic_server::config_files::plain_io_error;
-use pki::{Cluster, Pki, User};
+use pki::{ClientCertificate, Cluster, Issued, Pki, User};
 use x509::{Purpose, Roots, pem::Pem};
 
-use super::Command;
+use super::{
+    Command,
+    restore::warning,
+    revoke::{Copies, SETTLE, listing},
+};
 
 pub(super) const COMMAND: Command = Command {
     name: "kubeconfig",
     summary: "Issue a kubeconfig for a user, groups and lifetime.",
     description: "Signs a new client certificate with the CA in --data-dir, and prints a self-contained kubeconfig. \
-                  The server may be running or not, and nothing in its directory changes. For a server with \
+                  The server may be running or not. The certificate is recorded there, without its key. For a server with \
                   --client-ca-file, pass a CA that it trusts in --cluster-signing-cert-file and \
                   --cluster-signing-key-file.\n\n\
-                  With RBAC, the user has no permissions until a role is bound to it or to one of its groups. A \
-                  certificate cannot be revoked, so keep --ttl short.",
+                  With RBAC, the user has no permissions until a role is bound to it or to one of its groups. To \
+                  take a certificate back, use the revoke command.",
     operands: &[],
     flags: &[
-        Flag::new("user", ValueKind::String, "", "The user name. Required."),
+        Flag::new("user", ValueKind::String, "", "The user name. Required, except with --list."),
         Flag::new("group", ValueKind::StringArray, "", "A group of the user. Repeat the flag for several groups."),
         Flag::new("ttl", ValueKind::Duration, "720h0m0s", "How long the certificate is valid, such as 8h."),
         Flag::new(
@@ -41,6 +45,7 @@ pub(super) const COMMAND: Command = Command {
              --advertise-address, or else as in admin.kubeconfig.",
         ),
         Flag::new("output", ValueKind::String, "", "A new file to write, with mode 0600. Unset: standard output."),
+        Flag::new("list", ValueKind::Bool, "", "List the certificates that this command has issued, and issue none."),
     ],
     run,
 };
@@ -65,7 +70,14 @@ const USED: [&str; 12] = [
 ];
 
 fn run(flags: &Parsed) -> Result<()> {
-    let flags = &record::only(&record::complete(flags), &USED);
+    let all = &record::complete(flags);
+    if all.bool("list") {
+        for flag in ["user", "group", "ttl", "server", "output"] {
+            ensure!(!all.is_given(flag), "--list cannot be combined with --{flag}");
+        }
+        return listing::issued(Copies::load(all)?);
+    }
+    let flags = &record::only(all, &USED);
     let (user, server) = (user(flags)?, server(flags)?);
     PemFiles::check(flags)?;
     let config = Config::from_flags(flags)?;
@@ -86,6 +98,30 @@ fn run(flags: &Parsed) -> Result<()> {
     }
     let expiry = Timestamp::new(not_after, 0).text(TimeForm::Seconds);
     note(&format!("Issued a certificate for {:?} that expires at {expiry}.", user.name));
+    if user.groups.iter().any(|group| group == auth::User::MASTERS) {
+        warning(
+            "system:masters bypasses authorization, so no role or binding limits this user; prefer a binding to cluster-admin",
+        );
+    }
+    let certificate = ClientCertificate::from_pem(&credentials.certificate).context("the certificate is malformed")?;
+    // Whoever has the CA's key can issue without the server's directory, so neither of these is an error.
+    if let Err(error) = Issued::append(&config.data_dir, std::slice::from_ref(&certificate)) {
+        warning(&format!("the certificate is not recorded: {error}"));
+    }
+    if let Err(error) = exempt(all, &certificate) {
+        warning(&format!("if this user was just revoked, the new certificate may be refused too: {error:#}"));
+    }
+    Ok(())
+}
+
+/// Keeps an earlier revocation of the user from covering a new certificate, which is backdated.
+fn exempt(flags: &Parsed, certificate: &ClientCertificate) -> Result<()> {
+    let mut copies = Copies::load(flags)?;
+    if !copies.list.exempt(certificate) {
+        return copies.complete().map(drop);
+    }
+    copies.save()?;
+    std::thread::sleep(SETTLE);
     Ok(())
 }
 

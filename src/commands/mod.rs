@@ -14,6 +14,7 @@ mod prune;
 mod reference;
 mod repair;
 mod restore;
+mod revoke;
 mod run_as;
 mod validate;
 
@@ -52,6 +53,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     run_as::COMMAND,
     check::COMMAND,
     kubeconfig::COMMAND,
+    revoke::COMMAND,
     backup::COMMAND,
     restore::COMMAND,
     #[cfg(feature = "continuous-backup")]

@@ -7,11 +7,12 @@ use std::{
 
 use integration_tests::binary;
 
-const COMMANDS: [&str; 11] = [
+const COMMANDS: [&str; 12] = [
     "validate",
     "run-as",
     "check",
     "kubeconfig",
+    "revoke",
     "backup",
     "restore",
     "prune",

@@ -37,7 +37,7 @@ fn pki_files(server: &Server) -> Vec<(PathBuf, Vec<u8>)> {
     let paths =
         fs::read_dir(server.data().join("pki")).expect("a directory").map(|entry| entry.expect("a file").path());
     let mut files: Vec<_> = paths
-        .filter(|path| path.file_stem() != Some("sa".as_ref()))
+        .filter(|path| path.file_stem() != Some("sa".as_ref()) && !path.ends_with("issued.jsonl"))
         .map(|path| (path.clone(), fs::read(path).expect("readable")))
         .collect();
     files.sort();

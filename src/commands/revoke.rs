@@ -1,0 +1,187 @@
+//! The `revoke` subcommand.
+
+mod copies;
+pub(super) mod listing;
+
+use std::{fs, path::Path, thread::sleep, time::Duration};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use apimachinery::{codec::base64, meta::Timestamp};
+use configuration::{
+    flags::{Flag, Parsed, ValueKind},
+    record,
+};
+pub(super) use copies::Copies;
+use generic_server::config_files::plain_io_error;
+use pki::ClientCertificate;
+
+use super::{Command, backup::say, restore::warning};
+
+pub(super) const COMMAND: Command = Command {
+    name: "revoke",
+    summary: "Revoke a user's client certificates, or a single one",
+    description: "Adds to the list of revoked certificates in --data-dir, and in etcd if the server uses it. The server \
+        may be running or not. Within five seconds, a revoked certificate gets 401, and its watches and streams end. \
+        This cannot be undone, but a new certificate for the same user works. If the certificate in admin.kubeconfig is \
+        revoked, the server replaces it.\n\n\
+        Tokens and role bindings are not affected. The Go server and earlier releases ignore the list.",
+    operands: &[],
+    flags: &[
+        Flag::new("user", ValueKind::StringArray, "", "Revoke every certificate that this user has now. Repeatable."),
+        Flag::new(
+            "kubeconfig",
+            ValueKind::StringArray,
+            "",
+            "Revoke the certificate of this file's current context. Repeatable.",
+        ),
+        Flag::new(
+            "certificate",
+            ValueKind::StringArray,
+            "",
+            "Revoke the first certificate in this PEM file. Repeatable.",
+        ),
+        Flag::new(
+            "id",
+            ValueKind::StringArray,
+            "",
+            "Revoke the certificate with this ID in kubeconfig --list. Repeatable.",
+        ),
+        Flag::new(
+            "except",
+            ValueKind::StringArray,
+            "",
+            "With --user: a kubeconfig or certificate that stays valid. Repeatable.",
+        ),
+        Flag::new("list", ValueKind::Bool, "", "List what is revoked."),
+    ],
+    run,
+};
+
+/// The flags that say what to revoke.
+const TARGETS: [&str; 4] = ["user", "kubeconfig", "certificate", "id"];
+/// The pause before the command ends. Certificates have whole seconds, so one that is issued afterward is then later
+/// than the revocation. A running server has also read the file by then.
+pub(super) const SETTLE: Duration = Duration::from_secs(1);
+
+fn run(flags: &Parsed) -> Result<()> {
+    let flags = &record::complete(flags);
+    let has_target = TARGETS.iter().any(|flag| flags.is_given(flag));
+    if flags.bool("list") {
+        ensure!(!has_target && !flags.is_given("except"), "--list cannot be combined with what to revoke");
+        return listing::revoked(&Copies::load(flags)?.complete()?);
+    }
+    ensure!(has_target, "pass --user, --kubeconfig, --certificate or --id; see kube-apiserver revoke --help");
+    for flag in TARGETS.into_iter().filter(|flag| flags.is_given(flag)) {
+        let values = flags.list(flag);
+        ensure!(!values.is_empty() && values.iter().all(|value| !value.is_empty()), "--{flag} must not be empty");
+    }
+    let mut copies = Copies::load(flags)?;
+    let (kubeconfig, mut known) = (copies.data_dir.join("admin.kubeconfig"), listing::recorded(&copies.data_dir));
+    let admin = read_certificate(&copies.data_dir.join("pki/admin.crt")).ok();
+    known.extend(admin.clone());
+
+    let mut report = Vec::new();
+    let mut single = [certificates(flags, "kubeconfig")?, certificates(flags, "certificate")?].concat();
+    for id in flags.list("id") {
+        let found = known.iter().find(|certificate| certificate.id == id).cloned();
+        single.push(found.with_context(|| format!("--id: {id:?} is not in `kube-apiserver kubeconfig --list`"))?);
+    }
+    for certificate in &single {
+        copies.list.revoke(certificate);
+        report.push(format!("Revoked the certificate {} of {:?}.", certificate.id, certificate.user));
+    }
+    report.extend(revoke_users(flags, &mut copies, &known)?);
+
+    let revoked_admin = admin.filter(|admin| copies.list.covers(admin));
+    if revoked_admin.is_some() {
+        let key = copies.data_dir.join("pki/ca.key");
+        ensure!(key.exists(), "{} is missing, so the administrator's certificate could not be replaced", key.display());
+    }
+    copies.save()?;
+    sleep(SETTLE);
+    report.iter().for_each(|line| say(line));
+    if let Some(admin) = revoked_admin {
+        await_replacement(&kubeconfig, &admin);
+    }
+    Ok(())
+}
+
+/// Applies `--user` and `--except`, and returns a line for each user.
+fn revoke_users(flags: &Parsed, copies: &mut Copies, known: &[ClientCertificate]) -> Result<Vec<String>> {
+    let (users, spared) = (flags.list("user"), certificates(flags, "except")?);
+    let (clock, mut report) = (Timestamp::now().seconds(), Vec::new());
+    let now = clock.max(last_change(&copies.data_dir));
+    for user in &users {
+        let cutoff = copies.list.revoke_user(user, now);
+        let is_meant = |it: &&ClientCertificate| it.user == *user && spared.iter().all(|spared| spared.id != it.id);
+        let own: Vec<_> = known.iter().filter(is_meant).collect();
+        // The dates of these do not show that they exist already: the clock was ahead, or they are generated.
+        for certificate in own.iter().filter(|it| it.issued_at() > cutoff || it.not_before == 0) {
+            copies.list.revoke(certificate);
+        }
+        let (time, count) = (listing::time(cutoff), own.len());
+        report.push(format!("Revoked the certificates of {user:?} that were issued up to {time} ({count} on record)."));
+        if own.is_empty() {
+            warning(&format!("no certificate of {user:?} is on record; check that the name is spelled correctly"));
+        }
+        if cutoff > clock + 1 {
+            warning(&format!("the clock was set back; until {time}, only `kubeconfig` can issue to {user:?}"));
+        }
+    }
+    for certificate in &spared {
+        ensure!(users.contains(&certificate.user), "--except needs --user={:?}", certificate.user);
+        copies.list.exempt(certificate);
+        ensure!(!copies.list.covers(certificate), "--except: the certificate {} itself is revoked", certificate.id);
+    }
+    Ok(report)
+}
+
+/// Returns a time that has been reached, even if the clock has been set back since.
+fn last_change(data_dir: &Path) -> i64 {
+    use std::os::unix::fs::MetadataExt as _;
+    ["pki", "store"].iter().filter_map(|name| Some(data_dir.join(name).metadata().ok()?.mtime())).max().unwrap_or(0)
+}
+
+/// Gives a running server some seconds to rewrite `admin.kubeconfig`, so that the next command can use it.
+fn await_replacement(kubeconfig: &Path, old: &ClientCertificate) {
+    for _ in 0..30 {
+        if read_certificate(kubeconfig).is_ok_and(|new| new.id != old.id) {
+            sleep(SETTLE);
+            return say(&format!("{} has a new certificate; replace your copies of it.", kubeconfig.display()));
+        }
+        sleep(Duration::from_millis(100));
+    }
+    say(&format!("The server writes a new {} when it runs.", kubeconfig.display()));
+}
+
+fn certificates(flags: &Parsed, flag: &str) -> Result<Vec<ClientCertificate>> {
+    let read = |path: &String| read_certificate(path.as_ref()).with_context(|| format!("--{flag}: {path}"));
+    flags.list(flag).iter().map(read).collect()
+}
+
+/// Reads a PEM file or a kubeconfig.
+fn read_certificate(path: &Path) -> Result<ClientCertificate> {
+    let content = fs::read(path).map_err(|error| anyhow!("{}", plain_io_error(&error)))?;
+    let found = ClientCertificate::from_pem(&content);
+    let Some(certificate) = found.or_else(|| ClientCertificate::from_pem(&current_certificate(path, &content)?)) else {
+        bail!("it is neither a PEM certificate nor a kubeconfig whose current context has a readable one");
+    };
+    ensure!(
+        !certificate.is_ca,
+        "it is the certificate of a CA; to stop trusting that, remove it from --client-ca-file"
+    );
+    Ok(certificate)
+}
+
+/// Returns the certificate of a kubeconfig's current context. Unlike a client, this needs no key and no cluster.
+fn current_certificate(path: &Path, content: &[u8]) -> Option<Vec<u8>> {
+    let document = apimachinery::config::read_document(content).ok()?;
+    let entry =
+        |list: &str, name: &str| document.get(list)?.as_array()?.iter().find(|it| it.str_at(&["name"]) == Some(name));
+    let context = entry("contexts", document.str_at(&["current-context"])?)?;
+    let user = entry("users", context.str_at(&["context", "user"])?)?.get("user")?;
+    match user.str_at(&["client-certificate-data"]) {
+        Some(data) => base64::decode(data).ok(),
+        None => fs::read(path.parent()?.join(user.str_at(&["client-certificate"])?)).ok(),
+    }
+}
