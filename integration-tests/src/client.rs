@@ -118,9 +118,52 @@ pub fn shown_certificate(port: u16) -> std::io::Result<Vec<u8>> {
 
 /// Sends a raw request with a client certificate.
 pub fn raw_with(port: u16, identity: &Issued, request: &[u8]) -> std::io::Result<Reply> {
-    let (chain, key) = identity.parsed();
-    let config = with_verifier().with_client_auth_cert(chain, key).map_err(std::io::Error::other)?;
-    read_all(exchange_over(config, &format!("127.0.0.1:{port}"), request)?)
+    read_all(exchange_over(tls_config_with(identity), &format!("127.0.0.1:{port}"), request)?)
+}
+
+/// A connection that a test keeps open.
+pub struct Connection(Reader);
+
+impl Connection {
+    /// Connects. Connections that share a configuration resume its TLS sessions.
+    pub fn open(port: u16, config: &ClientConfig) -> Self {
+        Connection(connect(config.clone(), &format!("127.0.0.1:{port}")).expect("a connection"))
+    }
+
+    /// Sends a request, such as `GET /api`, with further header lines. Returns the status, and skips a body of known length.
+    pub fn ask(&mut self, request: &str, lines: &str) -> u16 {
+        self.send(&format!("{request} HTTP/1.1\r\nHost: localhost\r\n{lines}\r\n"))
+    }
+
+    /// Like [`Self::ask`], for any text.
+    pub fn send(&mut self, text: &str) -> u16 {
+        let (status, headers) = round_trip(&mut self.0, text.as_bytes()).expect("an answer");
+        if let Some((_, length)) = headers.iter().find(|(name, _)| name == "content-length") {
+            self.0.read_exact(&mut vec![0; length.parse().expect("a length")]).expect("a body");
+        }
+        status
+    }
+
+    /// Returns whether the handshake resumed a session.
+    pub fn is_resumed(&self) -> bool {
+        self.0.get_ref().conn.handshake_kind() == Some(rustls::HandshakeKind::Resumed)
+    }
+
+    /// Reads a stream until it has a text or ends, and returns whether it had it. Panics if neither happens.
+    pub fn receives(&mut self, text: &str) -> bool {
+        let mut seen = Vec::new();
+        for byte in self.0.by_ref().bytes() {
+            match byte {
+                Ok(byte) => seen.push(byte),
+                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => panic!("the stream stays open"),
+                Err(_) => break,
+            }
+            if seen.ends_with(text.as_bytes()) || seen == b"0\r\n\r\n" || seen.ends_with(b"\n0\r\n\r\n") {
+                break;
+            }
+        }
+        seen.ends_with(text.as_bytes())
+    }
 }
 
 /// Sends a raw request to the given host and port.
@@ -160,14 +203,22 @@ pub(crate) fn exchange(address: &str, request: &[u8]) -> std::io::Result<Begun> 
 }
 
 fn exchange_over(config: ClientConfig, address: &str, request: &[u8]) -> std::io::Result<Begun> {
+    let mut reader = connect(config, address)?;
+    let (status, headers) = round_trip(&mut reader, request)?;
+    Ok((status, headers, reader))
+}
+
+fn connect(config: ClientConfig, address: &str) -> std::io::Result<Reader> {
     let tcp = TcpStream::connect(address)?;
     tcp.set_read_timeout(Some(Duration::from_secs(120)))?;
     let name = ServerName::try_from("localhost").expect("a name");
     let session = ClientConnection::new(Arc::new(config), name).map_err(std::io::Error::other)?;
-    let mut stream = StreamOwned::new(session, tcp);
-    stream.write_all(request)?;
-    stream.flush()?;
-    let mut reader = BufReader::new(stream);
+    Ok(BufReader::new(StreamOwned::new(session, tcp)))
+}
+
+fn round_trip(reader: &mut Reader, request: &[u8]) -> std::io::Result<(u16, Vec<(String, String)>)> {
+    reader.get_mut().write_all(request)?;
+    reader.get_mut().flush()?;
     let mut line = String::new();
     reader.read_line(&mut line)?;
     let status = line.split(' ').nth(1).and_then(|s| s.trim().parse().ok()).unwrap_or(0);
@@ -181,7 +232,7 @@ fn exchange_over(config: ClientConfig, address: &str, request: &[u8]) -> std::io
             headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
         }
     }
-    Ok((status, headers, reader))
+    Ok((status, headers))
 }
 
 /// Appends the next chunk. Returns false for the last one.
@@ -197,6 +248,12 @@ fn read_chunk(reader: &mut impl BufRead, body: &mut Vec<u8>) -> std::io::Result<
 /// Returns a client configuration that accepts any certificate. Server identity is covered by the PKI's own tests.
 pub fn tls_config() -> ClientConfig {
     with_verifier().with_no_client_auth()
+}
+
+/// Like [`tls_config`], with a client certificate.
+pub fn tls_config_with(identity: &Issued) -> ClientConfig {
+    let (chain, key) = identity.parsed();
+    with_verifier().with_client_auth_cert(chain, key).expect("a certificate and its key")
 }
 
 fn with_verifier() -> ConfigBuilder<ClientConfig, WantsClientCert> {

@@ -25,7 +25,9 @@ mod websocket;
 
 pub use aggregated::Aggregated;
 pub use authority::{Authority, Issued};
-pub use client::{Reply, Watch, raw, raw_with, send, shown_certificate, switched, tls_config};
+pub use client::{
+    Connection, Reply, Watch, raw, raw_with, send, shown_certificate, switched, tls_config, tls_config_with,
+};
 pub use collector::{Collected, Collector, text};
 pub use envtest::{Assets, Environment};
 pub use etcd::Etcd;

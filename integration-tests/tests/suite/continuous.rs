@@ -90,7 +90,7 @@ impl Remote {
 }
 
 /// Runs a subcommand. Returns its output, as an error if it failed.
-fn run(arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn run(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(binary()).args(arguments).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
@@ -103,7 +103,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Waits until the destination has every write so far.
-fn wait_for_upload(server: &Server) {
+pub(crate) fn wait_for_upload(server: &Server) {
     let since = Instant::now();
     server.in_the_end("an upload", || since.elapsed().as_secs_f64() > server.metric("apiserver_backup_lag_seconds"));
 }

@@ -78,6 +78,7 @@ mod repeated_applies;
 mod request_memory;
 mod restricted;
 mod reviews;
+mod revocation;
 mod safe_deletions;
 mod scenarios;
 mod service_controllers;

@@ -1,0 +1,131 @@
+//! Watches under changes to RBAC.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use integration_tests::{Answer, Connection, Server, Webhook, tls_config};
+use serde_json::{Value, json};
+
+use super::{BOXES, SECRETS, WATCH, WEBSOCKET, aggregate, assert_ends, path};
+
+const CLUSTER: &str = "/apis/rbac.authorization.k8s.io/v1/cluster";
+const LOCAL: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/";
+
+fn rules(verb: &str) -> Value {
+    json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": [verb]}])
+}
+
+/// Creates a role and its binding, both with this name.
+fn allow(server: &Server, scope: &str, name: &str, user: &str, verb: &str) {
+    server.made(&format!("{scope}roles"), json!({"metadata": {"name": name}, "rules": rules(verb)}));
+    let role = json!({"kind": if scope == LOCAL { "Role" } else { "ClusterRole" }, "name": name});
+    let binding = json!({"metadata": {"name": name}, "roleRef": role, "subjects": [{"kind": "User", "name": user}]});
+    server.made(&format!("{scope}rolebindings"), binding);
+}
+
+fn delete(server: &Server, scope: &str, object: &str) {
+    assert_eq!(server.request("DELETE", &format!("{scope}{object}"), None).status, 200);
+}
+
+fn watch(server: &Server, token: &str, lines: &str) -> Connection {
+    let mut connection = Connection::open(server.port(), &tls_config());
+    assert!(matches!(connection.ask(WATCH, &format!("Authorization: Bearer {token}\r\n{lines}")), 101 | 200));
+    connection
+}
+
+fn watch_as(server: &Server, user: &str, lines: &str) -> Connection {
+    watch(server, "admintoken", &format!("Impersonate-User: {user}\r\n{lines}"))
+}
+
+fn checks(server: &Server, result: &str) -> usize {
+    server.metric(&format!("apiserver_watch_reauthorizations_total{{result=\"{result}\"}}")) as usize
+}
+
+#[test]
+fn only_affected_watches_end() {
+    let server = Server::start();
+    allow(&server, LOCAL, "bystander", "bystander", "watch");
+    allow(&server, LOCAL, "first", "twice", "watch");
+    allow(&server, LOCAL, "second", "twice", "watch");
+    allow(&server, CLUSTER, "bob", "bob", "impersonate");
+    let [mut bystander, mut twice] = ["bystander", "twice"].map(|user| watch_as(&server, user, ""));
+    let mut ending = vec![watch(&server, "bobtoken", "Impersonate-User: bystander\r\n")];
+    delete(&server, CLUSTER, "rolebindings/bob");
+    delete(&server, LOCAL, "rolebindings/first");
+    for scope in [LOCAL, CLUSTER] {
+        for (method, resource, patch) in [
+            ("DELETE", "roles", None),
+            ("DELETE", "rolebindings", None),
+            ("PATCH", "roles", Some(json!({"rules": rules("list")}))),
+            ("PATCH", "rolebindings", Some(json!({"subjects": []}))),
+        ] {
+            let name = format!("user-{}", ending.len());
+            allow(&server, scope, &name, &name, "watch");
+            ending.extend(["", WEBSOCKET].map(|lines| watch_as(&server, &name, lines)));
+            assert_eq!(server.request(method, &format!("{scope}{resource}/{name}"), patch.as_ref()).status, 200);
+        }
+    }
+    ending.iter_mut().for_each(assert_ends);
+    server.made(SECRETS, json!({"metadata": {"name": "afterward"}}));
+    assert!(bystander.receives("afterward") && twice.receives("afterward"));
+    assert_eq!(checks(&server, "denied"), ending.len());
+
+    // The watch now depends on its other binding, whose loss costs no check of the bystander.
+    let allowed = checks(&server, "allowed");
+    delete(&server, LOCAL, "rolebindings/second");
+    assert_ends(&mut twice);
+    assert_eq!(checks(&server, "allowed"), allowed);
+}
+
+#[test]
+fn every_form_of_watch_ends() {
+    let server = Server::start();
+    let _backend = aggregate(&server);
+    // A binding to a missing role must not count as an authorizer that cannot answer.
+    allow(&server, LOCAL, "dangling", "bob", "watch");
+    delete(&server, LOCAL, "roles/dangling");
+    allow(&server, LOCAL, "bob", "bob", "watch");
+    let mut watches = [&*format!("{BOXES}?watch=true"), "/api/v1/watch/namespaces/default/secrets"].map(|target| {
+        let mut watch = Connection::open(server.port(), &tls_config());
+        assert_eq!(watch.ask(&format!("GET {target}"), "Authorization: Bearer bobtoken\r\n"), 200);
+        watch
+    });
+    delete(&server, LOCAL, "rolebindings/bob");
+    watches.iter_mut().for_each(assert_ends);
+}
+
+#[test]
+fn failing_authorizer_ends_nothing() {
+    let answers = Arc::new(AtomicBool::new(false));
+    let shared = answers.clone();
+    let webhook = Webhook::start(&["127.0.0.1"], move |mut review| {
+        review["status"] = json!({"allowed": review["spec"]["user"] == "kept"});
+        if shared.load(Ordering::SeqCst) { Answer::Json(review) } else { Answer::Raw(400, String::new()) }
+    });
+    let mut server = Server::prepare();
+    let cluster = json!({"server": format!("https://127.0.0.1:{}", webhook.port()), "certificate-authority-data": webhook.bundle()});
+    let config = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "c",
+        "clusters": [{"name": "c", "cluster": cluster}], "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+    });
+    let file = path(&server, "webhook");
+    std::fs::write(&file, config.to_string()).expect("written");
+    server.set_arguments(&["--authorization-mode=Webhook", "--authorization-webhook-config-file", &file]);
+    server.run();
+    let [mut kept, mut lost] = ["kept", "lost"].map(|user| {
+        allow(&server, LOCAL, user, user, "watch");
+        let watch = watch_as(&server, user, "");
+        delete(&server, LOCAL, &format!("rolebindings/{user}"));
+        watch
+    });
+    server.in_the_end("both are checked", || checks(&server, "undecided") >= 2);
+    server.made(SECRETS, json!({"metadata": {"name": "meanwhile"}}));
+    assert!(kept.receives("meanwhile") && lost.receives("meanwhile"));
+    answers.store(true, Ordering::SeqCst);
+    assert_ends(&mut lost);
+    server.in_the_end("the other is checked", || checks(&server, "allowed") > 0);
+    server.made(SECRETS, json!({"metadata": {"name": "afterward"}}));
+    assert!(kept.receives("afterward"));
+}
