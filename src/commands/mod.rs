@@ -3,6 +3,7 @@
 mod backup;
 mod check;
 mod completion;
+mod health;
 mod help;
 mod interrupt;
 mod kubeconfig;
@@ -59,6 +60,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     repair::COMMAND,
     #[cfg(feature = "etcd")]
     migrate::COMMAND,
+    health::COMMAND,
     completion::COMMAND,
     reference::COMMAND,
 ];
@@ -101,7 +103,7 @@ fn is_validate(command: &Command) -> bool {
 }
 
 fn has_data_dir(command: &Command) -> bool {
-    !is_validate(command) && command.name != run_as::COMMAND.name
+    !is_validate(command) && ![run_as::COMMAND.name, health::COMMAND.name].contains(&command.name)
 }
 
 fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {

@@ -1,24 +1,16 @@
 //! The objects that a control plane starts with: read from files or given as values, and then installed.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 
-use apimachinery::{
-    Value,
-    codec::{json, text, yaml},
-    config::Untyped,
-};
+use apimachinery::{Value, codec::json, meta::Status};
 use auth::reload::{Content as _, Directory};
-use registry::printer::{condition, holds};
+use manifests::Client;
+use validate::input::deploy;
 
-use super::{ControlPlaneError, client::Client};
+use super::ControlPlaneError;
 
 pub(super) const CRD: &str = "CustomResourceDefinition";
 pub(super) const WEBHOOK_CONFIGURATIONS: [&str; 2] = ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"];
-/// How long an object may take to be installed. On the embedded store, a CRD is established when its write returns.
-const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Where objects come from.
 #[derive(Clone, Debug)]
@@ -119,15 +111,11 @@ impl Manifests {
     }
 
     fn add_file(&mut self, wanted: Wanted, file: &Path, content: &[u8]) -> Result<(), ControlPlaneError> {
-        let (text, malformed) = text::decode(content);
-        malformed.iter().for_each(|warning| tracing::warn!("{}: {warning}", file.display()));
-        for (offset, document) in yaml::documents(&text).map_err(|error| wanted.error(Some(file), error))? {
-            let parsed = Untyped::parse(document.as_bytes())
-                .map_err(|error| wanted.error(Some(file), format!("the document at line {}: {error}", offset + 1)))?;
-            let parsed = parsed.after_lines(offset);
-            configuration::files::warn(file, parsed.warnings());
-            self.add(wanted, Some(file), &parsed.document);
-        }
+        let (documents, warnings) = deploy::values(file, content).map_err(|error| {
+            wanted.error(Some(file), format!("the document at line {}: {}", error.line.unwrap_or(1), error.message))
+        })?;
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        documents.iter().for_each(|document| self.add(wanted, Some(file), document));
         Ok(())
     }
 
@@ -156,33 +144,13 @@ impl Manifests {
     /// Applies the objects, since a snapshot may have them already, and waits until the CRDs are served.
     pub(super) async fn install(&self, client: &Client) -> Result<(), ControlPlaneError> {
         for Manifest { object, file, wanted } in &self.0 {
-            let (what, late) = match kind(object) {
-                CRD => ("CRD", "it was not established in time"),
-                kind => (kind, "it timed out"),
+            let what = if kind(object) == CRD { "CRD" } else { kind(object) };
+            let refused = |Status { message, .. }| {
+                wanted.error(file.as_deref(), format!("cannot install the {what} {:?}: {message}", name(object)))
             };
-            let installed = tokio::time::timeout(INSTALLED_WITHIN, install(client, object.clone())).await;
-            installed.unwrap_or_else(|_| Err(late.to_owned())).map_err(|reason| {
-                wanted.error(file.as_deref(), format!("cannot install the {what} {:?}: {reason}", name(object)))
-            })?;
+            client.ensure_namespace(object).await.map_err(refused)?;
+            client.apply(object).await.map_err(refused)?;
         }
         Ok(())
     }
-}
-
-async fn install(client: &Client, mut object: Value) -> Result<(), String> {
-    // What `kubectl get -o yaml` adds belongs to another server.
-    for field in ["uid", "resourceVersion", "managedFields"] {
-        object.remove_at(&["metadata", field]);
-    }
-    let (path, mut stored) = client.apply(&object).await?;
-    while kind(&object) == CRD && !holds(&stored, "Established") {
-        if let Some(names) =
-            condition(&stored, "NamesAccepted").filter(|names| names.str_at(&["status"]) == Some("False"))
-        {
-            return Err(names.str_at(&["message"]).unwrap_or_default().to_owned());
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-        stored = client.get(&path).await?;
-    }
-    Ok(())
 }

@@ -14,7 +14,6 @@
 //! # Ok(()) }
 //! ```
 
-mod client;
 mod error;
 mod manifests;
 mod operator;

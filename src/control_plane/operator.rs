@@ -6,11 +6,12 @@ use std::{
 };
 
 use activity::ActivityReport;
+use manifests::STOPPED;
 use run_as::{Progress, RunAs};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{ControlPlane, ControlPlaneError, client::STOPPED};
+use super::{ControlPlane, ControlPlaneError};
 
 const POLL: Duration = Duration::from_millis(20);
 

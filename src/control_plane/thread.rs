@@ -9,6 +9,7 @@ use assembly::{
 };
 use configuration::config::Config;
 use generic_server::transport::Lifecycle;
+use manifests::Client;
 use pki::Cluster;
 use server_local::Scope;
 use tokio::{runtime::Handle, sync::oneshot};
@@ -16,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Builder, ControlPlaneError,
-    client::Client,
     manifests::Manifests,
     report::Report,
     settings::Settings,
@@ -167,8 +167,7 @@ async fn prepare(
     if let Some((serving, options)) = serving.as_ref().zip(webhooks.as_ref()) {
         serving.redirect(options, &mut manifests)?;
     }
-    let pipeline = Arc::downgrade(instance.server.pipeline());
-    let client = Client { pipeline, kinds: RestMapper(environment.tables.all()) };
+    let client = Client::new(instance.server.pipeline(), RestMapper(environment.tables.all()), "control-plane");
     manifests.install(&client).await?;
     let kubeconfig_path = instance.kubeconfig.clone().ok_or(ControlPlaneError::NoAdministrator)?;
     Ok(Endpoint {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use manifests::STOPPED;
 use pki::User;
 
-use super::{ControlPlane, ControlPlaneError, client::STOPPED};
+use super::{ControlPlane, ControlPlaneError};
 
 /// How long certificates and tokens are valid, in seconds.
 const LIFETIME: u32 = 365 * 24 * 3600;
@@ -33,7 +34,8 @@ impl ControlPlane {
     /// The server refuses to create them or the token.
     pub async fn service_account_kubeconfig(&self, namespace: &str, name: &str) -> Result<String, ControlPlaneError> {
         let (client, account) = (self.endpoint.client.clone(), (namespace.to_owned(), name.to_owned()));
-        let request = async move { client.token(&account.0, &account.1, LIFETIME.into()).await };
+        let request =
+            async move { client.token(&account.0, &account.1, LIFETIME.into()).await.map_err(|status| status.message) };
         let token = self.endpoint.runtime.spawn(request).await.unwrap_or_else(|_| Err(STOPPED.to_owned()));
         let user = format!("system:serviceaccount:{namespace}:{name}");
         match token {

@@ -12,6 +12,7 @@ pub mod environment;
 mod front;
 mod health;
 pub mod identity;
+mod manifests_dir;
 pub mod offline;
 mod pages;
 mod parts;
@@ -33,6 +34,7 @@ use generic_server::{
     server::{Builder, PreparedServer},
     transport::Lifecycle,
 };
+use manifests::ManifestsDir;
 use outbound::egress::Egress;
 pub use parts::{Chain, build};
 use pki::Pki;
@@ -45,6 +47,7 @@ pub(crate) struct Assembled<'a> {
     storage: Storage,
     front: Builder,
     pipeline_slot: PipelineSlot,
+    manifests: Option<Arc<ManifestsDir>>,
 }
 
 /// Opens the store, and builds and links the servers.
@@ -55,6 +58,7 @@ pub(crate) async fn assemble<'a>(
     environment: &'a Environment,
 ) -> Result<Assembled<'a>> {
     let assembly = Assembly::new(config, pki, lifecycle, environment)?;
+    let manifests = assembly.manifests().await?;
     let storage = assembly.storage().await?;
     let access = assembly.access(&storage)?;
 
@@ -62,23 +66,27 @@ pub(crate) async fn assemble<'a>(
     let (core, token_keys) = assembly.kube_core(&storage, &access, extensions.server.clone()).await?;
     let aggregator = assembly.aggregator(&storage, &access, core.server.clone())?;
     let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys)?;
+    let applying = manifests.clone().map(|it| it.task().repeated_after_restores(extensions.definitions.lister()));
 
     let front = assembly
         .front(aggregator.builder, &core.registries, &storage, access)?
         .authentication(assembly.authentication(core.tokens))
         .storage(storage.opened())
         .caches(storage.caches([&extensions.definitions, &aggregator.registry]))
-        .tasks([core.tasks, extensions.tasks, aggregator.tasks, controllers].into_iter().flatten());
-    Ok(Assembled { assembly, storage, front, pipeline_slot })
+        .tasks([core.tasks, extensions.tasks, aggregator.tasks, controllers].into_iter().flatten().chain(applying));
+    Ok(Assembled { assembly, storage, front, pipeline_slot, manifests })
 }
 
 impl Assembled<'_> {
     /// Binds the port, and starts the background tasks.
     pub(crate) async fn prepare(self) -> Result<PreparedServer> {
-        let Assembled { mut assembly, storage, front, pipeline_slot } = self;
+        let Assembled { mut assembly, storage, front, pipeline_slot, manifests } = self;
         let mut server = front.listener(assembly.listener()?).prepare().await?;
         pipeline_slot.open(&server.pipeline);
         assembly.connect(&mut server, &storage)?;
+        if let Some(directory) = manifests {
+            assembly.connect_manifests(directory, &server);
+        }
         Ok(server)
     }
 

@@ -156,6 +156,9 @@ impl Sources {
         if !self.record.parsed().text("service-account-signing-endpoint").is_empty() {
             left_out.push("the keys of the signer at --service-account-signing-endpoint".to_owned());
         }
+        if !self.record.parsed().text("manifests-dir").is_empty() {
+            left_out.push("the files in --manifests-dir; the objects applied from them are included".to_owned());
+        }
         if self.data_dir.join(MIGRATED).exists() {
             left_out.push("all changes since this store was migrated to etcd; back up etcd instead".to_owned());
         }

@@ -24,7 +24,7 @@ const LAYERS: [&[&str]; 20] = [
     &["kube-core", "apiextensions", "aggregator", "samples"],
     &["controllers", "validate"],
     &["simulation", "activity", "run-as"],
-    &["configuration"],
+    &["configuration", "manifests"],
     &["pki"],
     &["backup"],
     &["continuous-backup"],

@@ -17,12 +17,13 @@ const OTHER_INPUTS: [&str; 7] = [
     "kubelet-client-key",
 ];
 /// The flags that name a directory, a socket or a file to write.
-const PLACES: [&str; 6] = [
+const PLACES: [&str; 7] = [
     "activity-report",
     "audit-log-path",
     "backup-dir",
     "cert-dir",
     "debug-socket-path",
+    "manifests-dir",
     "service-account-signing-endpoint",
 ];
 /// The files in `--cert-dir`.

@@ -270,7 +270,7 @@ fn path(row: &Resource, object: &Value) -> String {
 }
 
 /// Returns the text of a Warning header.
-fn warning(header: &[u8]) -> String {
+pub fn warning(header: &[u8]) -> String {
     let header = String::from_utf8_lossy(header);
     let quoted = header.split_once('"').and_then(|(_, rest)| rest.strip_suffix('"')).unwrap_or(&header);
     let (mut text, mut characters) = (String::new(), quoted.chars());

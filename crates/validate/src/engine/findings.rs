@@ -90,7 +90,7 @@ fn field_of(plugin: &str, kind: &str) -> &'static str {
 }
 
 /// Returns an error for each cause of a status, or else one for its message at `field`.
-pub(super) fn of_status(rule: Rule, field: &str, status: &Status) -> Vec<Finding> {
+pub fn of_status(rule: Rule, field: &str, status: &Status) -> Vec<Finding> {
     let causes = status.details.iter().flat_map(|details| &details.causes);
     let own = |field: &str| if matches!(field, "<nil>" | "[]") { String::new() } else { field.to_owned() };
     let findings: Vec<_> = causes.map(|cause| error(rule, own(&cause.field), &cause.message)).collect();

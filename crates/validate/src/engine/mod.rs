@@ -17,6 +17,7 @@ mod owners;
 mod pods;
 mod printed;
 mod quotas;
+pub mod sequence;
 mod services;
 mod session;
 mod unknown;
@@ -27,7 +28,12 @@ use apimachinery::{Str, Value};
 use auth::User;
 
 use self::session::Session;
-pub use self::{cluster::Cluster, collector::Collector, session::run};
+pub use self::{
+    cluster::{Cluster, warning},
+    collector::Collector,
+    findings::of_status,
+    session::run,
+};
 pub(crate) use self::{
     doubts::{drop_lone_sequel, of_references as doubt_references},
     library::{BY_SCHEMA, Library},

@@ -3,6 +3,7 @@
 //! Values come from the server's YAML reader, which keeps no positions. A document is parsed again for those, into an
 //! outline, only if it has a finding.
 
+pub mod deploy;
 mod field;
 mod file;
 mod locate;

@@ -1,0 +1,242 @@
+//! The requests that a server sends to itself, as `system:apiserver`.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use admission::RestMapper;
+use apimachinery::{
+    Value,
+    codec::json,
+    meta::{Meta, Status, kind_of, names},
+    object,
+};
+use auth::User;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use generic_server::pipeline::Pipeline;
+use http::{
+    Method, Request,
+    header::{CONTENT_TYPE, USER_AGENT, WARNING},
+};
+use http_body_util::{BodyExt as _, Limited};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use registry::{
+    fields::items,
+    printer::{condition, holds},
+};
+use tokio::time::{sleep, timeout};
+
+/// The message for a request that comes too late.
+pub const STOPPED: &str = "the server has stopped";
+
+/// How long an object may take. On the embedded store, a CRD is established when its write returns.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of a response, which may come from an aggregated server.
+const MAX_RESPONSE: usize = 64 << 20;
+/// The characters that are escaped in a segment of a path.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':');
+
+/// A client without a connection, to be used on the server's runtime. Admission and audit see its requests.
+#[derive(Clone)]
+pub struct Client {
+    /// Weak, so that the client does not keep a stopped server.
+    pipeline: Weak<Pipeline>,
+    kinds: RestMapper,
+    name: &'static str,
+}
+
+struct Response {
+    object: Value,
+    warnings: Vec<String>,
+}
+
+impl Client {
+    /// Creates a client whose field manager and user agent are `name`.
+    pub fn new(pipeline: &Arc<Pipeline>, kinds: RestMapper, name: &'static str) -> Self {
+        Client { pipeline: Arc::downgrade(pipeline), kinds, name }
+    }
+
+    /// Sends a forced server-side apply, and waits until a CRD is served. Returns the server's warnings.
+    ///
+    /// # Errors
+    /// The server's refusal, which may quote the object.
+    #[boxed::future]
+    pub async fn apply(&self, object: &Value) -> Result<Vec<String>, Status> {
+        let apply = async {
+            let (path, _) = self.locate(object).await?;
+            let uri = format!("{path}?fieldManager={}&force=true", self.name);
+            let response = self.send(Method::PATCH, &uri, Some(&intent(object))).await?;
+            if kind_of(object).group == "apiextensions.k8s.io" {
+                self.established(&path, response.object).await?;
+            }
+            Ok(response.warnings)
+        };
+        timeout(APPLY_TIMEOUT, apply).await.unwrap_or_else(|_| Err(Status::timeout("it was not applied in time", 0)))
+    }
+
+    /// Creates an object's namespace, if it needs one that is missing.
+    ///
+    /// # Errors
+    /// The object has no name or no known kind, or the namespace is refused.
+    #[boxed::future]
+    pub async fn ensure_namespace(&self, object: &Value) -> Result<(), Status> {
+        if let (_, Some(namespace)) = self.locate(object).await? {
+            self.ensure("/api/v1/namespaces", namespace).await?;
+        }
+        Ok(())
+    }
+
+    /// Requests a token of a service account, after creating the account and its namespace if they are missing.
+    ///
+    /// # Errors
+    /// The server refuses one of the three.
+    #[boxed::future]
+    pub async fn token(&self, namespace: &str, name: &str, seconds: i64) -> Result<String, Status> {
+        let namespace = self.ensure("/api/v1/namespaces", namespace).await?;
+        let account = self.ensure(&format!("{namespace}/serviceaccounts"), name).await?;
+        let request = object! { "spec" => object! { "expirationSeconds" => seconds } };
+        let issued = self.send(Method::POST, &format!("{account}/token"), Some(&request)).await?.object;
+        let token = issued.str_at(&["status", "token"]).map(str::to_owned);
+        token.ok_or_else(|| Status::unknown_error("the server issued no token"))
+    }
+
+    /// Returns an object's path, and its namespace if its kind has them.
+    async fn locate<'a>(&self, object: &'a Value) -> Result<(String, Option<&'a str>), Status> {
+        let (gvk, version) = (kind_of(object), object.str_at(&["apiVersion"]).unwrap_or_default());
+        let kind = gvk.kind.as_str();
+        let root = match gvk.group.as_str() {
+            "" => format!("/api/{}", utf8_percent_encode(&gvk.version, SEGMENT)),
+            group => format!("/apis/{}/{}", segment("apiVersion", group)?, segment("apiVersion", &gvk.version)?),
+        };
+        let resource = match self.kinds.find_kind(gvk.as_ref()).await? {
+            Some(entry) => Some((entry.row.plural.to_string(), entry.row.namespaced)),
+            None => self.discover(&root, kind).await?,
+        };
+        let unknown = || Status::bad_request(format!("the server has no kind {kind:?} in the version {version:?}"));
+        let (plural, is_namespaced) = resource.ok_or_else(unknown)?;
+        let name = segment("metadata.name", Meta::of(object).name())?;
+        if !is_namespaced {
+            return Ok((format!("{root}/{plural}/{name}"), None));
+        }
+        let namespace = namespace_of(object);
+        Ok((
+            format!("{root}/namespaces/{}/{plural}/{name}", segment("metadata.namespace", namespace)?),
+            Some(namespace),
+        ))
+    }
+
+    /// Asks an aggregated server for a kind's plural, and whether it is namespaced.
+    async fn discover(&self, root: &str, kind: &str) -> Result<Option<(String, bool)>, Status> {
+        let list = match self.get(root).await {
+            Err(status) if status.code == 404 => return Ok(None),
+            list => list?,
+        };
+        let mut resources = items(&list, &["resources"]).iter().filter(|it| it.str_at(&["kind"]) == Some(kind));
+        Ok(resources.find_map(|resource| {
+            // The name of a subresource is no segment.
+            let plural = segment("name", resource.str_at(&["name"])?).ok()?;
+            Some((plural, resource.get("namespaced").and_then(Value::as_bool) == Some(true)))
+        }))
+    }
+
+    async fn established(&self, path: &str, mut definition: Value) -> Result<(), Status> {
+        let mut pause = Duration::from_millis(5);
+        while !holds(&definition, "Established") {
+            if let Some(names) = condition(&definition, "NamesAccepted")
+                && names.str_at(&["status"]) == Some("False")
+            {
+                return Err(Status::bad_request(names.str_at(&["message"]).unwrap_or_default()));
+            }
+            sleep(pause).await;
+            pause += pause / 2;
+            definition = self.get(path).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates an object that has only a name, unless it exists. Returns its path.
+    async fn ensure(&self, collection: &str, name: &str) -> Result<String, Status> {
+        let path = format!("{collection}/{}", segment("name", name)?);
+        let object = object! { "metadata" => object! { "name" => name } };
+        if self.get(&path).await.is_err()
+            && let Err(error) = self.send(Method::POST, collection, Some(&object)).await
+        {
+            // A controller or another call may have created it meanwhile.
+            self.get(&path).await.map_err(|_| error)?;
+        }
+        Ok(path)
+    }
+
+    async fn get(&self, path: &str) -> Result<Value, Status> {
+        Ok(self.send(Method::GET, path, None).await?.object)
+    }
+
+    async fn send(&self, method: Method, uri: &str, body: Option<&Value>) -> Result<Response, Status> {
+        let media = if method == Method::PATCH { "application/apply-patch+yaml" } else { "application/json" };
+        let request = Request::builder().method(method).uri(uri).header(CONTENT_TYPE, media);
+        let request =
+            request.header(USER_AGENT, self.name).body(Bytes::from(body.map(json::encode).unwrap_or_default()));
+        let request = request.map_err(|error| Status::bad_request(error.to_string()))?;
+        let pipeline = self.pipeline.upgrade().ok_or_else(|| Status::service_unavailable(STOPPED))?;
+        let (head, body) = pipeline.handle_as(Arc::new(User::loopback()), request).await.into_parts();
+        let body = Limited::new(body, MAX_RESPONSE).collect().await.map_err(Status::internal_error)?.to_bytes();
+        let object = json::decode(&body).unwrap_or_default();
+        if !head.status.is_success() {
+            let plain = || Status::new(head.status.as_u16(), "", head.status.to_string());
+            return Err(Status::from_value(&object).unwrap_or_else(plain));
+        }
+        let warnings = head.headers.get_all(WARNING).iter().map(|header| validate::engine::warning(header.as_bytes()));
+        Ok(Response { object, warnings: warnings.collect() })
+    }
+}
+
+/// Returns the namespace that an object goes to, if its kind has them.
+pub(crate) fn namespace_of(object: &Value) -> &str {
+    object.str_at(&["metadata", "namespace"]).filter(|name| !name.is_empty()).unwrap_or("default")
+}
+
+/// Returns a manifest in the form in which its fields can be owned.
+fn intent(manifest: &Value) -> Value {
+    let (mut object, kind) = (manifest.clone(), kind_of(manifest));
+    // What `kubectl get -o yaml` adds belongs to another server.
+    for field in ["uid", "resourceVersion", "managedFields"] {
+        object.remove_at(&["metadata", field]);
+    }
+    match (kind.group.as_str(), kind.kind.as_str()) {
+        // Nobody would own the keys in `data`, so one that leaves the manifest would stay in the Secret.
+        ("", "Secret") => encode_string_data(&mut object),
+        // The usual `rules: []` would take the aggregated rules away until a controller has put them back.
+        ("rbac.authorization.k8s.io", "ClusterRole")
+            if !items(manifest, &["aggregationRule", "clusterRoleSelectors"]).is_empty()
+                && items(manifest, &["rules"]).is_empty() =>
+        {
+            object.remove_at(&["rules"]);
+        }
+        _ => {}
+    }
+    object
+}
+
+/// Moves `stringData` to `data`. If a type is wrong, both stay for the server to refuse.
+fn encode_string_data(secret: &mut Value) {
+    let Some(texts) = secret.get("stringData").and_then(Value::as_object).cloned() else { return };
+    if texts.values().all(|text| text.as_str().is_some())
+        && secret.get("data").is_none_or(|data| data.is_null() || data.as_object().is_some())
+    {
+        secret.remove_at(&["stringData"]);
+        for (key, text) in texts.iter() {
+            secret.set(&["data", key], STANDARD.encode(text.as_str().unwrap_or_default()));
+        }
+    }
+}
+
+/// Encodes a name as one segment of a path.
+fn segment(field: &str, name: &str) -> Result<String, Status> {
+    match names::path_segment_name(name).first() {
+        Some(problem) => Err(Status::bad_request(format!("{field}: {problem}"))),
+        None if name.is_empty() => Err(Status::bad_request(format!("{field}: must not be empty"))),
+        None => Ok(utf8_percent_encode(name, SEGMENT).to_string()),
+    }
+}

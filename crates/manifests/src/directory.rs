@@ -1,0 +1,216 @@
+//! `--manifests-dir`: the task that applies a directory before the server is ready, and again when it changes.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use generic_server::{
+    config_files::plain_io_error,
+    tasks::{State, Task, TaskContext, TaskResult, Tasks},
+};
+use tokio::{
+    sync::Notify,
+    task::{JoinError, spawn_blocking},
+    time::{sleep, timeout},
+};
+use validate::{Severity, input::deploy::Remark};
+
+use crate::{
+    applier::Applier,
+    client::Client,
+    contents::{self, Contents},
+};
+
+const TASK: &str = "manifests-dir";
+/// How long changed files must stay the same before they count. Half of a manifest is often a valid one.
+const SETTLE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(15);
+
+/// A directory of manifests that a server follows.
+pub struct ManifestsDir {
+    path: PathBuf,
+    /// What the start has read, until the task takes it.
+    initial: Mutex<Option<Contents>>,
+    server: OnceLock<(Client, Tasks)>,
+    problems: Mutex<Problems>,
+}
+
+/// What keeps manifests from being in effect.
+#[derive(Clone, Default)]
+pub struct Problems {
+    /// The files that cannot be read or parsed.
+    pub files: BTreeSet<Remark>,
+    /// The objects that the server has not accepted, and that are tried again.
+    pub objects: BTreeSet<Remark>,
+}
+
+/// Why a server cannot start with a directory.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The directory cannot be listed.
+    #[error("{}: {}", .0.display(), plain_io_error(.1))]
+    Directory(PathBuf, io::Error),
+    /// The first error in its files, and the number of all.
+    #[error("{0}{more}", more = if *.1 > 1 { format!(" (the first of {} errors)", .1) } else { String::new() })]
+    Files(Remark, usize),
+}
+
+impl ManifestsDir {
+    /// Reads a directory, and writes nothing.
+    ///
+    /// # Errors
+    /// It is missing, or a file cannot be read or parsed.
+    #[boxed::future]
+    pub async fn open(given: &Path) -> Result<Arc<Self>, OpenError> {
+        let failed = |error| OpenError::Directory(given.to_owned(), error);
+        let path = given.read_dir().and_then(|_| std::path::absolute(given)).map_err(failed)?;
+        let directory = Self { path, initial: Mutex::default(), server: OnceLock::new(), problems: Mutex::default() };
+        let contents = directory.blocking(Contents::read).await.map_err(|error| failed(error.into()))?;
+        if let Some(first) = contents.errors.first() {
+            return Err(OpenError::Files(first.clone(), contents.errors.len()));
+        }
+        warn(&contents.warnings);
+        *lock(&directory.initial) = Some(Contents { warnings: Vec::new(), ..contents });
+        Ok(Arc::new(directory))
+    }
+
+    /// Returns the task, which waits for [`connect`](Self::connect).
+    pub fn task(self: Arc<Self>) -> Task {
+        let run = move |context: TaskContext| {
+            let this = self.clone();
+            async move { context.cancel_token().run_until_cancelled(this.follow(&context)).await.unwrap_or(Ok(())) }
+        };
+        // A replica that is leaving must not overwrite what its successor applies.
+        Task::new(TASK, run).ending_early()
+    }
+
+    /// Gives the task its server.
+    pub fn connect(&self, client: Client, tasks: Tasks) {
+        self.server.get_or_init(|| (client, tasks));
+    }
+
+    /// Returns the problems of the last attempt.
+    pub fn problems(&self) -> Problems {
+        lock(&self.problems).clone()
+    }
+
+    async fn follow(&self, context: &TaskContext) -> TaskResult {
+        let client = self.bootstrapped().await;
+        let changed = Arc::new(Notify::new());
+        let (path, notify) = (self.path.clone(), changed.clone());
+        let _subscription = reload::on_change(move || contents::stamp(&path), move || notify.notify_one());
+        let initial = lock(&self.initial).take();
+        let mut contents = match initial {
+            Some(contents) => contents,
+            None => self.settled().await?,
+        };
+        let mut applier = Applier::default();
+        loop {
+            applier.update(&mut contents);
+            warn(&contents.warnings);
+            replace(&mut lock(&self.problems).files, contents.errors.clone(), "cannot read a manifest; fix the file");
+            let mut change = Box::pin(self.change(contents, &changed));
+            let mut backoff = INITIAL_BACKOFF;
+            loop {
+                self.apply(&mut applier, client, context).await;
+                let pause = if applier.is_done() { Duration::MAX } else { backoff };
+                if timeout(pause, &mut change).await.is_ok() {
+                    break;
+                }
+                backoff = MAX_BACKOFF.min(backoff * 2);
+            }
+            contents = self.settled().await?;
+        }
+    }
+
+    /// Waits for the server's own objects, which a manifest may need, and which a policy or a webhook could refuse.
+    async fn bootstrapped(&self) -> &Client {
+        loop {
+            if let Some((client, tasks)) = self.server.get()
+                && tasks.status().iter().all(|task| task.state == State::Ready || task.name == TASK)
+            {
+                return client;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Applies what can be applied now. The server is then ready, because a backend may be waiting for that.
+    async fn apply(&self, applier: &mut Applier, client: &Client, context: &TaskContext) {
+        const REFUSED: &str = "cannot apply a manifest, retrying";
+        let is_error = |remark: &Remark| remark.severity == Severity::Error;
+        let on_stall = |mut remarks: Vec<Remark>| {
+            let known = &mut lock(&self.problems).objects;
+            if known.is_empty() {
+                remarks.retain(is_error);
+                replace(known, remarks, REFUSED);
+            }
+            context.ready();
+        };
+        loop {
+            let pass = applier.pass(client, on_stall).await;
+            let (errors, warnings): (Vec<_>, Vec<_>) = pass.remarks.into_iter().partition(is_error);
+            warn(&warnings);
+            if pass.accepted > 0 {
+                tracing::info!(objects = pass.accepted, "applied manifests");
+            }
+            // Otherwise, an object may have lacked only one that came after it.
+            if pass.accepted == 0 || pass.waited > INITIAL_BACKOFF {
+                replace(&mut lock(&self.problems).objects, errors, REFUSED);
+                return context.ready();
+            }
+        }
+    }
+
+    /// Waits until the files may differ from these contents.
+    async fn change(&self, contents: Contents, changed: &Notify) {
+        // A file that could not be opened may become readable without a change.
+        let is_whole = contents.errors.iter().all(|error| error.line.is_some());
+        loop {
+            changed.notified().await;
+            if !is_whole || !self.blocking(contents::stamp).await.is_ok_and(|now| now == contents.stamp) {
+                return;
+            }
+        }
+    }
+
+    /// Reads the directory once nothing in it is being written.
+    async fn settled(&self) -> Result<Contents, JoinError> {
+        loop {
+            let before = self.blocking(contents::stamp).await?;
+            sleep(SETTLE).await;
+            let contents = self.blocking(Contents::read).await?;
+            if self.blocking(contents::stamp).await? == before {
+                return Ok(contents);
+            }
+        }
+    }
+
+    async fn blocking<T: Send + 'static>(&self, work: fn(&Path) -> T) -> Result<T, JoinError> {
+        let path = self.path.clone();
+        spawn_blocking(move || work(&path)).await
+    }
+}
+
+/// Replaces some problems, and logs the new ones.
+fn replace(known: &mut BTreeSet<Remark>, current: Vec<Remark>, message: &str) {
+    for remark in current.iter().filter(|remark| !known.contains(remark)) {
+        tracing::warn!(at = remark.place(), error = remark.message, "{message}");
+    }
+    *known = current.into_iter().collect();
+}
+
+fn warn(remarks: &[Remark]) {
+    for remark in remarks {
+        tracing::warn!("--manifests-dir: {}", generic_server::logging::escaped(&remark.to_string()));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

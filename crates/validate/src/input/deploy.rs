@@ -1,0 +1,142 @@
+//! The reader as a server uses it, for the manifests that it applies to itself.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use apimachinery::Value;
+
+use super::{
+    Input, InputError, Locator, MAX_DOCUMENTS, Reader,
+    file::SourceFile,
+    parse, split,
+    walk::{self, Candidate, Kind},
+};
+use crate::{
+    boundary::Boundary,
+    outcome::{Origin, Outcome, Severity},
+};
+
+/// What editors and `mkfs` leave in a directory.
+const LEFTOVERS: &str = r"/(\.[^/]+|lost\+found/)$";
+
+/// A finding on one line, without the values of Secrets.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Remark {
+    /// The file.
+    pub file: String,
+    /// The line, unless the finding is about the whole file.
+    pub line: Option<usize>,
+    /// How much it matters.
+    pub severity: Severity,
+    /// The object and the field, as far as they are known, and what is wrong.
+    pub message: String,
+}
+
+impl Remark {
+    /// Returns `FILE:LINE`, or the file alone.
+    pub fn place(&self) -> String {
+        self.line.map_or_else(|| self.file.clone(), |line| format!("{}:{line}", self.file))
+    }
+}
+
+impl fmt::Display for Remark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.place(), self.message)
+    }
+}
+
+/// The YAML and JSON files in and below a directory. It is the operator's own, so its links may lead anywhere, and git
+/// is not asked about it.
+pub struct Listing(Vec<Candidate>);
+
+impl Listing {
+    /// Lists a directory by its absolute path, without hidden files.
+    ///
+    /// # Errors
+    /// It does not exist.
+    pub fn of(directory: &Path) -> Result<Listing, InputError> {
+        let ignored = Reader::new(&[LEFTOVERS.to_owned()])?.ignored;
+        let mut candidates = walk::candidates(&anywhere(), &[directory.to_owned()], &ignored)?;
+        candidates.retain(|candidate| !matches!(candidate.kind, Kind::Skipped(_)));
+        Ok(Listing(candidates))
+    }
+
+    /// Returns the files.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.0.iter().map(|candidate| &candidate.path)
+    }
+
+    /// Reads the files, except for the patches of kustomizations.
+    ///
+    /// # Errors
+    /// They are over a limit.
+    pub fn read(mut self, reader: &mut Reader) -> Result<Input, InputError> {
+        walk::skip_patches(&anywhere(), &mut self.0);
+        reader.read_candidates(self.0)
+    }
+}
+
+fn anywhere() -> Boundary {
+    Boundary::default().with(["/"])
+}
+
+impl Reader {
+    /// Returns the name of a document's file.
+    pub fn file_of(&self, origin: Origin) -> &str {
+        self.name(origin)
+    }
+
+    /// Returns the files that were left out.
+    pub fn skipped_files(&self) -> impl Iterator<Item = &str> {
+        self.skipped.iter().map(|(file, _)| file.as_str())
+    }
+
+    /// Gives findings their lines.
+    pub fn remarks(&self, mut outcomes: Vec<Outcome>) -> Vec<Remark> {
+        outcomes.sort_by_key(|outcome| outcome.origin);
+        let (mut locator, mut remarks) = (Locator::new(self, &outcomes), Vec::new());
+        for outcome in &outcomes {
+            let object = format!("{} {}", outcome.identity.kind, outcome.identity.name);
+            for located in locator.locate(outcome) {
+                let mut parts = vec![object.trim(), &located.field, &located.message];
+                parts.retain(|part| !part.is_empty());
+                remarks.push(Remark {
+                    message: parts.join(": "),
+                    file: located.file,
+                    line: located.position.map(|position| position.line),
+                    severity: located.finding.severity,
+                });
+            }
+        }
+        remarks
+    }
+}
+
+/// Returns all values in a file's content, also those that are no manifests, and the warnings about its text.
+///
+/// # Errors
+/// The first document that cannot be parsed.
+pub fn values(path: &Path, content: &[u8]) -> Result<(Vec<Value>, Vec<Remark>), Remark> {
+    let file = SourceFile::new(path.display().to_string(), content);
+    let remark = |offset: Option<usize>, severity, message| {
+        let line = offset.map(|offset| file.position(offset).line);
+        Remark { file: file.name.clone(), line, severity, message }
+    };
+    let too_many = || remark(None, Severity::Error, format!("it has more than {MAX_DOCUMENTS} documents"));
+    let (mut objects, mut values, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+    for piece in split::pieces(&file.text, MAX_DOCUMENTS).ok_or_else(too_many)? {
+        parse::objects(&file, &piece, &mut objects, usize::MAX);
+    }
+    for object in objects {
+        for finding in object.findings.into_iter().filter(|finding| finding.offset.is_some()) {
+            if object.value.is_none() {
+                return Err(remark(finding.offset, Severity::Error, finding.message));
+            }
+            warnings.push(remark(finding.offset, Severity::Warning, finding.message));
+        }
+        values.extend(object.value);
+    }
+    Ok((values, warnings))
+}
