@@ -138,6 +138,11 @@ impl Health {
         self.results(|_| true).await.iter().all(|(_, result)| result.is_ok())
     }
 
+    /// Returns the checks that fail, without counting the results in metrics.
+    pub async fn failures(&self) -> Vec<(String, Unhealthy)> {
+        self.results(|_| true).await.into_iter().filter_map(|(name, result)| Some((name, result.err()?))).collect()
+    }
+
     fn is_lenient(&self) -> bool {
         self.grace.is_some_and(|until| Instant::now() < until)
             || self.loaded.as_ref().is_some_and(|caches| caches.iter().all(|cache| cache.synced().is_ok()))

@@ -1,11 +1,13 @@
 //! Metrics, under upstream's names.
 
 mod access;
+mod clients;
 mod filter;
 mod protobuf;
 mod resources;
 mod series;
 mod steps;
+mod traffic;
 mod watches;
 
 use std::{sync::Arc, time::Duration};
@@ -13,6 +15,7 @@ use std::{sync::Arc, time::Duration};
 pub(crate) use access::AccessMetrics;
 use apimachinery::{Str, meta::status::Status, request::Verb};
 use boxed::async_trait;
+pub use clients::{ClientTraffic, Counts};
 pub use filter::MetricsFilter;
 use histograms::{HistogramVec, LATENCY_BUCKETS, owned::Removable, register};
 use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};
@@ -21,6 +24,8 @@ use registry::resource::Resource;
 pub(crate) use resources::ServedResources;
 use series::{AllSeries, SeriesKey};
 pub(crate) use steps::{PipelineStep, note as step_took};
+pub use traffic::Traffic;
+pub(crate) use traffic::TrafficGuard;
 pub(crate) use watches::WatchMetrics;
 
 use crate::{
@@ -47,12 +52,13 @@ pub struct Metrics {
     served: resources::Source,
     pub(crate) access: AccessMetrics,
     pub(crate) watches: WatchMetrics,
+    traffic: Traffic,
 }
 
 thread_safe::prove! {
     Metrics {
         registry, requests, durations, sizes, long_running, inflight, inqueue, own, aborts, slis, body_sizes,
-        deprecated, terminations, series, served, access, watches
+        deprecated, terminations, series, served, access, watches, traffic
     }
 }
 
@@ -163,6 +169,7 @@ impl Metrics {
             served: Arc::default(),
             access: AccessMetrics::new(&registry),
             watches: WatchMetrics::new(&mut families),
+            traffic: Traffic::default(),
             registry,
         };
         resources::collector(families, metrics.served.clone(), metrics.series.clone()).register(&metrics.registry);
@@ -172,6 +179,11 @@ impl Metrics {
     /// Returns the registry for the rest of the server's metrics.
     pub fn registry(&self) -> &Registry {
         &self.registry
+    }
+
+    /// Returns the requests of the last minutes.
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 
     /// Records the start of a request.

@@ -15,6 +15,7 @@ mod reference;
 mod repair;
 mod restore;
 mod run_as;
+mod status;
 mod validate;
 
 use std::{
@@ -50,6 +51,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     validate::COMMAND,
     validate::kubeconform::COMMAND,
     run_as::COMMAND,
+    status::COMMAND,
     check::COMMAND,
     kubeconfig::COMMAND,
     backup::COMMAND,
@@ -76,7 +78,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is::<validate::Invalid>() => ExitCode::FAILURE,
+        Err(error) if error.is::<validate::Invalid>() || error.is::<status::Unhealthy>() => ExitCode::FAILURE,
         Err(ref error) if let Some(run_as::Exited(code)) = error.downcast_ref() => ExitCode::from(*code),
         Err(error) => {
             // One line: what was attempted, then why it failed.
@@ -101,13 +103,14 @@ fn is_validate(command: &Command) -> bool {
 }
 
 fn has_data_dir(command: &Command) -> bool {
-    !is_validate(command) && command.name != run_as::COMMAND.name
+    !is_validate(command) && ![run_as::COMMAND.name, status::COMMAND.name].contains(&command.name)
 }
 
 fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {
     let flags = match is_validate(command) {
         true => validate::parse(arguments),
         false if command.name == run_as::COMMAND.name => run_as::parse(arguments),
+        false if command.name == status::COMMAND.name => status::parse(arguments),
         false => flags::parse_all(arguments, command.flags, command.operands.len()),
     };
     if flags.bool("help") {

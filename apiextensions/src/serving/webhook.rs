@@ -157,6 +157,11 @@ impl RemoteConversion for Webhook {
         let elapsed = begun.elapsed();
         let to = api_version.rsplit('/').next().unwrap_or(api_version);
         self.metrics.observe(&self.definition, &from, to, elapsed, result.as_ref().err().map(|r| r.0));
+        self.hook.record(result.as_ref().err().map(|Refusal(_, why)| why.as_str()));
         result.map_err(|Refusal(_, why)| Status::unknown_error(why))
+    }
+
+    fn webhook_health(&self) -> Option<outbound::WebhookHealth> {
+        Some(self.hook.health())
     }
 }

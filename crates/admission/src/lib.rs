@@ -55,6 +55,7 @@ use policy::metrics::Metrics;
 use registry::{Lister, Listers, admission::Admission};
 pub use rest_mapper::RestMapper;
 use source::{Hook, PolicySource};
+pub use webhook::{WebhookInventory, WebhookState};
 
 /// The shared dependencies of the policy and webhook plugins.
 pub struct Policies {
@@ -64,6 +65,7 @@ pub struct Policies {
     validating: Metrics,
     mutating: Metrics,
     webhooks: webhook::Metrics,
+    inventory: WebhookInventory,
 }
 
 /// The plurals of the kinds that configure policies and webhooks.
@@ -106,9 +108,15 @@ impl Policies {
             listers,
             services,
             webhooks: webhook::Metrics::new(),
+            inventory: WebhookInventory::default(),
             validating: Metrics::new("validating"),
             mutating: Metrics::new("mutating"),
         }
+    }
+
+    /// Returns the webhooks of the plugins, also of those that are built later.
+    pub fn webhook_inventory(&self) -> WebhookInventory {
+        self.inventory.clone()
     }
 
     /// Registers the metrics with the server.
@@ -151,7 +159,7 @@ impl Policies {
             }),
             name => {
                 let parts = (&self.engine, &self.services, &self.webhooks);
-                return webhook::plugin(name, parts, lister, manifests);
+                return webhook::plugin(name, parts, lister, manifests, &self.inventory);
             }
         }))
     }

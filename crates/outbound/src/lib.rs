@@ -77,5 +77,5 @@ pub use metrics::register_requests;
 pub use reloading::ReloadingClient;
 pub use resolve::{ResolveError, Resolver, ServiceRef, Unavailable};
 pub use tls::{ClientError, Identity, Trust};
-pub use webhook::{Call, Webhook, WebhookTarget};
+pub use webhook::{Call, Webhook, WebhookHealth, WebhookTarget};
 pub use webhook_users::WebhookUsers;

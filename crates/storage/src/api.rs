@@ -288,6 +288,11 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the size on disk, in bytes.
     async fn size(&self) -> Result<u64, Error>;
 
+    /// Returns the alarms that etcd has raised, such as that of its quota. Other stores have none.
+    async fn alarms(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Stops accepting writes, finishes those in progress, and closes watches.
     async fn close(&self);
 }

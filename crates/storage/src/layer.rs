@@ -170,6 +170,10 @@ impl<L: Layer> Store for L {
         self.inner().failed().await
     }
 
+    async fn alarms(&self) -> Result<Vec<String>, Error> {
+        self.inner().alarms().await
+    }
+
     async fn size(&self) -> Result<u64, Error> {
         self.inner().size().await
     }

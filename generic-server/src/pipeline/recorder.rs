@@ -8,18 +8,21 @@ use auth::Decision;
 
 use super::{Pipeline, Stop, audit, trace::Trace};
 use crate::{
-    metrics::{Label, PipelineStep, Turn, step_took},
+    metrics::{Label, PipelineStep, TrafficGuard, Turn, step_took},
     request::Request,
     response::Response,
 };
 
 /// What the steps report about one request. It outlives them, so it also records a panic or a timeout. A canceled
-/// request drops it, and then only leaves the count of requests in flight.
+/// request drops it, and then only counts for its client and leaves the count of requests in flight.
 pub(super) struct StepRecorder<'a> {
     pipeline: &'a Pipeline,
     trace: &'a Trace,
     audit: Recorder,
     label: Label,
+    client: TrafficGuard<'a>,
+    /// The query as it was sent, if requests are logged.
+    query: Option<Box<str>>,
     received: Instant,
     /// When the previous step ended.
     lap: Instant,
@@ -43,6 +46,8 @@ impl<'a> StepRecorder<'a> {
             trace,
             audit: request.audit.clone(),
             label: pipeline.metrics.start(request),
+            client: pipeline.metrics.traffic().start(request, received),
+            query: if tracing::enabled!(tracing::Level::DEBUG) { request.uri.query().map(Box::from) } else { None },
             received,
             lap: received,
             step: None,
@@ -106,7 +111,10 @@ impl<'a> StepRecorder<'a> {
         step_took(PipelineStep::Authentication, took);
         self.audit.took(Layer::Authentication, took);
         match outcome {
-            Ok(()) => self.trace.authenticated(request),
+            Ok(()) => {
+                self.client.user = Some(request.user.clone());
+                self.trace.authenticated(request);
+            }
             Err(_) => self.refused_early(request),
         }
     }
@@ -114,6 +122,7 @@ impl<'a> StepRecorder<'a> {
     /// Records that the request got no seat or permit.
     pub(super) fn not_admitted(&mut self) {
         self.is_terminated = true;
+        self.client.is_throttled = true;
     }
 
     /// Records the authorizer's decision.
@@ -161,10 +170,20 @@ impl<'a> StepRecorder<'a> {
     }
 
     /// Counts and logs the response.
-    pub(super) fn finish(self, response: &Response) {
+    pub(super) fn finish(mut self, response: &Response) {
         let turn = Turn { waited: self.audit.waited(), ended: self.is_terminated, served: self.is_authorized };
-        self.label.finish(response, self.received.elapsed(), &turn);
-        tracing::debug!(status = response.status().as_u16(), elapsed = ?self.received.elapsed(), "request completed");
+        let elapsed = self.received.elapsed();
+        self.label.finish(response, elapsed, &turn);
+        self.client.response = Some((response.status(), elapsed));
+        tracing::debug!(
+            status = response.status().as_u16(),
+            ?elapsed,
+            query = self.query.as_deref(),
+            user = self.client.user.as_ref().map(|user| user.name.as_str()),
+            user_agent = &*String::from_utf8_lossy(self.client.agent()),
+            address = self.client.address.map(tracing::field::display),
+            "request completed"
+        );
     }
 
     fn next_lap(&mut self) -> Duration {

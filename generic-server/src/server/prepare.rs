@@ -21,6 +21,7 @@ use crate::{
     delegated::ClientTrust,
     delegation::GenericServer,
     endpoint::WILDCARD,
+    health::Health,
     metrics::{Metrics, MetricsEndpoint, ServedResources},
     options::HealthOptions,
     pages::{Build, register_discovery},
@@ -44,6 +45,8 @@ pub struct PreparedServer {
     pub tasks: Tasks,
     /// Canceled when `/readyz` first passes.
     pub ready: CancellationToken,
+    /// The checks of `/readyz`.
+    pub readyz: Arc<Health>,
     /// The main store, then the others.
     pub stores: Vec<Arc<dyn Store>>,
     /// The trace exporter.
@@ -176,7 +179,8 @@ impl Builder {
         let started = contents.start(&front, stores, &mut access, registry)?;
 
         let health = started.health(&front);
-        let announce = announce_readiness(health.readyz.clone(), started.tasks.clone(), started.ready.clone());
+        let readyz = health.readyz.clone();
+        let announce = announce_readiness(readyz.clone(), started.tasks.clone(), started.ready.clone());
         tokio::spawn(started.lifecycle.requested().clone().run_until_cancelled_owned(announce));
         let build = front.build.take().unwrap_or_else(|| library_build(&started.settings));
         build.describe(&metrics);
@@ -199,6 +203,7 @@ impl Builder {
             pipeline,
             tasks,
             ready,
+            readyz,
             stores: stores.into_iter().flat_map(Stores::into_all).collect(),
             #[cfg(feature = "tracing")]
             exporting,

@@ -7,9 +7,10 @@ use std::{
 
 use integration_tests::binary;
 
-const COMMANDS: [&str; 11] = [
+const COMMANDS: [&str; 12] = [
     "validate",
     "run-as",
+    "status",
     "check",
     "kubeconfig",
     "backup",

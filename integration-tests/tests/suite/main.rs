@@ -86,6 +86,7 @@ mod simulated_nodes;
 mod slow_watchers;
 mod snapshots;
 mod soak;
+mod status_report;
 mod storage_flags;
 mod stored_objects;
 mod streams;

@@ -1,6 +1,6 @@
 //! The files in `deploy/monitoring`, with a real Prometheus that scrapes real servers.
 
-mod faults;
+pub(crate) mod faults;
 mod prometheus;
 
 use std::process::Command;

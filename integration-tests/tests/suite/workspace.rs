@@ -23,7 +23,7 @@ const LAYERS: [&[&str]; 20] = [
     &["admission"],
     &["kube-core", "apiextensions", "aggregator", "samples"],
     &["controllers", "validate"],
-    &["simulation", "activity", "run-as"],
+    &["simulation", "activity", "run-as", "status"],
     &["configuration"],
     &["pki"],
     &["backup"],

@@ -8,10 +8,12 @@ use std::{
 use apimachinery::{Str, Value, meta::status::Status};
 use generic_server::{audit, response::deadline_exceeded};
 use outbound::Call;
+use registry::resource::Resource;
 use traces::Span;
 
 use crate::{
     engine::MatchedWrite,
+    matching::is_review,
     webhook::{
         Target, Webhooks, review,
         review::{Answer, Unreadable},
@@ -27,6 +29,8 @@ const LIMIT: usize = 16 << 20;
 pub(super) enum Failure {
     /// A failed call, subject to the failure policy, with the status code for metrics.
     Call(String, u16),
+    /// A failed call that got no whole response, so its message quotes none.
+    Unanswered(String),
     /// A rejection by the webhook.
     Rejected(Box<Status>),
     /// An error that fails the request regardless of the failure policy.
@@ -37,7 +41,9 @@ impl Failure {
     /// Returns the status sent to the client.
     pub(super) fn into_status(self, hook: &str) -> Status {
         match self {
-            Failure::Call(why, _) => Status::internal_error(format!("failed calling webhook {hook:?}: {why}")),
+            Failure::Call(why, _) | Failure::Unanswered(why) => {
+                Status::internal_error(format!("failed calling webhook {hook:?}: {why}"))
+            }
             Failure::Rejected(status) | Failure::Broken(status) => *status,
         }
     }
@@ -46,6 +52,7 @@ impl Failure {
     fn label(&self) -> (&'static str, u16) {
         match self {
             Failure::Call(_, code) => ("calling_webhook_error", *code),
+            Failure::Unanswered(_) => ("calling_webhook_error", 503),
             Failure::Rejected(status) => ("no_error", status.code),
             Failure::Broken(_) => ("apiserver_internal_error", 0),
         }
@@ -107,7 +114,10 @@ impl Webhooks {
             false => a.audit.took_at_once(audit::Layer::ValidatingWebhook, begun.elapsed()),
         }
         let failed = |why: String| Failure::Call(format!("failed to call webhook: {why}"), 503);
-        let body = body.map_err(|error| failed(error.to_string()))?;
+        let body = body.map_err(|error| match error.code() {
+            Some(_) => failed(error.to_string()),
+            None => Failure::Unanswered(format!("failed to call webhook: {error}")),
+        })?;
         review::answer(version, &uid, mutating, &body).map_err(|unreadable| match unreadable {
             Unreadable::Undecodable(why) => failed(why),
             Unreadable::Invalid(why) => Failure::Call(format!("received invalid webhook response: {why}"), 503),
@@ -123,14 +133,15 @@ impl Webhooks {
         begun: Instant,
     ) -> bool {
         let (hook, operation) = (target.hook, found.subject.a.operation);
-        let ignored = matches!(result, Err(Failure::Call(..))) && !hook.fail;
+        record(&hook.client, found.subject.a.row, result.as_ref().err());
+        let ignored = matches!(result, Err(Failure::Call(..) | Failure::Unanswered(_))) && !hook.fail;
         let (error, code) = result.as_ref().err().map_or(("", 200), Failure::label);
         let rejected = result.is_err() && !ignored;
         self.metrics.called(&hook.name, self.kind, operation, rejected, code, begun.elapsed());
         if rejected {
             self.metrics.rejected(&hook.name, self.kind, operation, error, code);
         }
-        if let (Err(Failure::Call(why, _)), true) = (result, ignored) {
+        if let (Err(Failure::Call(why, _) | Failure::Unanswered(why)), true) = (result, ignored) {
             tracing::warn!(
                 webhook = %hook.name,
                 error = %why,
@@ -140,6 +151,22 @@ impl Webhooks {
         }
         ignored
     }
+}
+
+/// Records whether a webhook works, after a call for an object of `row`.
+fn record(webhook: &outbound::Webhook, row: &Resource, failure: Option<&Failure>) {
+    let error = match failure {
+        None | Some(Failure::Rejected(_)) => None,
+        Some(Failure::Unanswered(why)) => Some(why.as_str()),
+        // The request was at fault, and no call was made.
+        Some(Failure::Broken(status)) if status.code != 500 => return,
+        Some(_) if row.strategy.is_confidential() || is_review(row) => {
+            Some("its response was an error or invalid, and is not shown because it may quote credentials")
+        }
+        Some(Failure::Call(why, _)) => Some(why.as_str()),
+        Some(Failure::Broken(status)) => Some(status.message.as_str()),
+    };
+    webhook.record(error);
 }
 
 /// Returns the timeout of a call: the webhook's own or what is left of the request's, rounded up to whole seconds.

@@ -7,6 +7,7 @@
 
 mod annotations;
 mod call;
+mod inventory;
 mod metrics;
 mod mutating;
 mod review;
@@ -19,6 +20,7 @@ use apimachinery::{
     Value,
     meta::{GroupResource, status::Status},
 };
+pub use inventory::{WebhookInventory, WebhookState};
 pub(crate) use metrics::Metrics;
 use outbound::Resolver;
 use registry::{Lister, admission::Admission};
@@ -37,7 +39,7 @@ use crate::{
 /// The state common to both plugins.
 pub(crate) struct Webhooks {
     engine: Arc<Engine>,
-    source: WebhookSource,
+    source: Arc<WebhookSource>,
     metrics: Metrics,
     /// The plugin's label in metrics.
     kind: &'static str,
@@ -67,6 +69,7 @@ pub(crate) fn plugin(
     (engine, services, metrics): (&Arc<Engine>, &Arc<Resolver>, &Metrics),
     lister: impl Fn(&'static str) -> Arc<Lister>,
     manifests: &Manifests,
+    inventory: &WebhookInventory,
 ) -> Result<Option<Arc<dyn Admission>>, ManifestError> {
     let webhooks = |plugin, plural, kind| {
         let lister = lister(plural);
@@ -81,7 +84,7 @@ pub(crate) fn plugin(
         let files = manifests.of(plugin, move |loaded| Hook::all_of_files(&loaded, &of_files))?;
         Ok::<_, ManifestError>(Webhooks {
             engine: engine.clone(),
-            source: WebhookSource::new(lister, callers, files),
+            source: inventory.add(WebhookSource::new(lister, callers, files)),
             metrics: metrics.clone(),
             kind,
         })

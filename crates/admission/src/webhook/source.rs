@@ -176,6 +176,17 @@ impl WebhookSource {
         Ok((!hooks.is_empty()).then_some(hooks))
     }
 
+    /// Returns every webhook in effect, without waiting for the cache.
+    pub(super) async fn all(&self) -> Result<Hooks, Status> {
+        let snapshot = self.configurations.cache().synced().map_err(Status::internal_error)?;
+        self.of(&snapshot, manifest::current(self.files.as_ref())).await
+    }
+
+    /// Returns the kind of the configurations.
+    pub(super) fn kind(&self) -> &Str {
+        &self.configurations.row.kind
+    }
+
     async fn of(&self, snapshot: &Snapshot, files: Option<Hooks>) -> Result<Hooks, Status> {
         let as_pointer = |files: &Option<Hooks>| files.as_ref().map(Arc::as_ptr);
         let shows = |state: &State| as_pointer(&state.files) == as_pointer(&files) && state.snapshot.shares(snapshot);

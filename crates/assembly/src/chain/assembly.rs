@@ -59,6 +59,8 @@ pub(super) struct Assembly<'a> {
     pub(super) authorities: identity::Authorities,
     pub(super) tables: &'a ServerTables,
     pub(super) environment: &'a Environment,
+    /// What `kube-apiserver status` reports on.
+    pub(super) status: status::Sources,
 }
 
 /// The stores, and everything that only reads them.
@@ -133,6 +135,7 @@ impl<'a> Assembly<'a> {
             authorities,
             tables: &environment.tables,
             environment,
+            status: status::Sources::default(),
         })
     }
 
@@ -175,6 +178,7 @@ impl<'a> Assembly<'a> {
         let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
         let policies = if environment.collector.is_some() { policies.offline() } else { policies };
         policies.register(registry);
+        self.status.set_webhooks(policies.webhook_inventory());
         let configs = config.admission.configs.clone();
         let manifests = Manifests::new(
             configs,

@@ -42,6 +42,7 @@ impl Assembly<'_> {
             front = front.unlisted("/debug/refusals", log.clone());
         }
         Ok(health::add(front, config, storage.backing.encryption.as_ref())
+            .unlisted(status::PATH, Arc::new(self.status.clone()))
             .options(options(config))
             .lifecycle((*lifecycle).clone())
             .build_info(build_info::build(&config.version, config.versions))
@@ -68,7 +69,7 @@ impl Assembly<'_> {
         identity::authentication(self.config, self.pki, &self.authorities, tokens, &self.metrics)
     }
 
-    /// Starts what needs the finished server: calls to itself, and backups.
+    /// Starts what needs the finished server: calls to itself, backups and the status report.
     #[cfg_attr(not(feature = "continuous-backup"), allow(unused_variables, reason = "only it uses the source"))]
     pub(super) fn connect(&self, server: &mut PreparedServer, storage: &Storage) -> Result<()> {
         remotes::open_loopback(&self.egress, &server.pipeline);
@@ -84,6 +85,7 @@ impl Assembly<'_> {
         if let Some((source, settings)) = source.zip(configuration::config::ContinuousBackup::of(&self.config.flags)) {
             continuous_backup::Backup::new(settings, self.config)?.start(source, server)?;
         }
+        self.status.set_server(status::Server::new(server, self.tables.all(), &self.host, &self.config.version));
         Ok(())
     }
 }

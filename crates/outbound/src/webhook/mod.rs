@@ -1,5 +1,6 @@
 //! Calls webhooks with JSON requests and responses.
 
+mod health;
 mod target;
 
 use std::{
@@ -25,7 +26,7 @@ use server_local::ServerLocal;
 use tokio::time::Instant;
 use traces::Dial;
 
-pub use self::target::WebhookTarget;
+pub use self::{health::WebhookHealth, target::WebhookTarget};
 use crate::{
     authenticator::Authenticator,
     balancer::Balancer,
@@ -65,6 +66,7 @@ pub struct Webhook {
     is_traced: bool,
     client: Mutex<Option<Built>>,
     certificates: ServerCertificates,
+    last_call: health::LastCall,
 }
 
 /// A client, and the CAs and client certificate that it was built with.
@@ -146,6 +148,7 @@ impl Webhook {
             services,
             is_traced: false,
             client: Mutex::default(),
+            last_call: health::LastCall::default(),
             certificates: ServerCertificates::new(Asker::Webhooks),
         }
     }
@@ -207,6 +210,25 @@ impl Webhook {
             metrics::received(&Method::POST, &self.shown_host, answer.len());
         }
         answer
+    }
+
+    /// Records the outcome of a call for [`Webhook::health`]. Only the caller knows whether a response was usable.
+    pub fn record(&self, error: Option<&str>) {
+        self.last_call.set(error);
+    }
+
+    /// Returns what is known of the webhook without calling it.
+    pub fn health(&self) -> WebhookHealth {
+        self.last_call.health(|| match (&self.target, &self.services) {
+            _ if self.target.is_api_server() => None,
+            (WebhookTarget::Service { service, .. }, Some(services)) if services.egress.router.is_some() => {
+                services.route(service).err()
+            }
+            (WebhookTarget::Service { service, .. }, Some(services)) => {
+                services.check(service).err().map(|why| why.message)
+            }
+            _ => None,
+        })
     }
 
     /// Sends a GET for a path below the webhook's URL, and returns the response before its body.

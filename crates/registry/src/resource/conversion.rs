@@ -63,6 +63,11 @@ pub trait RemoteConversion: Send + Sync {
     async fn convert_unpruned(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
         self.convert(objects, api_version).await
     }
+
+    /// Returns what is known of the webhook that converts, if one does.
+    fn webhook_health(&self) -> Option<outbound::WebhookHealth> {
+        None
+    }
 }
 
 /// The converter for a row's objects.

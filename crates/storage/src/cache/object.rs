@@ -4,12 +4,13 @@ use std::{
     fmt,
     ops::Range,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use bytes::{Bytes, BytesMut};
+use memchr::memmem::Finder;
 
 use super::{
     encodings::{FormId, Forms},
@@ -65,13 +66,16 @@ pub struct Object {
     name_at: u32,
     namespace_at: Option<u32>,
     version_at: u32,
-    version_len: u32,
+    version_len: u16,
+    may_be_terminating: bool,
     notes: [AtomicU32; NOTES],
     pub(super) forms: Forms,
 }
 
 /// The number of values that can be memoized per object.
 const NOTES: usize = 2;
+
+static DELETION_TIMESTAMP: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"deletionTimestamp\""));
 
 /// Returns a serial number that no other object in the process has.
 fn next_serial() -> u64 {
@@ -96,13 +100,14 @@ impl Object {
             revision,
             create_revision: create,
             len: decoded.bytes.len() as u32,
+            may_be_terminating: DELETION_TIMESTAMP.find(&decoded.bytes[..version.start]).is_some(),
             text: Text::new(decoded.bytes),
             labels: decoded.labels,
             fields: decoded.fields,
             name_at: name_at as u32,
             namespace_at,
             version_at: version.start as u32,
-            version_len: version.len() as u32,
+            version_len: version.len() as u16,
             notes: Default::default(),
             forms: Forms::default(),
         }
@@ -171,6 +176,12 @@ impl Object {
         self.text.accepts_form()
     }
 
+    /// Returns whether the JSON names a `deletionTimestamp` before its resourceVersion, which ends a stored object's
+    /// metadata. If it does not, the object is not being deleted, and need not be read to find that out.
+    pub fn may_be_terminating(&self) -> bool {
+        self.may_be_terminating
+    }
+
     /// Returns metadata.labels.
     pub fn labels(&self) -> &Labels {
         &self.labels
@@ -201,7 +212,7 @@ impl Object {
 
     /// Returns a copy with a different resourceVersion, for DELETED events.
     pub(super) fn at_revision(&self, revision: Revision) -> Object {
-        let (start, end) = (self.version_at as usize, (self.version_at + self.version_len) as usize);
+        let (start, end) = (self.version_at as usize, self.version_at as usize + usize::from(self.version_len));
         let json = self.json();
         let (bytes, version_len) = if start == end {
             (json, 0)
@@ -211,7 +222,7 @@ impl Object {
             bytes.extend_from_slice(&json[..start]);
             bytes.extend_from_slice(digits.as_bytes());
             bytes.extend_from_slice(&json[end..]);
-            (bytes.freeze(), digits.len() as u32)
+            (bytes.freeze(), digits.len() as u16)
         };
         Object {
             serial: next_serial(),
@@ -226,6 +237,7 @@ impl Object {
             namespace_at: self.namespace_at,
             version_at: self.version_at,
             version_len,
+            may_be_terminating: self.may_be_terminating,
             notes: Default::default(),
             forms: Forms::default(),
         }

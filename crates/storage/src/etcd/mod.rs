@@ -459,6 +459,11 @@ impl Store for Etcd {
         }
     }
 
+    async fn alarms(&self) -> Result<Vec<String>, Error> {
+        let status = self.shared.call(|link| async move { link.connection.client.maintenance_client().status().await });
+        Ok(status.await?.0.errors().to_vec())
+    }
+
     async fn size(&self) -> Result<u64, Error> {
         let status = self.shared.call(|link| async move { link.connection.client.maintenance_client().status().await });
         Ok(status.await?.0.db_size() as u64)

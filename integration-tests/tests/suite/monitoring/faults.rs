@@ -18,7 +18,7 @@ const STALLED: &str = "POST /apis/authentication.k8s.io/v1/selfsubjectreviews?ti
     Host: localhost\r\nAuthorization: Bearer bobtoken\r\nConnection: close\r\nContent-Length: 2\r\n\r\n";
 
 /// A server with admission and conversion webhooks, which work until [`Faults::begin`].
-pub(super) struct Faults<'a> {
+pub(crate) struct Faults<'a> {
     server: &'a Server,
     is_dead: Arc<AtomicBool>,
     _webhook: Webhook,
@@ -26,7 +26,7 @@ pub(super) struct Faults<'a> {
 
 impl<'a> Faults<'a> {
     /// Registers the webhooks.
-    pub(super) fn prepare(server: &'a Server) -> Self {
+    pub(crate) fn prepare(server: &'a Server) -> Self {
         let is_dead = Arc::new(AtomicBool::new(false));
         let drops = is_dead.clone();
         let webhook = Webhook::start(&["localhost"], move |review| match drops.load(Ordering::Relaxed) {
@@ -59,7 +59,7 @@ impl<'a> Faults<'a> {
     }
 
     /// Kills the webhooks, registers an APIService without a server, and leaves the user bob one seat.
-    pub(super) fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.is_dead.store(true, Ordering::Relaxed);
         self.server.made(
             APISERVICES,
@@ -81,12 +81,12 @@ impl<'a> Faults<'a> {
     }
 
     /// Removes the APIService.
-    pub(super) fn remove_apiservice(&self) {
+    pub(crate) fn remove_apiservice(&self) {
         assert_eq!(self.server.request("DELETE", &format!("{APISERVICES}/v1.gone.example.com"), None).status, 200);
     }
 
     /// Sends one request through each webhook and overloads bob's level. Rates need counters that keep growing.
-    pub(super) fn send_requests(&self) {
+    pub(crate) fn send_requests(&self) {
         let named = json!({"metadata": {"generateName": "a"}});
         self.server.request("POST", SECRETS, Some(&named));
         self.server.request("POST", MAPS, Some(&named));

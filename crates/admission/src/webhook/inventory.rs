@@ -1,0 +1,55 @@
+//! Lists the admission webhooks in effect, with their health.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use apimachinery::{Str, meta::status::Status};
+use outbound::WebhookHealth;
+
+use super::source::WebhookSource;
+
+/// The webhooks of the enabled plugins. Clones share them.
+#[derive(Clone, Default)]
+pub struct WebhookInventory(Arc<Mutex<Vec<Arc<WebhookSource>>>>);
+
+/// One admission webhook.
+#[non_exhaustive]
+pub struct WebhookState {
+    /// The kind of its configuration.
+    pub kind: Str,
+    /// The name of its configuration.
+    pub configuration: Str,
+    /// Its name.
+    pub name: Str,
+    /// Whether a failed call rejects the write.
+    pub fails_closed: bool,
+    /// What is known of it.
+    pub health: WebhookHealth,
+}
+
+impl WebhookInventory {
+    pub(super) fn add(&self, source: WebhookSource) -> Arc<WebhookSource> {
+        let source = Arc::new(source);
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(source.clone());
+        source
+    }
+
+    /// Lists the webhooks. It calls none of them, and does not read the store.
+    ///
+    /// # Errors
+    /// A cache has not synced, or a configuration is unreadable.
+    pub async fn list(&self) -> Result<Vec<WebhookState>, Status> {
+        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut states = Vec::new();
+        for source in sources {
+            let hooks = source.all().await?;
+            states.extend(hooks.iter().map(|hook| WebhookState {
+                kind: source.kind().clone(),
+                configuration: hook.configuration.clone(),
+                name: hook.name.clone(),
+                fails_closed: hook.fail,
+                health: hook.client.health(),
+            }));
+        }
+        Ok(states)
+    }
+}

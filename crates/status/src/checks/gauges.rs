@@ -1,0 +1,101 @@
+//! Backups and certificates, from the metrics that their alerts use.
+
+use prometheus::proto::{Metric, MetricFamily};
+
+use crate::{
+    report::{Backup, Certificate, Problem, Report},
+    units::duration,
+};
+
+/// The remaining time below which a certificate is a problem.
+const EXPIRING_SECONDS: i64 = 14 * 86_400;
+/// How far a backup may be behind.
+const LAG_SECONDS: i64 = 90;
+
+pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
+    let series =
+        |name: &str| families.iter().find(|family| family.name() == name).map_or(&[][..], |family| family.get_metric());
+    backups(|name| series(&format!("apiserver_backup_{name}")).first().map(value), now, report);
+    for metric in series("apiserver_certificate_expiration_timestamp_seconds") {
+        let name = metric.get_label().first().map_or("", |label| label.value());
+        let seconds_left = value(metric) - now;
+        if seconds_left < EXPIRING_SECONDS {
+            let time = duration(seconds_left.abs());
+            let message =
+                if seconds_left < 0 { format!("It expired {time} ago.") } else { format!("It expires in {time}.") };
+            let step = "Replace its file. If the server generated it, the log says why it was not renewed.";
+            report.add(Problem::new("Certificate", name, message, step));
+        }
+        report.certificates.push(Certificate { name: name.to_owned(), seconds_left });
+    }
+    report.certificates.sort_by_key(|certificate| certificate.seconds_left);
+}
+
+/// Returns the value of a gauge or a counter.
+fn value(metric: &Metric) -> i64 {
+    (metric.get_gauge().get_value() + metric.get_counter().get_value()) as i64
+}
+
+fn backups(metric: impl Fn(&str) -> Option<i64>, now: i64, report: &mut Report) {
+    let (number, uptime) = (|name| metric(name).unwrap_or(0), report.uptime_seconds);
+    let mut add = |flag: &str, kind: &str, age_seconds: Option<i64>, is_late: bool| {
+        if is_late {
+            let message = match age_seconds {
+                Some(age) => format!("The last backup is {} old.", duration(age)),
+                None => "No backup has succeeded since the server started.".to_owned(),
+            };
+            let step = format!("Search the server's log for \"{kind} backup failed\", and run `kube-apiserver check`.");
+            report.add(Problem::new("Backup", flag, message, step));
+        }
+        report.backups.push(Backup { flag: flag.to_owned(), age_seconds });
+    };
+    if let Some(interval) = metric("interval_seconds") {
+        let age = metric("last_success_timestamp_seconds").filter(|last| *last > 0).map(|last| now - last);
+        let due = interval + 2 * number("duration_seconds") + LAG_SECONDS;
+        // Without a failure, a backup that is late may just be slow.
+        let is_failing = number("failures_total") > 0 && age.is_none_or(|age| age > due);
+        add("--backup-dir", "scheduled", age, is_failing || age.unwrap_or(uptime) > due + interval);
+    }
+    if let Some(lag) = metric("lag_seconds") {
+        // Until the first upload, the lag counts from the start.
+        let age = (lag < uptime).then_some(lag);
+        let is_failing = number("upload_failures_total") > 0 && age.is_none();
+        add("--backup-url", "continuous", age, is_failing || lag > LAG_SECONDS);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_800_000_000;
+
+    fn is_late(uptime_seconds: i64, metrics: &[(&str, i64)]) -> bool {
+        let mut report = Report { uptime_seconds, ..Report::default() };
+        backups(|name| metrics.iter().find(|metric| metric.0 == name).map(|metric| metric.1), NOW, &mut report);
+        !report.is_healthy()
+    }
+
+    #[test]
+    fn late_backups_are_problems() {
+        for (uptime, last, failures, expected) in [
+            (10, 0, 0, false),
+            (10, 0, 1, true),
+            (9000, 0, 0, true),
+            (9000, NOW - 3000, 1, false),
+            (9000, NOW - 4000, 1, true),
+            (9000, NOW - 4000, 0, false),
+            (10, NOW - 9000, 0, true),
+        ] {
+            let metrics =
+                [("interval_seconds", 3600), ("last_success_timestamp_seconds", last), ("failures_total", failures)];
+            assert_eq!(is_late(uptime, &metrics), expected, "{uptime} {metrics:?}");
+        }
+        for (uptime, lag, failures, expected) in
+            [(9, 9, 0, false), (9, 9, 1, true), (500, 9, 1, false), (500, 91, 0, true)]
+        {
+            let metrics = [("lag_seconds", lag), ("upload_failures_total", failures)];
+            assert_eq!(is_late(uptime, &metrics), expected, "{uptime} {metrics:?}");
+        }
+    }
+}

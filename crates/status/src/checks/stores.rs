@@ -1,0 +1,117 @@
+//! The stores, their etcd members and disks, and the readiness checks.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use generic_server::health::{Health, Unhealthy};
+use storage::{Store, StoreStatus};
+use tokio::time::timeout;
+
+use super::TIMEOUT;
+use crate::{
+    report::{Problem, Report, StoreState},
+    units::size,
+};
+
+/// The space that should stay free beyond twice the database, of which defragmentation writes a copy.
+const RESERVE: u64 = 256 << 20;
+
+/// What a store says of itself.
+struct Probe {
+    status: StoreStatus,
+    health: Result<(), Unhealthy>,
+    size: Result<u64, Unhealthy>,
+    alarms: Result<Vec<String>, Unhealthy>,
+}
+
+pub(crate) async fn check(stores: &[Arc<dyn Store>], readyz: &Health, report: &mut Report) {
+    let probes: Vec<_> = stores.iter().map(probe).collect();
+    let (probes, failures) = tokio::join!(join_all(probes), timeout(TIMEOUT, readyz.failures()));
+    let has_failed = probes.iter().any(|probe| probe.health.is_err());
+    for (index, probe) in probes.into_iter().enumerate() {
+        check_store(index, probe, report);
+    }
+    let Ok(failures) = failures else {
+        return report.unchecked.push(format!("The readiness checks did not finish within {TIMEOUT:?}."));
+    };
+    for (name, why) in failures {
+        // A store that fails is one problem, however many checks notice it.
+        if !(has_failed && matches!(why, Unhealthy::Store(_) | Unhealthy::StoreTimeout(_))) {
+            let step = "Wait if the server is starting or stopping. Otherwise its log has the cause.";
+            report.add(Problem::new("NotReady", name, format!("The readiness check fails: {why}"), step));
+        }
+    }
+}
+
+async fn probe(store: &Arc<dyn Store>) -> Probe {
+    let (health, size, alarms) = tokio::join!(in_time(store.health()), in_time(store.size()), in_time(store.alarms()));
+    Probe { status: store.status(), health, size, alarms }
+}
+
+async fn in_time<T>(call: impl Future<Output = Result<T, storage::Error>>) -> Result<T, Unhealthy> {
+    Ok(timeout(TIMEOUT, call).await.map_err(|_| Unhealthy::StoreTimeout(TIMEOUT))??)
+}
+
+fn check_store(index: usize, probe: Probe, report: &mut Report) {
+    let StoreStatus { free_bytes, members, disagreement, .. } = probe.status;
+    let name = match index {
+        _ if members.is_empty() => "embedded store".to_owned(),
+        0 => "etcd".to_owned(),
+        _ => format!("etcd override {}", index - 1),
+    };
+    match &probe.health {
+        Ok(()) => {}
+        Err(why) if members.is_empty() => {
+            let step = "Free space on the disk of --data-dir. If it has space, the server's log has the fault.";
+            report.add(Problem::new("Store", &name, why.to_string(), step));
+        }
+        Err(why) => {
+            let step = "Bring a majority of etcd's members back, and check the network to them.";
+            report.add(Problem::new("Store", &name, why.to_string(), step));
+            report.unchecked.push(format!("Recent changes in {name} are unknown. Objects are shown as last seen."));
+        }
+    }
+    for alarm in probe.alarms.iter().flatten() {
+        let step = "For NOSPACE, run `etcdctl defrag` or raise etcd's quota, and then run `etcdctl alarm disarm`. \
+                    Otherwise read etcd's log.";
+        report.add(Problem::new("EtcdAlarm", &name, alarm.trim(), step));
+    }
+    if let Some(why) = disagreement {
+        report.add(Problem::new("EtcdMember", &name, why, "Stop the members of the wrong cluster."));
+    }
+    for (address, _) in members.iter().filter(|(_, is_up)| !is_up) {
+        let step = "Restart or replace the member, or remove it from the server's flags.";
+        report.add(Problem::new("EtcdMember", address, "It failed its last probe.", step));
+    }
+    if let Some(why) = probe.size.as_ref().err().or(probe.alarms.as_ref().err()) {
+        report.unchecked.push(format!("The size or the alarms of {name} are unknown: {why}"));
+    }
+    let size_bytes = probe.size.ok();
+    let needed = 2 * size_bytes.unwrap_or(0) + RESERVE;
+    match free_bytes {
+        Some(free) if free < needed => {
+            let message = format!("Its disk has {} free, and should have {}.", size(free), size(needed));
+            report.add(Problem::new("DiskSpace", &name, message, "Free space on the disk of --data-dir."));
+        }
+        None if members.is_empty() => report.unchecked.push("The free disk space is unknown.".to_owned()),
+        _ => {}
+    }
+    let healthy = probe.health.is_ok() && probe.alarms.is_ok_and(|alarms| alarms.is_empty());
+    report.stores.push(StoreState { name, healthy, size_bytes, free_bytes, members: members.into_iter().collect() });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disk_needs_room_for_a_copy() {
+        let check = |free_bytes| {
+            let (mut status, mut report) = (StoreStatus::default(), Report::default());
+            status.free_bytes = free_bytes;
+            check_store(0, Probe { status, health: Ok(()), size: Ok(1 << 30), alarms: Ok(Vec::new()) }, &mut report);
+            (report.problems.len(), report.unchecked.len())
+        };
+        assert_eq!([Some(3 << 30), Some(2 << 30), None].map(check), [(0, 0), (1, 0), (0, 1)]);
+    }
+}

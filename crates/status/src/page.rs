@@ -1,0 +1,141 @@
+//! The route, which makes a report for each request.
+//!
+//! A report names users and objects of all namespaces, so permission on the path is not enough. As with snapshots, it
+//! takes a verb of its own on a virtual resource, which no role for reading or monitoring has.
+
+use std::{
+    sync::{Arc, Mutex, OnceLock, PoisonError},
+    time::Instant,
+};
+
+use admission::WebhookInventory;
+use apimachinery::{
+    meta::{GvrRef, Status, TimeForm, Timestamp},
+    request::resource_info,
+};
+use arc_swap::ArcSwap;
+use generic_server::{
+    Body, async_trait,
+    endpoint::Endpoint,
+    health::Health,
+    metrics::Metrics,
+    offload,
+    request::Request,
+    response::{self, Response},
+    server::PreparedServer,
+    table::ResourceTable,
+};
+use http::{Method, StatusCode};
+use storage::Store;
+
+use crate::{
+    checks::{clients, definitions, deletions, gauges, resources::Resources, stores, webhooks},
+    render::to_json,
+    report::{Problem, Report},
+};
+
+/// The path of the report.
+pub const PATH: &str = "/debug/status";
+
+const DEFAULT_STUCK_AFTER_SECONDS: u32 = 60;
+
+/// The parts of a started server that a report reads.
+pub struct Server {
+    host: String,
+    version: String,
+    started: Instant,
+    tables: Vec<Arc<ArcSwap<ResourceTable>>>,
+    stores: Vec<Arc<dyn Store>>,
+    readyz: Arc<Health>,
+    metrics: Arc<Metrics>,
+}
+
+impl Server {
+    /// Takes the parts. `tables` has those of the aggregator, kube-core and apiextensions, in that order.
+    pub fn new(server: &PreparedServer, tables: Vec<Arc<ArcSwap<ResourceTable>>>, host: &str, version: &str) -> Self {
+        Server {
+            host: host.to_owned(),
+            version: version.to_owned(),
+            started: Instant::now(),
+            tables,
+            stores: server.stores.clone(),
+            readyz: server.readyz.clone(),
+            metrics: server.pipeline.metrics.clone(),
+        }
+    }
+}
+
+type Source = Box<dyn Fn() -> Vec<Problem> + Send + Sync>;
+
+/// What reports are made from, and the endpoint that serves them. It is filled while the server is built. Clones share
+/// their content.
+#[derive(Clone, Default)]
+pub struct Sources {
+    server: Arc<OnceLock<Server>>,
+    webhooks: Arc<OnceLock<WebhookInventory>>,
+    others: Arc<Mutex<Vec<Source>>>,
+}
+
+impl Sources {
+    /// Adds a source of problems. Each report calls it, so it must not block.
+    pub fn add(&self, source: impl Fn() -> Vec<Problem> + Send + Sync + 'static) {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(source));
+    }
+
+    /// Sets the admission webhooks, unless they are set.
+    pub fn set_webhooks(&self, webhooks: WebhookInventory) {
+        self.webhooks.get_or_init(|| webhooks);
+    }
+
+    /// Sets the server, unless it is set.
+    pub fn set_server(&self, server: Server) {
+        self.server.get_or_init(|| server);
+    }
+
+    async fn report(&self, user: &str, stuck_after: i64) -> Result<Report, Status> {
+        let (Some(server), Some(webhooks)) = (self.server.get(), self.webhooks.get()) else {
+            return Err(Status::service_unavailable("the server is starting").with_retry_after(1));
+        };
+        let now = Timestamp::now();
+        let mut report = Report {
+            host: server.host.clone(),
+            version: server.version.clone(),
+            time: now.text(TimeForm::Seconds),
+            uptime_seconds: server.started.elapsed().as_secs() as i64,
+            ..Report::default()
+        };
+        let ((), resources, admission) = tokio::join!(
+            stores::check(&server.stores, &server.readyz, &mut report),
+            Resources::read(&server.tables),
+            webhooks.list()
+        );
+        let check = || {
+            gauges::check(&server.metrics.registry().gather(), now.seconds(), &mut report);
+            for source in self.others.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+                source().into_iter().for_each(|problem| report.add(problem));
+            }
+            resources.check(&mut report);
+            webhooks::check(admission, &resources, &mut report);
+            definitions::check(&resources, now.seconds(), &mut report);
+            deletions::check(&resources, now.seconds(), stuck_after, &mut report);
+            clients::check(server.metrics.traffic(), &mut report);
+        };
+        offload::sized(user, usize::MAX, check).await?;
+        Ok(report)
+    }
+}
+
+#[async_trait]
+impl Endpoint for Sources {
+    async fn serve(&self, request: Request) -> Result<Response, Status> {
+        if request.method != Method::GET {
+            return Err(Status::method_not_allowed());
+        }
+        let wanted = resource_info("inspect", GvrRef::new("internal.apiserver.k8s.io", "v1", "apiservers"));
+        auth::authorize_info(&*request.authorizer, &wanted, &request.user).await?;
+        let stuck_after = request.query.get("stuckAfterSeconds").map_or(Ok(DEFAULT_STUCK_AFTER_SECONDS), str::parse);
+        let stuck_after = stuck_after.map_err(|error| Status::bad_request(format!("stuckAfterSeconds: {error}")))?;
+        let report = self.report(&request.user.name, stuck_after.into()).await?;
+        Ok(response::bytes(StatusCode::OK, "application/json", Body::full(to_json(&report))))
+    }
+}

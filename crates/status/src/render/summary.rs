@@ -1,0 +1,107 @@
+//! The sentences and tables that the text and the page share. Nothing is escaped yet.
+
+use generic_server::metrics::{ClientTraffic, Counts};
+
+use crate::{
+    report::{Backup, Report, ResourceSize, StoreState, shortened},
+    units::{counted, duration, latency, size},
+};
+
+pub(super) struct Table {
+    /// The headings, then the rows.
+    pub(super) rows: Vec<Vec<String>>,
+    /// The first column of numbers.
+    pub(super) numbers_from: usize,
+}
+
+pub(super) fn verdict(report: &Report) -> String {
+    match report.problems.len() as u64 + report.omitted.values().sum::<u64>() {
+        0 if report.is_healthy() => "No problems found".to_owned(),
+        0 => "Not everything could be checked".to_owned(),
+        number => counted(number, "problem"),
+    }
+}
+
+pub(super) fn omitted(report: &Report) -> impl Iterator<Item = String> {
+    report.omitted.iter().map(|(kind, number)| format!("And {number} more of the kind {kind}."))
+}
+
+pub(super) fn total(report: &Report) -> Counts {
+    let mut total = Counts::default();
+    report.timeline.iter().for_each(|step| total.add(step));
+    total
+}
+
+pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
+    let replica = format!("{}, {}, up {}", report.host, report.version, duration(report.uptime_seconds));
+    let mut facts = vec![("Replica", replica)];
+    for store in &report.stores {
+        facts.push(("Store", describe(store)));
+        for (address, is_up) in &store.members {
+            facts.push(("Member", format!("{address} is {}", if *is_up { "up" } else { "down" })));
+        }
+    }
+    if report.backups.is_empty() {
+        facts.push(("Backup", "none is made by this server".to_owned()));
+    }
+    for Backup { flag, age_seconds } in &report.backups {
+        let age = age_seconds.map_or("none confirmed yet".to_owned(), |age| format!("{} old", duration(age)));
+        facts.push(("Backup", format!("{age} ({flag})")));
+    }
+    let certificates = match report.certificates.first() {
+        Some(first) if first.seconds_left < 0 => format!("{} has expired", first.name),
+        Some(first) => format!("{} expires first, in {}", first.name, duration(first.seconds_left)),
+        None => "unknown".to_owned(),
+    };
+    let webhooks = match &report.webhooks {
+        Some(it) if it.working + it.failing + it.not_called == 0 => "none".to_owned(),
+        Some(it) => {
+            format!("{} working, {} failing, {} not called by this replica", it.working, it.failing, it.not_called)
+        }
+        None => "unknown".to_owned(),
+    };
+    let Counts { requests, errors, throttled, .. } = total(report);
+    let window =
+        duration(report.uptime_seconds.clamp(1, (report.timeline.len() as i64 * report.step_seconds as i64).max(1)));
+    let requests = format!("{requests} to this replica in {window}, {errors} with 5xx, {throttled} throttled");
+    facts.extend([("Certificates", certificates), ("Webhooks", webhooks), ("Requests", requests)]);
+    if report.pending_deletions > 0 {
+        facts.push(("Deletions", format!("{} in progress", report.pending_deletions)));
+    }
+    facts
+}
+
+fn describe(store: &StoreState) -> String {
+    let health = if store.healthy { "healthy" } else { "failing" };
+    let used = store.size_bytes.map_or("size unknown".to_owned(), size);
+    let free = store.free_bytes.map_or("disk not checked".to_owned(), |free| format!("{} free", size(free)));
+    format!("{}, {health}, {used}, {free}", store.name)
+}
+
+pub(super) fn clients(report: &Report) -> Table {
+    let row = |client: &ClientTraffic| {
+        vec![
+            if client.user.is_empty() { "(not authenticated)".to_owned() } else { client.user.clone() },
+            shortened(client.user_agent.split(['/', ' ']).next().unwrap_or_default(), 24),
+            client.address.map_or("internal".to_owned(), |address| address.to_string()),
+            shortened(&client.typical_request, 28),
+            client.counts.requests.to_string(),
+            latency(client.counts.total_micros),
+        ]
+    };
+    table(
+        &["Busiest clients", "Agent", "Address", "Typical request", "Count", "Time"],
+        4,
+        report.clients.iter().map(row),
+    )
+}
+
+pub(super) fn resources(report: &Report) -> Table {
+    let row = |it: &ResourceSize| vec![it.name.clone(), it.objects.to_string(), size(it.bytes)];
+    table(&["Largest resources", "Objects", "Size"], 1, report.largest_resources.iter().map(row))
+}
+
+fn table(headings: &[&str], numbers_from: usize, rows: impl Iterator<Item = Vec<String>>) -> Table {
+    let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
+    Table { rows: std::iter::once(headings).chain(rows).collect(), numbers_from }
+}

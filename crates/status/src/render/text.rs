@@ -1,0 +1,42 @@
+//! The report for a terminal.
+
+use generic_server::logging::escaped;
+
+use super::summary::{self, Table};
+use crate::report::{Problem, Report};
+
+/// Renders a report as text without control characters, with the problems first.
+pub fn to_text(report: &Report) -> String {
+    let mut lines = vec![format!("{}.", summary::verdict(report))];
+    for Problem { kind, subject, message, next_step } in &report.problems {
+        lines.extend([
+            String::new(),
+            format!("{kind}: {subject}"),
+            format!("  {message}"),
+            format!("  Next: {next_step}"),
+        ]);
+    }
+    lines.extend(summary::omitted(report).flat_map(|line| [String::new(), line]));
+    if !report.unchecked.is_empty() {
+        lines.extend([String::new(), "Not checked:".to_owned()]);
+        lines.extend(report.unchecked.iter().map(|what| format!("  {what}")));
+    }
+    lines.push(String::new());
+    lines.extend(summary::facts(report).into_iter().map(|(name, value)| format!("{name:<14}{value}")));
+    for table in [summary::clients(report), summary::resources(report)] {
+        if table.rows.len() > 1 {
+            lines.push(String::new());
+            lines.extend(aligned(&table));
+        }
+    }
+    lines.iter().map(|line| escaped(line) + "\n").collect()
+}
+
+fn aligned(Table { rows, numbers_from }: &Table) -> Vec<String> {
+    let padded = |(column, cell): (usize, &String)| {
+        let width = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+        let padding = " ".repeat(width - cell.chars().count());
+        if column < *numbers_from { format!("{cell}{padding}") } else { format!("{padding}{cell}") }
+    };
+    rows.iter().map(|row| row.iter().enumerate().map(padded).collect::<Vec<_>>().join("  ")).collect()
+}

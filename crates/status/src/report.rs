@@ -1,0 +1,137 @@
+//! The report, as the server sends it.
+
+use std::collections::BTreeMap;
+
+use generic_server::metrics::{ClientTraffic, Counts};
+use serde::{Deserialize, Serialize};
+
+/// The number of problems of one kind that are listed.
+const MAX_LISTED: usize = 20;
+/// The length at which a problem's texts are cut, in bytes.
+const MAX_TEXT: usize = 1024;
+
+/// The state of one server.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    pub(crate) problems: Vec<Problem>,
+    /// The numbers of further problems, by kind.
+    pub(crate) omitted: BTreeMap<String, u64>,
+    /// A sentence for each thing that could not be checked.
+    pub(crate) unchecked: Vec<String>,
+    pub(crate) host: String,
+    pub(crate) version: String,
+    pub(crate) time: String,
+    pub(crate) uptime_seconds: i64,
+    pub(crate) stores: Vec<StoreState>,
+    pub(crate) backups: Vec<Backup>,
+    /// The first to expire comes first.
+    pub(crate) certificates: Vec<Certificate>,
+    /// `None` if they could not be listed.
+    pub(crate) webhooks: Option<WebhookCounts>,
+    pub(crate) clients: Vec<ClientTraffic>,
+    pub(crate) largest_resources: Vec<ResourceSize>,
+    /// The deletions that were seen and are not stuck.
+    pub(crate) pending_deletions: u64,
+    pub(crate) servers: Vec<ChainServer>,
+    pub(crate) step_seconds: u64,
+    pub(crate) timeline: Vec<Counts>,
+}
+
+impl Report {
+    /// Returns whether everything was checked, and no problem was found.
+    pub fn is_healthy(&self) -> bool {
+        self.problems.is_empty() && self.unchecked.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, problem: Problem) {
+        if self.problems.iter().filter(|listed| listed.kind == problem.kind).count() < MAX_LISTED {
+            self.problems.push(problem);
+        } else {
+            *self.omitted.entry(problem.kind).or_default() += 1;
+        }
+    }
+}
+
+/// Something that an administrator has to act on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Problem {
+    pub(crate) kind: String,
+    pub(crate) subject: String,
+    pub(crate) message: String,
+    pub(crate) next_step: String,
+}
+
+impl Problem {
+    /// Describes a problem. `kind` is a constant word for programs, and `subject` names what has the problem. The texts
+    /// need no escaping, and must not quote a Secret's value.
+    pub fn new(
+        kind: impl Into<String>,
+        subject: impl Into<String>,
+        message: impl Into<String>,
+        next_step: impl Into<String>,
+    ) -> Self {
+        let [kind, subject, message, next_step] =
+            [kind.into(), subject.into(), message.into(), next_step.into()].map(|text| shortened(&text, MAX_TEXT));
+        Problem { kind, subject, message, next_step }
+    }
+}
+
+/// Cuts a text that has more than `limit` bytes.
+pub(crate) fn shortened(text: &str, limit: usize) -> String {
+    if text.len() <= limit { text.to_owned() } else { format!("{}...", &text[..text.floor_char_boundary(limit - 3)]) }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct StoreState {
+    pub(crate) name: String,
+    pub(crate) healthy: bool,
+    pub(crate) size_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
+    /// Whether each etcd member is in use, by address.
+    pub(crate) members: BTreeMap<String, bool>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Backup {
+    pub(crate) flag: String,
+    /// `None` until one is known to have succeeded.
+    pub(crate) age_seconds: Option<i64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Certificate {
+    pub(crate) name: String,
+    pub(crate) seconds_left: i64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct WebhookCounts {
+    pub(crate) working: u64,
+    pub(crate) failing: u64,
+    pub(crate) not_called: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ResourceSize {
+    pub(crate) name: String,
+    pub(crate) objects: u64,
+    /// The size of their JSON.
+    pub(crate) bytes: u64,
+}
+
+/// One server of the delegation chain.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChainServer {
+    pub(crate) name: String,
+    pub(crate) role: String,
+    /// The number of resources in each API group.
+    pub(crate) groups: BTreeMap<String, usize>,
+    /// Whether each APIService that it proxies to is available.
+    pub(crate) proxied: BTreeMap<String, bool>,
+}

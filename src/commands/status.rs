@@ -1,0 +1,82 @@
+//! The `status` subcommand.
+
+use std::{env, ffi::OsString, path::PathBuf, time::Duration};
+
+use ::status::{PATH, Report};
+use anyhow::{Context as _, Result, bail};
+use configuration::flags::{self, Flag, Parsed, ValueKind};
+use outbound::{Call, ClusterClient};
+
+use super::{Command, print};
+
+pub(super) const COMMAND: Command = Command {
+    name: "status",
+    summary: "Show a running server's problems, busiest clients and largest resources",
+    description: "Asks the server of the kubeconfig's current context what is wrong, and prints each problem with its \
+        next step. Only administrators may ask. Clients, webhook calls, certificates and readiness are those of the \
+        replica that answers.\n\n  \
+        kube-apiserver status -o html > status.html\n\n\
+        The exit status is 1 if there is a problem, if something could not be checked, or if the server does not answer.",
+    operands: &[],
+    flags: OWN,
+    run,
+};
+
+#[rustfmt::skip]
+const OWN: &[Flag] = &[
+    Flag::new("kubeconfig", ValueKind::String, "", "The kubeconfig of an administrator. Unset: the first file in $KUBECONFIG, or ~/.kube/config."),
+    Flag::new("output", ValueKind::String, "text", "The format of the report: text, json or html. Also -o."),
+    Flag::new("stuck-after", ValueKind::Duration, "1m0s", "How long a deletion may outlast its grace period before it is a problem."),
+];
+
+const CALL: Call = Call { timeout: Duration::from_secs(60), limit: 64 << 20 };
+
+/// Ends the command with status 1, after a report that says why.
+#[derive(Debug, thiserror::Error)]
+#[error("the server has problems")]
+pub(super) struct Unhealthy;
+
+pub(super) fn parse(arguments: impl Iterator<Item = OsString>) -> Parsed {
+    let spelled_out = |argument: OsString| match argument.to_str().and_then(|text| text.strip_prefix("-o")) {
+        Some("") => "--output".into(),
+        Some(value) => format!("--output={}", value.trim_start_matches('=')).into(),
+        None => argument,
+    };
+    flags::parse_all(arguments.map(spelled_out), OWN, 0)
+}
+
+fn run(flags: &Parsed) -> Result<()> {
+    if let Some((flag, _)) = flags.arguments().find(|(flag, _)| OWN.iter().all(|own| own.name != *flag)) {
+        bail!("--{flag} does not apply to status, which finds the server by --kubeconfig");
+    }
+    let render = match flags.text("output").as_str() {
+        "text" => ::status::to_text,
+        "json" => ::status::to_json,
+        "html" => ::status::to_html,
+        other => bail!("--output: {other:?} is not text, json or html"),
+    };
+    let runtime = crate::run::runtime()?;
+    let report = runtime.block_on(fetch(flags));
+    assembly::instance::end_runtime(runtime);
+    let report = report?;
+    print(&render(&report))?;
+    if report.is_healthy() { Ok(()) } else { Err(Unhealthy.into()) }
+}
+
+async fn fetch(flags: &Parsed) -> Result<Report> {
+    let stuck_after = flags.duration("stuck-after").nanoseconds.div_euclid(1_000_000_000);
+    let stuck_after = u32::try_from(stuck_after).ok().context("--stuck-after is negative or too long")?;
+    outbound::read_environment();
+    let client = ClusterClient::from_kubeconfig(&kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?)?;
+    let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}"), CALL).await;
+    let body = body.context("cannot get the server's status")?;
+    let body = body.with_context(|| format!("the server has no {PATH}; it is the Go server or an older release"))?;
+    serde_json::from_slice(&body).context("the server's response is not a status report")
+}
+
+fn kubeconfig(flags: &Parsed) -> Option<PathBuf> {
+    let listed = env::var_os("KUBECONFIG").unwrap_or_default();
+    let default = env::home_dir().map(|home| home.join(".kube/config")).filter(|path| path.exists());
+    let mut files = [flags.text("kubeconfig").into()].into_iter().chain(env::split_paths(&listed)).chain(default);
+    files.find(|path| !path.as_os_str().is_empty())
+}
