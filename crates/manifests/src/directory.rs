@@ -2,12 +2,14 @@
 
 use std::{
     collections::BTreeSet,
+    convert::Infallible,
     io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use generic_server::{
     config_files::plain_io_error,
     tasks::{State, Task, TaskContext, TaskResult, Tasks},
@@ -15,7 +17,7 @@ use generic_server::{
 use tokio::{
     sync::Notify,
     task::{JoinError, spawn_blocking},
-    time::{sleep, timeout},
+    time::sleep,
 };
 use validate::{Severity, input::deploy::Remark};
 
@@ -114,15 +116,15 @@ impl ManifestsDir {
             applier.update(&mut contents);
             warn(&contents.warnings);
             replace(&mut lock(&self.problems).files, contents.errors.clone(), "cannot read a manifest; fix the file");
-            let mut change = Box::pin(self.change(contents, &changed));
-            let mut backoff = INITIAL_BACKOFF;
-            loop {
-                self.apply(&mut applier, client, context).await;
-                let pause = if applier.is_done() { Duration::MAX } else { backoff };
-                if timeout(pause, &mut change).await.is_ok() {
-                    break;
-                }
-                backoff = MAX_BACKOFF.min(backoff * 2);
+            // A change waits for the first attempt, unless that stalls: it may be the remedy.
+            let tried = Notify::new();
+            let on_tried = || {
+                context.ready();
+                tried.notify_one();
+            };
+            tokio::select! {
+                never = self.retry(&mut applier, client, &on_tried) => match never {},
+                () = tried.notified().then(|()| self.change(&contents, &changed)) => {}
             }
             contents = self.settled().await?;
         }
@@ -140,8 +142,21 @@ impl ManifestsDir {
         }
     }
 
-    /// Applies what can be applied now. The server is then ready, because a backend may be waiting for that.
-    async fn apply(&self, applier: &mut Applier, client: &Client, context: &TaskContext) {
+    async fn retry(&self, applier: &mut Applier, client: &Client, on_tried: &(dyn Fn() + Sync)) -> Infallible {
+        let mut backoff = INITIAL_BACKOFF;
+        loop {
+            self.apply(applier, client, on_tried).await;
+            if applier.is_done() {
+                return std::future::pending().await;
+            }
+            sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
+        }
+    }
+
+    /// Applies what can be applied now. Calls `on_tried` at the end, and also at a stall, because a backend may be
+    /// waiting for the server to be ready.
+    async fn apply(&self, applier: &mut Applier, client: &Client, on_tried: &(dyn Fn() + Sync)) {
         const REFUSED: &str = "cannot apply a manifest, retrying";
         let is_error = |remark: &Remark| remark.severity == Severity::Error;
         let on_stall = |mut remarks: Vec<Remark>| {
@@ -150,7 +165,7 @@ impl ManifestsDir {
                 remarks.retain(is_error);
                 replace(known, remarks, REFUSED);
             }
-            context.ready();
+            on_tried();
         };
         loop {
             let pass = applier.pass(client, on_stall).await;
@@ -162,13 +177,13 @@ impl ManifestsDir {
             // Otherwise, an object may have lacked only one that came after it.
             if pass.accepted == 0 || pass.waited > INITIAL_BACKOFF {
                 replace(&mut lock(&self.problems).objects, errors, REFUSED);
-                return context.ready();
+                return on_tried();
             }
         }
     }
 
     /// Waits until the files may differ from these contents.
-    async fn change(&self, contents: Contents, changed: &Notify) {
+    async fn change(&self, contents: &Contents, changed: &Notify) {
         // A file that could not be opened may become readable without a change.
         let is_whole = contents.errors.iter().all(|error| error.line.is_some());
         loop {

@@ -44,7 +44,7 @@ pub struct Logging {
 }
 
 /// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
-const CRATES: [&str; 25] = [
+const CRATES: [&str; 26] = [
     "kube_apiserver",
     "assembly",
     "backup",
@@ -69,6 +69,7 @@ const CRATES: [&str; 25] = [
     "apiextensions",
     "aggregator",
     "controllers",
+    "manifests",
     "streaming",
 ];
 

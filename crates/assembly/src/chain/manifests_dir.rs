@@ -5,7 +5,8 @@ use std::sync::Arc;
 use admission::RestMapper;
 use anyhow::{Context as _, Result};
 use generic_server::server::PreparedServer;
-use manifests::{Client, ManifestsDir};
+use manifests::{Client, ManifestsDir, Problems};
+use status::Problem;
 
 use super::assembly::Assembly;
 
@@ -18,7 +19,16 @@ impl Assembly<'_> {
         self.environment.step(ManifestsDir::open(path.as_ref()).await.context("--manifests-dir"))
     }
 
+    /// Lets the directory write to the server, and report to `status`.
     pub(super) fn connect_manifests(&self, directory: Arc<ManifestsDir>, server: &PreparedServer) {
         directory.connect(Client::new(&server.pipeline, RestMapper(self.tables.all()), FLAG), server.tasks.clone());
+        self.status.add(move || problems(directory.problems()));
     }
+}
+
+fn problems(Problems { files, objects }: Problems) -> Vec<Problem> {
+    let files = files.into_iter().map(|remark| (remark, "Correct the file. Until then, nothing in it is applied."));
+    let objects =
+        objects.into_iter().map(|remark| (remark, "Correct the object, or what it waits for. It is retried."));
+    files.chain(objects).map(|(remark, next)| Problem::new("Manifest", remark.place(), remark.message, next)).collect()
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{WIDGETS_CRD, becomes, get, map, prepare, problems, value, write};
 use crate::kube_rs;
 
+const COUNT: usize = 200;
 const WIDGET: &str = include_str!("../../../../deploy/examples/widget.yaml");
 
 /// Returns the manifest of a webhook that fails closed.
@@ -23,28 +24,46 @@ fn configuration(client: Value, resource: &str) -> String {
     .to_string()
 }
 
+fn client(webhook: &Webhook) -> Value {
+    json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()})
+}
+
+/// Prepares a server whose manifests are a webhook and the ConfigMaps that it reviews.
+fn behind(webhook: &Webhook) -> Server {
+    let server = prepare(&[]);
+    write(&server, "a.yaml", &(0..COUNT).map(|n| map(&format!("m{n}"), "a")).collect::<String>());
+    write(&server, "z.json", &configuration(client(webhook), "configmaps"));
+    server
+}
+
 fn has_no_problems(server: &Server) {
     server.in_the_end("all is applied", || problems(server).is_empty());
 }
 
 #[test]
 fn webhook_may_wait_for_readiness() {
-    const COUNT: usize = 100;
     let is_up = Arc::new(AtomicBool::new(false));
     let answers = is_up.clone();
     let webhook = Webhook::start(&["127.0.0.1"], move |review| {
         if answers.load(Ordering::Relaxed) { Answer::Json(kube_rs::allow(&review)) } else { Answer::Hang }
     });
-    let client = json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
-    let mut server = prepare(&[]);
-    write(&server, "a.yaml", &(0..COUNT).map(|n| map(&format!("m{n}"), "a")).collect::<String>());
-    write(&server, "z.json", &configuration(client, "configmaps"));
+    let mut server = behind(&webhook);
     server.run();
     assert!(webhook.calls() < COUNT, "the start waited for each object");
     assert!(value(&server, "m0").is_null() && problems(&server).contains("failed calling webhook"));
     is_up.store(true, Ordering::Relaxed);
     becomes(&server, "m0", "a");
     has_no_problems(&server);
+}
+
+#[test]
+fn change_ends_a_stall() {
+    let webhook = Webhook::start(&["127.0.0.1"], |_| Answer::Hang);
+    let mut server = behind(&webhook);
+    server.run();
+    write(&server, "z.json", &configuration(client(&webhook), "pods"));
+    has_no_problems(&server);
+    assert!(webhook.calls() < COUNT, "the change waited for each object");
 }
 
 #[test]
