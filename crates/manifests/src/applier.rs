@@ -3,12 +3,13 @@
 use std::{
     collections::{HashMap, HashSet},
     path::Path,
+    sync::OnceLock,
     time::Duration,
 };
 
 use apimachinery::meta::Status;
 use futures_util::{StreamExt as _, stream};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use validate::{
     Rule,
     engine::of_status,
@@ -24,6 +25,9 @@ use crate::{
 const CONCURRENCY: usize = 8;
 /// The time that objects may spend on webhooks and backends that fail, added up, before a pass counts as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
+/// For how long after the first transient error such objects are retried in their place, which holds readiness back.
+const TRANSIENT_TIMEOUT: Duration = Duration::from_secs(60);
+const TRANSIENT_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Applier {
@@ -32,6 +36,8 @@ pub(crate) struct Applier {
     pending: Vec<Manifest>,
     /// The text of the pending manifests.
     reader: Reader,
+    /// When those retries end, at the latest with the first pass.
+    deadline: OnceLock<Instant>,
 }
 
 struct Applied {
@@ -71,7 +77,7 @@ impl Applier {
     pub(crate) async fn pass(&mut self, client: &Client, on_stall: impl Fn(Vec<Remark>)) -> Pass {
         let (mut outcomes, mut waited, before) = (Vec::new(), Duration::ZERO, self.pending.len());
         for rank in self.pending.chunk_by(|a, b| a.rank == b.rank) {
-            let attempts: Vec<_> = rank.iter().map(|manifest| attempt(client, manifest)).collect();
+            let attempts: Vec<_> = rank.iter().map(|manifest| attempt(client, manifest, &self.deadline)).collect();
             let mut attempts = stream::iter(attempts).buffer_unordered(CONCURRENCY);
             while let Some((Manifest { document, key, hash, .. }, result, took)) = attempts.next().await {
                 let was_stalled = waited >= STALLED_AFTER;
@@ -94,6 +100,7 @@ impl Applier {
                 }
             }
         }
+        self.deadline = Instant::now().into();
         let remarks = self.reader.remarks(outcomes);
         self.pending.retain(|manifest| !self.applied.contains_key(&manifest.key));
         if self.is_done() {
@@ -103,8 +110,20 @@ impl Applier {
     }
 }
 
-async fn attempt<'a>(client: &Client, manifest: &'a Manifest) -> (&'a Manifest, Result<Vec<String>, Status>, Duration) {
-    let start = Instant::now();
-    let result = client.apply(&manifest.document.value).await;
-    (manifest, result, start.elapsed())
+/// Applies a manifest. Also returns how long its last request took.
+async fn attempt<'a>(
+    client: &Client,
+    manifest: &'a Manifest,
+    deadline: &OnceLock<Instant>,
+) -> (&'a Manifest, Result<Vec<String>, Status>, Duration) {
+    let object = &manifest.document.value;
+    loop {
+        let start = Instant::now();
+        let result = client.apply(object).await;
+        let is_transient = result.as_ref().is_err_and(|status| client.is_transient(object, status));
+        if !is_transient || *deadline.get_or_init(|| Instant::now() + TRANSIENT_TIMEOUT) <= Instant::now() {
+            return (manifest, result, start.elapsed());
+        }
+        sleep(TRANSIENT_PAUSE).await;
+    }
 }

@@ -102,6 +102,14 @@ impl Client {
         token.ok_or_else(|| Status::unknown_error("the server issued no token"))
     }
 
+    /// Returns whether a refusal is that of a busy or unreachable store. An admission webhook that is down causes a 500,
+    /// but an aggregated server or a conversion webhook can cause these codes too, so their kinds do not count.
+    pub(crate) fn is_transient(&self, object: &Value, status: &Status) -> bool {
+        let Some(entry) = self.kinds.kind(kind_of(object).as_ref()) else { return false };
+        let may_convert = entry.row.is_of_crd() && entry.registry.as_ref().is_some_and(|it| it.versions().len() > 1);
+        matches!(status.code, 409 | 429 | 503 | 504) && !may_convert
+    }
+
     /// Returns an object's path, and its namespace if its kind has them.
     async fn locate<'a>(&self, object: &'a Value) -> Result<(String, Option<&'a str>), Status> {
         let (gvk, version) = (kind_of(object), object.str_at(&["apiVersion"]).unwrap_or_default());

@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use integration_tests::{Answer, Server, Webhook};
@@ -54,6 +54,24 @@ fn webhook_may_wait_for_readiness() {
     is_up.store(true, Ordering::Relaxed);
     becomes(&server, "m0", "a");
     has_no_problems(&server);
+}
+
+#[test]
+fn transient_errors_delay_readiness() {
+    let calls = AtomicUsize::new(0);
+    let webhook = Webhook::start(&["127.0.0.1"], move |review| {
+        let is_ours = review["request"]["name"] == "a";
+        if is_ours && let Some(code) = [503, 429, 409, 504].get(calls.fetch_add(1, Ordering::Relaxed)) {
+            let mut denial = kube_rs::deny(&review, "busy");
+            denial["response"]["status"]["code"] = json!(code);
+            return Answer::Json(denial);
+        }
+        Answer::Json(kube_rs::allow(&review))
+    });
+    let mut server = prepare(&[]);
+    write(&server, "a.yaml", &(map("a", "a") + &configuration(client(&webhook), "configmaps")));
+    server.run();
+    assert_eq!(value(&server, "a"), "a");
 }
 
 #[test]
