@@ -10,6 +10,7 @@ use integration_tests::binary;
 const COMMANDS: [&str; 12] = [
     "validate",
     "run-as",
+    "status",
     "check",
     "kubeconfig",
     "revoke",
