@@ -68,6 +68,7 @@ async fn fetch(flags: &Parsed) -> Result<Report> {
     let stuck_after = u32::try_from(stuck_after).ok().context("--stuck-after is negative or too long")?;
     outbound::read_environment();
     let client = ClusterClient::from_kubeconfig(&kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?)?;
+    let client = client.with_user_agent("kube-apiserver-status");
     let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}"), CALL).await;
     let body = body.context("cannot get the server's status")?;
     let body = body.with_context(|| format!("the server has no {PATH}; it is the Go server or an older release"))?;

@@ -77,6 +77,13 @@ impl ClusterClient {
         Ok(ClusterClient { root: source.connect("")?, source })
     }
 
+    /// Sets the `User-Agent` of its reads and watches.
+    #[must_use]
+    pub fn with_user_agent(mut self, user_agent: &'static str) -> Self {
+        self.root.0.user_agent = user_agent;
+        self
+    }
+
     /// Returns a client that posts to one path, such as that of TokenReviews.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output},
 };
 
-use integration_tests::{Answer, Etcd, Server, Webhook, binary, raw};
+use integration_tests::{Answer, Etcd, Server, Webhook, binary, free_port, raw};
 use serde_json::{Value, json};
 
 use crate::monitoring::faults::Faults;
@@ -100,10 +100,10 @@ fn planted_problems_are_named() {
     expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let expired = expired.self_signed(&rcgen::KeyPair::generate().expect("a key")).expect("a certificate");
     std::fs::write(&ca, expired.pem()).expect("written");
-    std::fs::write(&backups, "").expect("written");
+    std::os::unix::fs::symlink("unmounted/disk", &backups).expect("a link");
     server.set_arguments(&[
         &format!("--kubelet-certificate-authority={}", ca.display()),
-        &format!("--backup-dir={}/daily", backups.display()),
+        &format!("--backup-dir={}", backups.display()),
     ]);
     server.run();
 
@@ -292,9 +292,37 @@ fn etcd_faults_are_named() {
 }
 
 #[test]
+fn etcd_values_of_other_writers_are_read() {
+    let etcd = Etcd::start();
+    let metadata = r#""metadata":{"name":"a","resourceVersion":"1",
+        "deletionTimestamp":"2020-01-01T00:00:00Z","finalizers":["a.b/c"]}"#;
+    let node = format!(r#"{{"apiVersion":"v1","kind":"Node",{metadata}}}"#);
+    let node = apimachinery::json::decode(node.as_bytes()).expect("JSON");
+    etcd.put("/registry/minions/a", &apimachinery::codec::protobuf::encode(&node).expect("protobuf"));
+    let lamp = format!(r#"{{"apiVersion":"example.com/v1","kind":"Lamp",{metadata}}}"#);
+    etcd.put("/registry/example.com/lamps/a", lamp.as_bytes());
+    let server = started(&[&format!("--etcd-servers={}", etcd.url())]);
+    server.made(CRDS, definition("lamps", "v1"));
+    expect(&server, &["nodes a", "lamps.example.com a"].map(|subject| ["StuckDeletion", subject, "a.b/c"]));
+}
+
+#[test]
 fn failing_readiness_is_a_problem() {
     let server = started(&["--shutdown-delay-duration=10m"]);
     let pid = server.pid().and_then(|pid| rustix::process::Pid::from_raw(pid.cast_signed())).expect("it runs");
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("a signal");
     expect(&server, &[["NotReady", "shutdown", "shutting down"]]);
+}
+
+#[test]
+fn unsynced_caches_are_not_checked() {
+    let (mut server, url) = (Server::prepare(), format!("http://127.0.0.1:{}", free_port()));
+    server.set_arguments(&[&format!("--etcd-servers={url}")]);
+    server.run_until(|line| line.contains("INFO serving"));
+    let text = printed(&server, "text");
+    let (problems, unchecked) = text.split_once("Not checked:").expect(&text);
+    assert!(problems.contains("Store: etcd") && problems.matches("NotReady").count() < 5, "{text}");
+    for part in ["have not been loaded", "not in sync", "admission webhooks are unknown"] {
+        assert!(unchecked.contains(part), "{text}");
+    }
 }

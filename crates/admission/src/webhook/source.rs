@@ -178,7 +178,8 @@ impl WebhookSource {
 
     /// Returns every webhook in effect, without waiting for the cache.
     pub(super) async fn all(&self) -> Result<Hooks, Status> {
-        let snapshot = self.configurations.cache().synced().map_err(Status::internal_error)?;
+        let snapshot =
+            self.configurations.cache().synced().map_err(|why| Status::service_unavailable(why.to_string()))?;
         self.of(&snapshot, manifest::current(self.files.as_ref())).await
     }
 

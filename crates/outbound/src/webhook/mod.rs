@@ -67,6 +67,7 @@ pub struct Webhook {
     client: Mutex<Option<Built>>,
     certificates: ServerCertificates,
     last_call: health::LastCall,
+    pub(crate) user_agent: &'static str,
 }
 
 /// A client, and the CAs and client certificate that it was built with.
@@ -149,6 +150,7 @@ impl Webhook {
             is_traced: false,
             client: Mutex::default(),
             last_call: health::LastCall::default(),
+            user_agent: "kube-apiserver-admission",
             certificates: ServerCertificates::new(Asker::Webhooks),
         }
     }
@@ -289,7 +291,7 @@ impl Webhook {
     ) -> Result<Response<OutboundBody>, CallError> {
         let body = if hop.with_body { document.clone() } else { Bytes::new() };
         let bytes = body.len();
-        let mut request = request(hop, body).map_err(|why| hop.failed(why))?;
+        let mut request = request(hop, self.user_agent, body).map_err(|why| hop.failed(why))?;
         let host = request.uri().host().unwrap_or_default().to_owned();
         let span = match self.is_traced {
             true => ClientSpan::begin(&hop.method, request.headers_mut(), &hop.url),
@@ -454,12 +456,12 @@ pub(crate) async fn read(
     }
 }
 
-fn request(hop: &Hop, document: Bytes) -> Result<Request<Bytes>, http::Error> {
+fn request(hop: &Hop, user_agent: &str, document: Bytes) -> Result<Request<Bytes>, http::Error> {
     Request::builder()
         .method(&hop.method)
         .uri(hop.url.as_str())
         .header(header::ACCEPT, "application/json, */*")
         .header(header::CONTENT_TYPE, "application/json")
-        .header(header::USER_AGENT, "kube-apiserver-admission")
+        .header(header::USER_AGENT, user_agent)
         .body(document)
 }

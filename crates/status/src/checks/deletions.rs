@@ -114,9 +114,10 @@ impl Deletion<'_> {
             };
         }
         match member(&json, &["spec", "nodeName"]).as_str() {
-            Some(node) if self.resource == "pods" => {
-                (format!("the kubelet of {node}"), format!("Check the node {node}. If it is gone for good, delete it."))
-            }
+            Some(node) if self.resource == "pods" => (
+                format!("the kubelet of {node}"),
+                format!("Check the node {node}. If it is gone for good, delete the pod with --force."),
+            ),
             _ => ("its removal".to_owned(), "Delete it again.".to_owned()),
         }
     }

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use super::TIMEOUT;
 use crate::{
-    report::{Problem, Report, StoreState},
-    units::size,
+    report::{Problem, Report, StoreState, shortened},
+    units::{counted, size},
 };
 
 /// The space that should stay free beyond twice the database, of which defragmentation writes a copy.
@@ -34,12 +34,20 @@ pub(crate) async fn check(stores: &[Arc<dyn Store>], readyz: &Health, report: &m
     let Ok(failures) = failures else {
         return report.unchecked.push(format!("The readiness checks did not finish within {TIMEOUT:?}."));
     };
+    let step = "Wait if the server is starting or stopping. Otherwise its log has the cause.";
+    let mut starting = Vec::new();
     for (name, why) in failures {
-        // A store that fails is one problem, however many checks notice it.
-        if !(has_failed && matches!(why, Unhealthy::Store(_) | Unhealthy::StoreTimeout(_))) {
-            let step = "Wait if the server is starting or stopping. Otherwise its log has the cause.";
-            report.add(Problem::new("NotReady", name, format!("The readiness check fails: {why}"), step));
+        match why {
+            // A store that fails is one problem, however many checks notice it.
+            Unhealthy::Store(_) | Unhealthy::StoreTimeout(_) if has_failed => {}
+            Unhealthy::Starting => starting.push(name),
+            why => report.add(Problem::new("NotReady", name, format!("The readiness check fails: {why}"), step)),
         }
+    }
+    if !starting.is_empty() {
+        let names = shortened(&starting.join(", "), 200);
+        let message = format!("The server waits for {}: {names}", counted(starting.len() as u64, "task"));
+        report.add(Problem::new("NotReady", "startup", message, step));
     }
 }
 

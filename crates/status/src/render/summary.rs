@@ -81,19 +81,26 @@ fn describe(store: &StoreState) -> String {
 pub(super) fn clients(report: &Report) -> Table {
     let row = |client: &ClientTraffic| {
         vec![
-            if client.user.is_empty() { "(not authenticated)".to_owned() } else { client.user.clone() },
-            shortened(client.user_agent.split(['/', ' ']).next().unwrap_or_default(), 24),
+            client_name(client),
             client.address.map_or("internal".to_owned(), |address| address.to_string()),
             shortened(&client.typical_request, 28),
             client.counts.requests.to_string(),
             latency(client.counts.total_micros),
         ]
     };
-    table(
-        &["Busiest clients", "Agent", "Address", "Typical request", "Count", "Time"],
-        4,
-        report.clients.iter().map(row),
-    )
+    table(&["Busiest clients", "Address", "Typical request", "Count", "Time"], 3, report.clients.iter().map(row))
+}
+
+/// Names a client briefly. A service account's name already tells the program.
+fn client_name(client: &ClientTraffic) -> String {
+    if let Some(account) = client.user.strip_prefix("system:serviceaccount:") {
+        return format!("sa {}", account.replacen(':', "/", 1));
+    }
+    let user = if client.user.is_empty() { "not authenticated" } else { &client.user };
+    match client.user_agent.split(['/', ' ']).next() {
+        None | Some("") => user.to_owned(),
+        Some(program) => format!("{user} ({})", shortened(program, 24)),
+    }
 }
 
 pub(super) fn resources(report: &Report) -> Table {
