@@ -247,6 +247,17 @@ ownership-short: deps
 interop: deps
 	cargo test --workspace --test suite -- --ignored stored_objects:: reviews::
 
+.PHONY: status-page bench-status
+# Tests the page of `kube-apiserver status` in Chromium, and writes its screenshots. Needs `chromium` on PATH.
+status-page:
+	$(if $(SERVER),,$(BUILD_DEBUG))
+	$(CHAOS) -m status.page "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" "$(TARGET)/status-page"
+
+# Compares the CPU time of a status report with that of one list of 150,000 pods.
+bench-status:
+	$(if $(SERVER),,cargo build --release)
+	$(CHAOS) -m status.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+
 # Replays the recordings of the Go server, if they are beside the checkout.
 recordings:
 ifneq ($(wildcard ../shared/conformance),)

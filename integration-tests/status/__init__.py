@@ -1,0 +1,1 @@
+"""Checks of `kube-apiserver status` that CI leaves out: its page in a browser, and its cost."""
