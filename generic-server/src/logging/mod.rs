@@ -44,7 +44,7 @@ pub struct Logging {
 }
 
 /// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
-const CRATES: [&str; 26] = [
+const CRATES: [&str; 28] = [
     "kube_apiserver",
     "assembly",
     "backup",
@@ -70,6 +70,8 @@ const CRATES: [&str; 26] = [
     "aggregator",
     "controllers",
     "manifests",
+    "reload",
+    "revocation",
     "streaming",
 ];
 
