@@ -7,7 +7,7 @@ use std::{
 
 use integration_tests::binary;
 
-const COMMANDS: [&str; 12] = [
+const COMMANDS: [&str; 13] = [
     "validate",
     "run-as",
     "status",
