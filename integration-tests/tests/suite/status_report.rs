@@ -86,7 +86,8 @@ fn delete_namespace_with_pod(server: &Server, namespace: &str, grace: u32) {
     let path = format!("/api/v1/namespaces/{namespace}");
     server.made("/api/v1/namespaces", json!({"metadata": {"name": namespace}}));
     server.made(&format!("{path}/serviceaccounts"), json!({"metadata": {"name": "default"}}));
-    let spec = json!({"nodeName": "lost", "terminationGracePeriodSeconds": grace, "containers": [{"name": "a", "image": "a"}]});
+    let spec = json!({"nodeName": "lost", "terminationGracePeriodSeconds": grace,
+        "containers": [{"name": "a", "image": "a"}]});
     server.made(&format!("{path}/pods"), json!({"metadata": {"name": "web"}, "spec": spec}));
     change(server, "DELETE", &format!("{path}/pods/web"), None);
     change(server, "DELETE", &path, None);
@@ -319,9 +320,9 @@ fn unsynced_caches_are_not_checked() {
     let (mut server, url) = (Server::prepare(), format!("http://127.0.0.1:{}", free_port()));
     server.set_arguments(&[&format!("--etcd-servers={url}")]);
     server.run_until(|line| line.contains("INFO serving"));
-    let text = printed(&server, "text");
-    let (problems, unchecked) = text.split_once("Not checked:").expect(&text);
-    assert!(problems.contains("Store: etcd") && problems.matches("NotReady").count() < 5, "{text}");
+    let text = server.request("GET", "/debug/status", None).text();
+    let (problems, unchecked) = text.split_once("unchecked").expect(&text);
+    assert!(problems.contains("Store") && problems.matches("NotReady").count() < 5, "{text}");
     for part in ["have not been loaded", "not in sync", "admission webhooks are unknown"] {
         assert!(unchecked.contains(part), "{text}");
     }
