@@ -56,6 +56,10 @@ fn run(flags: &Parsed) -> Result<()> {
         notes.into_iter().for_each(|note| reader.note(note));
         let flags = settings::with_cluster_flags(&flags, &plan, &mut reader);
         let outcomes = judge(&flags, plan, &mut reader)?;
+        let unchecked = if flags.bool("fail-on-unchecked") { output::count_unchecked(&reader, &outcomes) } else { 0 };
+        if unchecked > 0 {
+            reader.note(format!("--fail-on-unchecked fails the run; deployed but not fully checked: {unchecked}"));
+        }
         let (reader, outcomes, verbose) = (&reader, &outcomes[..], flags.bool("verbose"));
         let report = |colored| Report { reader, outcomes, format, verbose, colored };
         if flags.bool("print") {
@@ -65,7 +69,7 @@ fn run(flags: &Parsed) -> Result<()> {
             let written = report(output::is_colored(&io::stdout())).write(&mut io::stdout().lock());
             written.context("cannot write to standard output")?;
         }
-        if Totals::of(outcomes).invalid == 0 { Ok(()) } else { Err(Invalid.into()) }
+        if Totals::of(outcomes).invalid == 0 && unchecked == 0 { Ok(()) } else { Err(Invalid.into()) }
     })
 }
 

@@ -23,7 +23,7 @@ use crate::{
     input::{InputError, Reader},
     outcome::{Finding, Identity, Origin, Outcome, Severity, Verdict},
     output::{Progress, counted},
-    render::{self, Bundle, Renderer, Request},
+    render::{self, Bundle, RemoteCharts, Renderer, Request},
     revise::Reviser,
     settings::{ListedUnit, Settings},
     threads,
@@ -59,6 +59,10 @@ pub struct Plan {
     pub allowed: Vec<PathBuf>,
     /// Whether renderers keep the user's environment and rights. The paths that they are given are still checked.
     pub trusts_renderers: bool,
+    /// Whether `helm pull` downloads the remote charts that the catalogue's cache lacks.
+    pub pulls_charts: bool,
+    /// Whether every Flux Kustomization is taken to have a `postBuild`, as when a webhook adds one.
+    pub assumes_post_build: bool,
 }
 
 /// A control plane that is being started.
@@ -85,10 +89,26 @@ pub fn check<'a>(
         reader.note("this system has no Landlock, so only the checks of their input confine the renderers".to_owned());
     }
     let variables = plan.variables.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
-    let mut gathering =
-        Gathering { plan, options, reader, variables, deliveries: Deliveries::new(), problems: Vec::new() };
-    let bundles = gathering.current()?;
-    let with = gathering.reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")))?;
+    let mut gathering = Gathering {
+        plan,
+        options,
+        reader,
+        variables,
+        deliveries: Deliveries::new(),
+        problems: Vec::new(),
+        charts: None,
+        context: Vec::new(),
+    };
+    let read_with =
+        |reader: &mut Reader| reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")));
+    let (bundles, with) = if plan.renders {
+        let with = read_with(gathering.reader)?;
+        gathering.context =
+            plan.snapshot.iter().chain(with.documents.iter().map(|with| &with.value)).cloned().collect();
+        (gathering.current()?, with)
+    } else {
+        (gathering.current()?, read_with(gathering.reader)?)
+    };
     let earlier = gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")))?;
     let Gathering { deliveries, problems, .. } = gathering;
     let library = library(plan, options, reader, &bundles, &with.documents)?;
@@ -100,7 +120,7 @@ pub fn check<'a>(
     let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &revise };
     let (progress, finished, has_failed) = (Progress::new(), AtomicUsize::new(0), AtomicBool::new(false));
     let total = bundles.iter().map(|bundle| bundle.documents.len()).sum();
-    let judged = threads::map(bundles, |Bundle { key, namespace, documents }| {
+    let judged = threads::map(bundles, |Bundle { key, namespace, documents, .. }| {
         let (count, mut options) = (documents.len(), options.clone());
         options.namespace = namespace.unwrap_or(options.namespace);
         if options.stops_at_error && has_failed.load(Relaxed) {
@@ -181,10 +201,6 @@ fn library(
     if plan.renders {
         let all = bundles.iter().flat_map(|bundle| &bundle.documents);
         library.compare(all.map(|document| (&document.value, reader.name(document.origin))));
-        let releases = documents().filter(|object| object.str_at(&["kind"]) == Some("HelmRelease")).count();
-        if releases > 0 {
-            reader.note(format!("HelmReleases whose charts were not rendered with their values: {releases}"));
-        }
     }
     if !library.schemas.is_empty() {
         let limits = "A schema does not tell a kind's scope, and may lack its CEL rules or be of another release";
@@ -205,6 +221,10 @@ struct Gathering<'a> {
     deliveries: Deliveries,
     /// What could not be read or rendered.
     problems: Vec<Outcome>,
+    /// Present once a tree has been rendered.
+    charts: Option<RemoteCharts>,
+    /// What every cluster has, for the charts.
+    context: Vec<Value>,
 }
 
 impl Gathering<'_> {
@@ -225,10 +245,11 @@ impl Gathering<'_> {
             if !canonical(path)?.is_dir() {
                 return Err(CheckError(format!("--render takes directories, but {} is a file", path.display())));
             }
-            let (bundles, problems) = self.rendered(path, path, &self.plan.settings.units)?;
+            let (mut bundles, problems) = self.rendered(path, path, &self.plan.settings.units)?;
             if bundles.is_empty() && problems.is_empty() {
                 return Err(InputError::Empty(path.display().to_string()).into());
             }
+            self.reader.clusters.extend(bundles.iter_mut().map(|bundle| std::mem::take(&mut bundle.membership)));
             all.extend(bundles.into_iter().filter(|bundle| !bundle.documents.is_empty()));
             self.problems.extend(problems);
         }
@@ -258,9 +279,26 @@ impl Gathering<'_> {
     ) -> Result<(Vec<Bundle>, Vec<Outcome>), CheckError> {
         let (namespace, version, variables) = (&self.options.namespace, &self.plan.version, &self.variables);
         let boundary = self.reader.allowed.around(&[directory]).with(units.iter().flat_map(|unit| &unit.values));
+        let charts =
+            self.charts.take().map_or_else(|| RemoteCharts::new(&self.plan.catalogue, self.plan.pulls_charts), Ok);
+        let charts = &*self
+            .charts
+            .insert(charts.map_err(|why| CheckError(format!("cannot create a temporary directory: {why}")))?);
+        self.reader.alias(charts.directory().to_owned(), "chart:".to_owned());
+        let boundary = boundary.with([charts.directory()]);
         let renderer = Renderer { boundary: &boundary, is_confined: !self.plan.trusts_renderers };
-        let request =
-            Request { directory: &canonical(directory)?, origin, units, namespace, version, variables, renderer };
+        let request = Request {
+            directory: &canonical(directory)?,
+            origin,
+            units,
+            namespace,
+            version,
+            variables,
+            renderer,
+            charts,
+            context: &self.context,
+            assumes_post_build: self.plan.assumes_post_build,
+        };
         let (mut bundles, problems) = render::render(self.reader, &request, &mut self.deliveries)?;
         bundles.iter_mut().for_each(|bundle| bundle.key = format!("{} {}", origin.display(), bundle.key));
         Ok((bundles, problems))

@@ -20,6 +20,9 @@ pub struct Document {
 /// Begins the stand-in for a value that is not known. It is valid in names, labels and hosts.
 pub(crate) const UNKNOWN: &str = "unknown--";
 
+/// Stands for an unknown number. It is a valid port and node port.
+pub(crate) const UNKNOWN_NUMBER: i64 = 31_397;
+
 /// How a tool sends its objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

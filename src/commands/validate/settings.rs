@@ -26,12 +26,14 @@ use validate::{
 
 #[rustfmt::skip]
 pub(super) const OWN: &[Flag] = &[
-    Flag::new("render", Bool, "", "Find the kustomizations, charts, Flux Kustomizations and Argo CD Applications in the directories, render them with kustomize, kubectl or helm, and judge each cluster by itself."),
+    Flag::new("render", Bool, "", "Find the kustomizations, charts, Flux Kustomizations, HelmReleases and Argo CD Applications in the directories, render them with kustomize, kubectl or helm, and judge each cluster by itself."),
     Flag::new("schema-location", StringArray, "", "A catalogue of JSON schemas for kinds without a CRD: a directory, a URL, or a template such as schemas/{{.Group}}/{{.ResourceKind}}_{{.ResourceAPIVersion}}.json. Repeat the flag for several."),
-    Flag::new("cache", Text, "", "A directory that keeps downloaded schemas."),
+    Flag::new("cache", Text, "", "A directory that keeps downloaded schemas and charts."),
+    Flag::new("pull-charts", Bool, "", "With --render, download the remote charts that --cache lacks with helm pull, from any server that the repository names."),
     Flag::new("schema-timeout-seconds", Int, "30", "The time for one request for a schema."),
     Flag::new("insecure-skip-tls-verify", Bool, "", "Accept any certificate from the servers of schemas."),
     Flag::new("substitute", StringArray, "", "The value of a variable of Flux, as NAME=VALUE. Repeat the flag for several."),
+    Flag::new("assume-post-build", Bool, "", "With --render, replace variables in every Flux Kustomization, as when a webhook gives each a postBuild."),
     Flag::new("apply-mode", Text, "", "How the documents are sent: client-side, server-side or helm3. Unset: as the tool that owns each."),
     Flag::new("config", Text, "", "The settings file; none if empty. Unset: .kube-apiserver-validate.yaml at the repository's root."),
     Flag::new("config-revision", Text, "", "The git revision that the settings file is read from, such as a pull request's base. Unset: the work tree."),
@@ -50,6 +52,7 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("summary", Bool, "", "End the report with the totals, as it always does."),
     Flag::new("strict", Bool, "true", "Treat unknown and duplicate fields as errors. If false, they are warnings."),
     Flag::new("warnings-as-errors", Bool, "", "Treat warnings, and what could not be checked, as errors."),
+    Flag::new("fail-on-unchecked", Bool, "", "End with status 1 if anything that is deployed could not be fully checked."),
     Flag::new("ignore-missing-schemas", Bool, "", "Skip the documents of kinds that have no CRD or schema, which are otherwise errors. This is the default with --render."),
     Flag::new("ignore-filename-pattern", StringArray, "", "A regular expression for paths that are not read. Repeat the flag for several."),
     Flag::new("skip", Strings, "", "Kinds that are not judged, such as Secret or apps/v1/Deployment."),
@@ -149,6 +152,8 @@ pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
     plan.renders = flags.bool("render");
     plan.allowed = allowed(flags)?;
     plan.trusts_renderers = !flags.bool("confine-renderers");
+    plan.pulls_charts = flags.bool("pull-charts");
+    plan.assumes_post_build = flags.bool("assume-post-build");
     plan.paths = flags.operands.iter().map(PathBuf::from).collect();
     if plan.paths.is_empty() {
         plan.paths.push(if plan.renders { "." } else { "-" }.into());

@@ -10,8 +10,9 @@ use validate::{Catalogue, Plan, Settings, SettingsSource};
 use super::settings;
 
 /// The flags by which a file can make a document pass without a finding.
-const SILENCING: [&str; 6] = [
+const SILENCING: [&str; 7] = [
     "admission-control",
+    "assume-post-build",
     "disable-admission-plugins",
     "ignore-filename-pattern",
     "ignore-missing-schemas",

@@ -44,12 +44,12 @@ impl<'a> Downloader<'a> {
     }
 
     pub(super) fn has_cached(&self, url: &str) -> bool {
-        self.catalogue.cache.as_ref().is_some_and(|cache| cache.join(entry_name(url)).exists())
+        self.catalogue.cache.as_ref().is_some_and(|cache| cache.join(sha256(url)).exists())
     }
 
     /// Returns a schema, or `None` if the server has none.
     pub(super) async fn get(&self, url: &str) -> Result<Option<Value>, String> {
-        let name = entry_name(url);
+        let name = sha256(url);
         let (cache, marker) = (self.catalogue.cache.as_deref(), format!(".{name}.missing"));
         // A damaged entry is downloaded again.
         let readable = cache.filter(|cache| !self.boundary.is_crossed(cache, &cache.join(&name)));
@@ -135,12 +135,12 @@ pub(super) fn is_same_server(one: &str, other: &str) -> bool {
     server(one).is_some_and(|one| Some(one) == server(other))
 }
 
-fn entry_name(url: &str) -> String {
-    digest(&SHA256, url.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+pub(crate) fn sha256(text: &str) -> String {
+    digest(&SHA256, text.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Writes an entry so that a concurrent run sees all of it or nothing.
-fn keep(cache: &Path, name: &str, body: &[u8]) -> io::Result<()> {
+pub(crate) fn keep(cache: &Path, name: &str, body: &[u8]) -> io::Result<()> {
     fs::create_dir_all(cache)?;
     let mut file = tempfile::Builder::new().make_in(cache, |path| fs::File::create_new(path))?;
     file.write_all(body)?;

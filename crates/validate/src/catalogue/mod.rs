@@ -13,7 +13,10 @@ use std::{
 use apimachinery::{Value, codec::yaml, config::redact_urls, meta::GroupVersionKind};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-pub(crate) use self::convert::{OPTIONAL_KEYWORDS, definition};
+pub(crate) use self::{
+    convert::{OPTIONAL_KEYWORDS, definition},
+    download::{keep, sha256},
+};
 use self::{download::Downloader, references::References};
 use crate::{
     boundary::{Boundary, LEADS_OUTSIDE},

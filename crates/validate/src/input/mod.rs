@@ -45,6 +45,7 @@ use crate::{
     boundary::{Boundary, LEADS_OUTSIDE},
     document::Document,
     outcome::{Identity, Origin, Outcome, Verdict},
+    output::Membership,
 };
 
 /// The most text that one reader takes, with what aliases repeat.
@@ -72,6 +73,8 @@ pub struct Reader {
     pub(crate) allowed: Boundary,
     /// The number of findings that exceptions have removed.
     pub(crate) excepted: usize,
+    /// The clusters that were rendered.
+    pub(crate) clusters: Vec<Membership>,
 }
 
 /// The documents of some paths, in their order.

@@ -1,11 +1,15 @@
 //! The report as the workflow commands from which GitHub Actions makes annotations.
 
-use std::io::{self, Write};
+use std::{
+    collections::HashSet,
+    io::{self, Write},
+};
 
-use super::{Report, place, relative, text, visible};
+use super::{Report, headline, place, relative, text, visible};
 use crate::outcome::{Severity, Verdict};
 
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
+    let mut shown = HashSet::new();
     for (outcome, findings) in report.documents() {
         for located in &findings {
             let command = match located.finding.severity {
@@ -13,6 +17,13 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
                 Severity::Warning => "warning",
                 Severity::Unchecked => "notice",
             };
+            // Units share their files, and a line needs each annotation once.
+            if !report.verbose
+                && report.reader.unit(outcome.origin).is_some()
+                && !shown.insert((command, located.file.clone(), located.position, headline(located)))
+            {
+                continue;
+            }
             let mut properties = String::new();
             if let Some(template) = report.reader.piped_template(outcome.origin) {
                 properties = format!("file={},", property(&template));

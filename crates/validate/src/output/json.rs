@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use super::{Report, severity_name, verdict_name};
+use super::{Report, coverage, severity_name, verdict_name};
 use crate::{
     input::Located,
     outcome::{Outcome, Severity, Totals},
@@ -18,6 +18,8 @@ struct Whole<'a> {
     skipped_files: Vec<SkippedFile<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     notes: &'a [String],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    clusters: Vec<coverage::Row>,
     summary: Summary,
 }
 
@@ -98,7 +100,8 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
     let summary =
         Summary { valid, invalid, not_fully_checked, skipped, skipped_files: files.len(), errors, warnings, excepted };
     let skipped_files = files.iter().map(|(file, reason)| SkippedFile { file, reason: reason.text() }).collect();
-    write_pretty(&Whole { findings, documents, skipped_files, notes: report.reader.notes(), summary }, out)
+    let (notes, clusters) = (report.reader.notes(), coverage::rows(report));
+    write_pretty(&Whole { findings, documents, skipped_files, notes, clusters, summary }, out)
 }
 
 fn object<'a>(report: &Report<'a>, outcome: &'a Outcome) -> Object<'a> {

@@ -3,6 +3,7 @@
 //! File names, fields, messages and source lines are the users' text. Every format escapes the characters that a
 //! terminal, a parser or a CI runner would act on.
 
+mod coverage;
 mod github;
 mod json;
 mod junit;
@@ -22,7 +23,8 @@ use std::{
 
 use apimachinery::codec::yaml;
 
-pub use self::{kubeconform::KubeconformReport, progress::Progress};
+pub(crate) use self::coverage::Membership;
+pub use self::{coverage::count_unchecked, kubeconform::KubeconformReport, progress::Progress};
 use crate::{
     input::{Located, Locator, Position, Reader, SkipReason},
     outcome::{Identity, Outcome, Severity, Totals, Verdict},

@@ -1,13 +1,14 @@
 //! The report for people, in a compiler's form.
 
 use std::{
-    collections::HashSet,
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
     io::{self, Write},
 };
 
 use annotate_snippets::{AnnotationKind, Group, Level, Origin, Renderer, Snippet};
 
-use super::{Report, headline, object_name, verdict_name, visible};
+use super::{Report, coverage, headline, object_name, place, verdict_name, visible};
 use crate::{
     input::Located,
     outcome::{Outcome, Severity, Verdict},
@@ -16,37 +17,69 @@ use crate::{
 /// More than any excerpt needs, so that the renderer does not cut it again.
 const WIDTH: usize = 2000;
 
+/// The most further findings that are listed in a group, unless they are errors.
+const MAX_LISTED: usize = 4;
+
+/// Findings that say the same. There is at least one.
+type Alike<'a> = Vec<(&'a Outcome, Located<'a>)>;
+
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     let renderer = if report.colored { Renderer::styled() } else { Renderer::plain() }.term_width(WIDTH);
-    let (mut shown, mut repeats) = (HashSet::new(), 0);
-    // A repository has much that cannot be checked, so its errors come last, where a terminal shows them.
-    let (has_units, mut errors) =
-        (report.outcomes.iter().any(|outcome| report.reader.unit(outcome.origin).is_some()), Vec::<u8>::new());
+    let is_repository = !report.reader.clusters.is_empty();
+    let mut groups: BTreeMap<_, Alike<'_>> = BTreeMap::new();
     for (outcome, findings) in report.documents() {
-        let out: &mut dyn Write =
-            if has_units && outcome.verdict == Verdict::Invalid { &mut errors } else { &mut *out };
-        for located in &findings {
-            // Units share their bases, and one unknown variable or missing schema concerns many documents.
-            let place =
-                (located.finding.severity != Severity::Unchecked).then(|| (located.file.clone(), located.position));
-            if !report.verbose
-                && report.reader.unit(outcome.origin).is_some()
-                && !shown.insert((place, headline(located)))
-            {
-                repeats += 1;
-                continue;
+        let is_unexplained = findings.is_empty() && outcome.verdict != Verdict::Valid;
+        for located in findings {
+            let finding = located.finding;
+            if !report.verbose && (is_repository || finding.severity == Severity::Warning) {
+                groups.entry((finding.severity, finding.rule, gist(&located))).or_default().push((outcome, located));
+            } else {
+                writeln!(out, "{}\n", render(report, &renderer, outcome, &located))?;
             }
-            writeln!(out, "{}\n", render(report, &renderer, outcome, located))?;
         }
-        if report.verbose || findings.is_empty() && outcome.verdict != Verdict::Valid {
+        if report.verbose || is_unexplained && !is_repository {
             writeln!(out, "{}", verdict_line(report, outcome))?;
         }
     }
-    out.write_all(&errors)?;
-    if repeats > 0 {
-        writeln!(out, "note: repeated findings that only --verbose shows: {repeats}")?;
+    // A repository has much that cannot be checked, so its errors come last, where a terminal shows them.
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|group| (Reverse(group[0].1.finding.severity), group[0].0.origin, group[0].1.position));
+    for group in &groups {
+        write_group(report, &renderer, group, out)?;
     }
     write_end(report, out)
+}
+
+/// Returns what the findings of a group share: all of an error, and otherwise the message without what it quotes.
+fn gist(located: &Located<'_>) -> String {
+    if located.finding.severity == Severity::Error {
+        return headline(located);
+    }
+    located.message.split('"').step_by(2).collect()
+}
+
+fn write_group(report: &Report<'_>, renderer: &Renderer, group: &Alike<'_>, out: &mut dyn Write) -> io::Result<()> {
+    let (outcome, first) = &group[0];
+    let (severity, title) = (first.finding.severity, headline(first));
+    let at = |located: &Located<'_>| visible(&place(&located.file, located.position));
+    if severity == Severity::Unchecked {
+        writeln!(out, "not checked[{}]: {}\n --> {}", first.finding.rule.name(), visible(&title), at(first))?;
+    } else {
+        writeln!(out, "{}", render(report, renderer, outcome, first))?;
+    }
+    // Each place of a mistake needs an edit, but one schema or variable cures all that lack it.
+    let key = |located: &Located<'_>| ((severity != Severity::Unchecked).then(|| at(located)), headline(located));
+    let mut shown = HashSet::from([key(first)]);
+    for (outcome, located) in group {
+        if (severity == Severity::Error || shown.len() <= MAX_LISTED) && shown.insert(key(located)) {
+            let what = if headline(located) == title { object_name(&outcome.identity) } else { headline(located) };
+            writeln!(out, "  = also {}", format!("{}: {}", at(located), visible(&what)).trim_end_matches(": "))?;
+        }
+    }
+    if group.len() > shown.len() {
+        writeln!(out, "  = and {} more, which --verbose shows", group.len() - shown.len())?;
+    }
+    writeln!(out)
 }
 
 pub(super) fn verdict_line(report: &Report<'_>, outcome: &Outcome) -> String {
@@ -54,7 +87,7 @@ pub(super) fn verdict_line(report: &Report<'_>, outcome: &Outcome) -> String {
     visible(format!("{verdict}: {file}: {}", object_name(&outcome.identity)).trim_end_matches([':', ' ']))
 }
 
-/// Writes the skipped files and the summary.
+/// Writes the skipped files, the table of clusters and the summary.
 pub(super) fn write_end(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     for (file, reason) in report.listed_files() {
         writeln!(out, "skipped: {}: {}", visible(file), reason.text())?;
@@ -62,6 +95,7 @@ pub(super) fn write_end(report: &Report<'_>, out: &mut dyn Write) -> io::Result<
     for note in report.reader.notes() {
         writeln!(out, "note: {}", visible(note))?;
     }
+    coverage::write_table(report, out)?;
     writeln!(out, "{}", report.summary())
 }
 

@@ -25,9 +25,6 @@ pub(super) fn sources(object: &Value) -> Vec<&Value> {
 /// Returns the directory of a source, or why it cannot be rendered.
 pub(super) fn directory(tree: &Tree, source: &Value) -> Result<PathBuf, String> {
     let (url, path) = (text(source, &["repoURL"]), text(source, &["path"]));
-    if let Some(chart) = source.str_at(&["chart"]) {
-        return Err(format!("the chart {chart} is remote"));
-    }
     if source.get("plugin").is_some_and(|plugin| !plugin.is_null()) {
         return Err(format!("the path {path:?} is rendered by a plugin"));
     }
@@ -89,7 +86,7 @@ fn release(tree: &Tree, object: &Value, options: &Value, chart: &Path) -> Result
         // `$name/` is the root of another source.
         let rooted = written.split_once('/').filter(|_| written.starts_with(['$', '/']));
         let path = rooted.map_or_else(|| chart.join(written), |(_, path)| tree.root.join(path));
-        match path.canonicalize().ok().filter(|path| path.starts_with(&tree.root)) {
+        match path.canonicalize().ok().filter(|path| path.starts_with(&tree.root) || path.starts_with(chart)) {
             Some(path) => files.push(path),
             None if flag(options, &["ignoreMissingValueFiles"]) => {}
             None => return Err(format!("the values {} are not in this repository", redact_urls(written))),
@@ -109,6 +106,7 @@ fn release(tree: &Tree, object: &Value, options: &Value, chart: &Path) -> Result
             .map(json::encode_text)
             .or_else(|| options.str_at(&["values"]).map(str::to_owned)),
         flags: items(options, &["parameters"]).iter().map(set).collect(),
+        ..Release::default()
     })
 }
 

@@ -10,21 +10,27 @@ use std::{
 use apimachinery::{Value, codec::yaml, meta::Meta};
 
 use super::{
-    Request, helm, kustomize,
+    Request,
+    capabilities::{self, Apis, defined_apis},
+    helm,
+    helm_release::is_release,
+    kustomize,
     tree::{Tree, parts},
-    unit::{Method, Unit, text},
+    unit::{Job, Method, Release, Unit, text},
 };
 use crate::{
     boundary::Boundary,
     document::{ApplyMode, Document},
     input::{InputError, Provenance, Reader},
     kustomization::{self, Role},
-    outcome::{Finding, Outcome, Rule, Severity},
+    outcome::{Finding, Origin, Outcome, Rule, Severity},
     threads,
 };
 
 /// The number of units whose output is held before it is read.
 const BATCH: usize = 32;
+/// The most output of charts that waits for the CRDs of other units. The reader takes no more.
+const MAX_HELD: usize = 128 << 20;
 
 /// Renders units, each recipe once.
 pub(super) struct Builder<'a> {
@@ -38,7 +44,14 @@ pub(super) struct Builder<'a> {
     pub(super) problems: Vec<Outcome>,
     /// The recipes that failed for lack of something, which is no error.
     pub(super) excused: HashSet<String>,
-    reported: HashSet<(PathBuf, String)>,
+    /// Why the recipes of HelmReleases have failed.
+    pub(super) failures: HashMap<String, Finding>,
+    /// The problems of each recipe, and those of the one at hand.
+    pub(super) problems_of: HashMap<String, Vec<Origin>>,
+    met: Vec<Origin>,
+    reported: HashMap<(PathBuf, String), Vec<Origin>>,
+    /// What the clusters are known to serve.
+    apis: Apis,
 }
 
 /// What has become of a job. Its scratch directory lasts as long, because origins lead through it.
@@ -47,6 +60,8 @@ struct Output {
     base: PathBuf,
     omitted: Vec<(PathBuf, String)>,
     unchecked: Vec<(PathBuf, String)>,
+    /// The APIs that a chart has asked for in vain.
+    asked: Apis,
     scratch: tempfile::TempDir,
 }
 
@@ -56,8 +71,23 @@ pub(super) fn finding(severity: Severity, field: &str, message: String) -> Findi
 
 impl<'a> Builder<'a> {
     pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
-        let (built, problems, excused, reported) = Default::default();
-        Builder { reader, tree, request, helm: OnceCell::new(), built, problems, excused, reported }
+        let (built, problems, excused, failures, problems_of, met, reported) = Default::default();
+        let mut apis = capabilities::built_in(request.version);
+        apis.extend(defined_apis(tree.of_kind("CustomResourceDefinition").chain(request.context)));
+        Builder {
+            reader,
+            tree,
+            request,
+            helm: OnceCell::new(),
+            built,
+            problems,
+            excused,
+            failures,
+            problems_of,
+            met,
+            reported,
+            apis,
+        }
     }
 
     /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
@@ -86,34 +116,61 @@ impl<'a> Builder<'a> {
                         self.report_refused(file)?;
                     }
                 }
-                Method::Helm(_) if self.helm().is_none() => {
-                    self.report(&unit.file(), Severity::Unchecked, missing("helm"))
+                Method::Helm(_) if self.helm().is_none() => self.fail(unit, Severity::Unchecked, missing("helm")),
+                Method::Helm(release) if !release.post_renderers.is_empty() && kustomize::program().is_none() => {
+                    self.fail(unit, Severity::Unchecked, missing("kustomize or kubectl"))
                 }
                 Method::Kustomize { .. } if kustomize::program().is_none() => {
                     self.report(&unit.file(), Severity::Unchecked, missing("kustomize or kubectl"))
                 }
                 _ => due.push(unit),
             }
+            self.apis.extend(defined_apis(documents.iter().map(|(document, _)| &document.value)));
             self.built.insert(unit.recipe(), documents);
+            self.problems_of.insert(unit.recipe(), std::mem::take(&mut self.met));
         }
-        let request = self.request;
+        // A chart may ask for an API that another unit defines, so its output is held until all are known.
+        let (request, mut held, mut held_bytes) = (self.request, Vec::new(), 0);
         for batch in due.chunks(BATCH) {
-            for (unit, output) in batch.iter().zip(threads::map(batch.to_vec(), |unit| run(unit, request))) {
+            let apis = &self.apis;
+            for (unit, output) in batch.iter().zip(threads::map(batch.to_vec(), |unit| run(unit, request, apis))) {
                 match output {
-                    Ok(output) => self.take(unit, output)?,
-                    Err(why) => {
-                        self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), false)?
+                    Ok(output) if !output.asked.is_empty() && held_bytes < MAX_HELD => {
+                        let printed = output.printed.as_deref().unwrap_or_default();
+                        self.apis.extend(capabilities::defined_in(&String::from_utf8_lossy(printed)));
+                        held_bytes += printed.len();
+                        // Only the directory's name is still needed.
+                        drop(std::fs::remove_dir_all(output.scratch.path().join("chart")));
+                        held.push((*unit, output));
                     }
+                    output => self.conclude(unit, output)?,
                 }
             }
         }
+        while !held.is_empty() {
+            let (batch, apis) = (held.drain(..held.len().min(BATCH)).collect(), &self.apis);
+            let renewed = threads::map(batch, |(unit, output): (&Unit, Output)| {
+                (unit, if output.asked.is_disjoint(apis) { Ok(output) } else { run(unit, request, apis) })
+            });
+            renewed.into_iter().try_for_each(|(unit, output)| self.conclude(unit, output))?;
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, unit: &Unit, output: io::Result<Output>) -> Result<(), InputError> {
+        match output {
+            Ok(output) => self.take(unit, output)?,
+            Err(why) => self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), false)?,
+        }
+        self.apis.extend(defined_apis(self.built[&unit.recipe()].iter().map(|(document, _)| &document.value)));
+        self.problems_of.insert(unit.recipe(), std::mem::take(&mut self.met));
         Ok(())
     }
 
     fn take(
         &mut self,
         unit: &Unit,
-        Output { printed, base, omitted, unchecked, scratch }: Output,
+        Output { printed, base, omitted, unchecked, scratch, .. }: Output,
     ) -> Result<(), InputError> {
         for (file, what) in &omitted {
             self.report(file, Severity::Unchecked, format!("{what} was left out"));
@@ -123,7 +180,8 @@ impl<'a> Builder<'a> {
         }
         // A document can claim any template or origin.
         let boundary = self.request.renderer.boundary;
-        let is_source = |file: &PathBuf| boundary.contains(file) && file.is_file();
+        let remote = self.request.charts.directory();
+        let is_source = |file: &PathBuf| boundary.contains(file) && file.is_file() && !file.starts_with(remote);
         let parts = parts(boundary, unit);
         let input = match printed {
             Ok(printed) => self.reader.read_rendered(&unit.directory, printed)?,
@@ -160,6 +218,7 @@ impl<'a> Builder<'a> {
         for refused in input.refused {
             let file = template(self.reader, refused.origin).unwrap_or_else(|| unit.file());
             self.reader.set_provenance(refused.origin, Provenance { file, source: None, patches: Vec::new() });
+            self.met.push(refused.origin);
             self.problems.push(refused);
         }
         self.built.insert(unit.recipe(), documents);
@@ -195,45 +254,84 @@ impl<'a> Builder<'a> {
             {
                 (true, "cannot be rendered without values")
             }
+            Method::Helm(release) if !release.unknown.is_empty() => {
+                (true, "cannot be rendered without the values that are not known")
+            }
             _ => (false, "cannot be rendered"),
         };
         let severity = if is_excused { Severity::Unchecked } else { Severity::Error };
         self.excused.extend(is_excused.then(|| unit.recipe()));
         // Paths lead from the scratch directory to the tree.
-        let (cause, root) = (cause(said), format!("{}/", self.tree.root.display()));
+        let (cause, root) = (cause(&unit.method, said), format!("{}/", self.tree.root.display()));
         let cause: String =
             cause.split(&root).map(|part| part.trim_end_matches("..").trim_end_matches("../")).collect();
-        self.report(&unit.file(), severity, format!("{start}: {cause}"));
+        self.fail(unit, severity, format!("{start}: {cause}"));
         Ok(())
+    }
+
+    /// A HelmRelease gets the finding itself, so that it does not count as valid.
+    fn fail(&mut self, unit: &Unit, severity: Severity, message: String) {
+        if is_release(&unit.owner) {
+            self.failures.insert(unit.recipe(), finding(severity, "spec", message));
+        } else {
+            self.report(&unit.file(), severity, message);
+        }
     }
 
     /// Reports the syntax errors of a file, once.
     fn report_refused(&mut self, file: &Path) -> Result<(), InputError> {
-        if self.reported.insert((file.to_owned(), String::new())) {
-            self.problems.extend(self.tree.read(self.reader, file)?.refused.iter().cloned());
-        }
+        let refused = &self.tree.read(self.reader, file)?.refused;
+        self.met.extend_from_slice(self.reported.entry((file.to_owned(), String::new())).or_insert_with(|| {
+            self.problems.extend_from_slice(refused);
+            refused.iter().map(|problem| problem.origin).collect()
+        }));
         Ok(())
     }
 
     fn report(&mut self, file: &Path, severity: Severity, message: String) {
-        if self.reported.insert((file.to_owned(), message.clone())) {
-            self.problems.push(self.reader.about_file(file, finding(severity, "", message)));
-        }
+        self.met.extend_from_slice(self.reported.entry((file.to_owned(), message.clone())).or_insert_with(|| {
+            let problem = self.reader.about_file(file, finding(severity, "", message));
+            let origin = problem.origin;
+            self.problems.push(problem);
+            vec![origin]
+        }));
     }
 }
 
-fn run(unit: &Unit, request: &Request<'_>) -> io::Result<Output> {
-    let boundary = request.renderer.boundary;
-    let scratch = tempfile::tempdir()?;
-    let place = scratch.path().canonicalize()?;
-    let namespace = unit.namespace.as_deref().unwrap_or(request.namespace);
-    let job = match &unit.method {
-        Method::Helm(release) => helm::job(boundary, unit, release, namespace, request.version, &place)?,
-        Method::Kustomize { resources, edits } => kustomize::job(boundary, &unit.directory, resources, edits, &place)?,
+fn run(unit: &Unit, request: &Request<'_>, apis: &Apis) -> io::Result<Output> {
+    let release = match &unit.method {
+        Method::Helm(release) => release,
+        Method::Kustomize { resources, edits } => {
+            return execute(request, |place| {
+                Ok((kustomize::job(request, &unit.directory, resources, edits, place)?, Apis::new()))
+            });
+        }
         Method::Files(_) => return Err(io::Error::other("plain files need no renderer")),
     };
-    let printed = request.renderer.output(job.command, &place);
-    Ok(Output { printed, base: job.base, omitted: job.omitted, unchecked: job.unchecked, scratch })
+    let attempt = |release: &Release| execute(request, |place| helm::job(request, unit, release, apis, place));
+    let mut output = attempt(release)?;
+    if let Some(cause) = output.printed.as_ref().err().map(|said| cause(&unit.method, said)) {
+        for (flags, message) in helm::fallbacks(release, apis, &output.asked) {
+            let next = attempt(&Release { flags: [release.flags.clone(), flags].concat(), ..release.clone() })?;
+            if next.printed.is_ok() {
+                output = next;
+                output.unchecked.push((unit.file(), format!("{message} (Helm said {cause:?})")));
+                break;
+            }
+        }
+    }
+    let place = output.scratch.path().canonicalize()?;
+    let post_render = |printed| release.post_renderers.apply(request.renderer, printed, &place);
+    output.printed = output.printed.and_then(|printed| post_render(printed).map_err(|why| why.to_string()));
+    Ok(output)
+}
+
+/// Runs a job in a scratch directory of its own.
+fn execute(request: &Request<'_>, prepare: impl FnOnce(&Path) -> io::Result<(Job, Apis)>) -> io::Result<Output> {
+    let scratch = tempfile::tempdir()?;
+    let place = scratch.path().canonicalize()?;
+    let (Job { command, base, omitted, unchecked }, asked) = prepare(&place)?;
+    Ok(Output { printed: request.renderer.output(command, &place), base, omitted, unchecked, asked, scratch })
 }
 
 /// Returns whether a directory's kustomization is the input of a scaffolding tool.
@@ -246,7 +344,7 @@ fn is_template(boundary: &Boundary, directory: &Path) -> bool {
 }
 
 /// Returns a renderer's error without its warnings, the way to the failed file, and any Secret that it quotes.
-fn cause(said: &str) -> String {
+fn cause(method: &Method, said: &str) -> String {
     let error = said.lines().skip_while(|line| !line.to_lowercase().starts_with("error"));
     let error =
         error.filter(|line| !line.is_empty() && !line.starts_with("Use --debug")).collect::<Vec<_>>().join("\n");
@@ -262,12 +360,17 @@ fn cause(said: &str) -> String {
         .filter(|(start, _)| start.trim_matches(char::is_numeric) == "'/")
         .map_or(error, |(_, rest)| rest);
     let error = error.rsplit_once("error calling include:").map_or(error, |(_, last)| last.trim());
-    let quoted = error.find(['{', '[', '\n']).filter(|_| error.to_lowercase().contains("secret"));
-    error[..quoted.unwrap_or(error.len())].to_owned()
+    // Both print what they cannot read as Go's maps or as JSON. kustomize also quotes patches and literals.
+    let marks: &[&str] = match method {
+        Method::Helm(_) => &["map[", "{\"", "data:", "Data:"],
+        _ => &["map[", "{\"", "data", "Data", "value", "literal", "="],
+    };
+    let may_quote = error.to_lowercase().contains("secret") && marks.iter().any(|mark| error.contains(mark));
+    if may_quote { error.split(['{', '[', '\n']).next().unwrap_or_default() } else { error }.to_owned()
 }
 
 /// Removes kustomize's annotation from an object, and returns the file that it names.
-fn take_origin(object: &mut Value) -> Option<String> {
+pub(super) fn take_origin(object: &mut Value) -> Option<String> {
     let origin = object.remove_at(&["metadata", "annotations", "config.kubernetes.io/origin"])?;
     if object.at(&["metadata", "annotations"]) == Some(&Value::object()) {
         object.remove_at(&["metadata", "annotations"]);

@@ -11,11 +11,12 @@ use std::{
 use apimachinery::{Value, json};
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 
+use super::capabilities::{self, Apis};
 use crate::{boundary::Boundary, git};
 
 /// The most files, and the most bytes with what archives unpack to, in the charts of one unit.
-const MAX_FILES: usize = 100_000;
-const MAX_BYTES: u64 = 256 << 20;
+pub(super) const MAX_FILES: usize = 100_000;
+pub(super) const MAX_BYTES: u64 = 256 << 20;
 /// How deeply archives may be nested.
 const MAX_NESTING: usize = 16;
 /// A larger file is linked. It is probably a build's output, which `.helmignore` lists.
@@ -30,13 +31,15 @@ pub(super) struct Copier<'a> {
     pub(super) boundary: &'a Boundary,
     /// The files that were left out or changed, each with a message.
     pub(super) unchecked: Vec<(PathBuf, String)>,
+    /// The APIs that the templates ask for.
+    pub(super) asked: Apis,
     files: usize,
     bytes: u64,
 }
 
 impl<'a> Copier<'a> {
     pub(super) fn new(boundary: &'a Boundary) -> Self {
-        Copier { boundary, unchecked: Vec::new(), files: 0, bytes: 0 }
+        Copier { boundary, unchecked: Vec::new(), asked: Apis::new(), files: 0, bytes: 0 }
     }
 
     /// Copies a chart's directory to a path that does not exist.
@@ -73,6 +76,7 @@ impl<'a> Copier<'a> {
         }
         self.charge(metadata.len())?;
         let content = fs::read(path)?;
+        self.note_asked(path, &content);
         let replacement = if is_examined { self.replacement(&name, &content, 0)? } else { None };
         let Some(replacement) = replacement else { return fs::write(to, content) };
         let message = "values were not checked against a schema that refers to another file or a URL";
@@ -111,11 +115,18 @@ impl<'a> Copier<'a> {
             let path = String::from_utf8_lossy(&entry.path_bytes()).replace('\\', "/");
             let name = Path::new(&path).file_name().ok_or_else(|| io::Error::other("an entry has no name"))?;
             entry.read_to_end(&mut content)?;
+            self.note_asked(Path::new(&path), &content);
             let replacement = self.replacement(&name.to_string_lossy(), &content, nesting)?;
             is_changed |= replacement.is_some();
             files.push((path, replacement.unwrap_or(content)));
         }
         if is_changed { pack(&files).map(Some) } else { Ok(None) }
+    }
+
+    fn note_asked(&mut self, path: &Path, content: &[u8]) {
+        if path.iter().any(|part| part == "templates") {
+            self.asked.extend(capabilities::asked_in(&String::from_utf8_lossy(content)));
+        }
     }
 
     fn charge(&mut self, bytes: u64) -> io::Result<()> {

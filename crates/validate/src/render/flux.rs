@@ -88,16 +88,13 @@ fn resources(tree: &Tree, directory: &Path) -> Vec<PathBuf> {
     files.chain(below(&tree.kustomizations, directory)).map(outermost).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Returns whether a tree has a webhook, a policy or an operator that changes Kustomizations. Of a chart, only the
-/// name is known.
+/// Returns whether a tree has a webhook, a policy or an operator that changes Kustomizations.
 pub(super) fn has_mutator(tree: &Tree) -> bool {
     let mentions = |kind: &str, word: &str| tree.of_kind(kind).any(|object| json::encode_text(object).contains(word));
-    let is_webhook = |name: &str| name.contains("kustomiz") && (name.contains("mutat") || name.contains("webhook"));
     mentions("MutatingWebhookConfiguration", "kustomize.toolkit.fluxcd.io")
         || ["MutatingAdmissionPolicy", "MutatingPolicy", "ClusterPolicy", "Policy", "Assign", "FluxInstance"]
             .iter()
             .any(|kind| mentions(kind, "postBuild"))
-        || tree.of_kind("HelmRelease").any(|release| is_webhook(Meta::of(release).name()))
 }
 
 /// Returns whether a Kustomization patches the `postBuild` of those that it applies.

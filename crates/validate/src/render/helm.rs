@@ -1,4 +1,4 @@
-//! Prepares `helm template`. A chart whose dependencies have not been downloaded is rendered without them.
+//! Runs `helm template`. A chart is rendered without the dependencies that are not at hand.
 
 use std::{
     fs, io,
@@ -7,35 +7,21 @@ use std::{
 };
 
 use apimachinery::{Value, json};
-use registry::{features::Versions, fields::items};
+use registry::fields::items;
 
 use super::{
+    Request,
+    capabilities::{self, Apis},
     chart_copy::Copier,
+    remote_charts::RemoteChart,
     renderer::Renderer,
     unit::{Job, Method, Release, Unit, text, utf8},
+    values,
 };
 use crate::{boundary::Boundary, document::ApplyMode, kustomization, program};
 
 /// How deeply local dependencies are followed.
 const MAX_DEPTH: usize = 8;
-
-/// Returns the stable APIs of a version such as `1.36.0`, for a chart's `Capabilities`. Without a cluster, Helm knows
-/// no kinds, and not the aggregator.
-fn api_versions(version: &str) -> String {
-    let minor = version.split('.').nth(1).and_then(|minor| minor.parse().ok());
-    let rows = kube_core::resources_of(minor.map(Versions::emulating).unwrap_or_default().binary());
-    let stable = rows.iter().filter(|row| !row.version.contains("alpha") && !row.version.contains("beta"));
-    let others = [
-        "apiregistration.k8s.io/v1",
-        "apiregistration.k8s.io/v1/APIService",
-        "apiextensions.k8s.io/v1/CustomResourceDefinition",
-    ];
-    stable
-        .map(|row| format!("{}/{}", row.api_version(), row.kind))
-        .chain(others.map(str::to_owned))
-        .collect::<Vec<_>>()
-        .join(",")
-}
 
 /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
 pub(super) fn mode(renderer: Renderer<'_>) -> Option<ApplyMode> {
@@ -73,22 +59,31 @@ pub(super) fn units(boundary: &Boundary, chart: &Path) -> Vec<Unit> {
     all.map(|files| Unit::new(chart, Method::Helm(Release { files, ..Release::default() }))).collect()
 }
 
-/// Prepares the rendering of a release for a Kubernetes version, in an empty directory.
+/// Prepares the rendering of a release in an empty directory. Also returns the APIs that its templates ask for.
 pub(super) fn job(
-    boundary: &Boundary,
+    request: &Request<'_>,
     unit: &Unit,
     release: &Release,
-    namespace: &str,
-    version: &str,
+    apis: &Apis,
     scratch: &Path,
-) -> io::Result<Job> {
+) -> io::Result<(Job, Apis)> {
+    let (boundary, namespace) = (request.renderer.boundary, unit.namespace.as_deref().unwrap_or(request.namespace));
     let mut job =
         Job { command: Command::new("helm"), base: unit.directory.clone(), omitted: Vec::new(), unchecked: Vec::new() };
-    job.command.args(["template", "--include-crds", &format!("--namespace={namespace}"), "--kube-version", version]);
-    job.command.args(["--api-versions", &api_versions(version)]);
+    job.command.args([
+        "template",
+        "--include-crds",
+        &format!("--namespace={namespace}"),
+        "--kube-version",
+        request.version,
+    ]);
+    job.command.args(apis.iter().map(|api| format!("--api-versions={api}")));
     let (chart, mut copier) = (scratch.join("chart"), Copier::new(boundary));
-    assemble(&mut copier, &unit.directory, &chart, &mut job, &mut Vec::new())?;
+    assemble(request, &mut copier, &unit.directory, &chart, &mut job, &mut Vec::new())?;
     job.unchecked = copier.unchecked;
+    if !release.defaults.is_empty() {
+        replace_defaults(boundary, &release.defaults, &chart.join("values.yaml"))?;
+    }
     release.files.iter().try_for_each(|file| boundary.check(file))?;
     let mut files = release.files.clone();
     if let Some(values) = &release.inline {
@@ -104,11 +99,42 @@ pub(super) fn job(
     }
     job.command.args(&release.flags).args(["--", release.name.as_deref().unwrap_or("release-name")]);
     job.command.arg(chart);
-    Ok(job)
+    Ok((job, &copier.asked - apis))
+}
+
+fn replace_defaults(boundary: &Boundary, files: &[PathBuf], copy: &Path) -> io::Result<()> {
+    let mut merged = Value::object();
+    for file in files {
+        let read = kustomization::read(boundary, file);
+        values::merge(&mut merged, &read.map_err(|why| io::Error::other(format!("{}: {why}", file.display())))?);
+    }
+    if copy.is_symlink() {
+        fs::remove_file(copy)?;
+    }
+    fs::write(copy, json::encode_text(&merged))
+}
+
+/// Returns further attempts at a release that has failed, perhaps for what is not known here. Each has its flags, and
+/// what the report says if it succeeds.
+pub(super) fn fallbacks(release: &Release, known: &Apis, asked: &Apis) -> Vec<(Vec<String>, String)> {
+    let is_new = |api: &&String| known.iter().all(|known| capabilities::group(known) != capabilities::group(api));
+    let assumed = asked.iter().filter(is_new).map(String::as_str).collect::<Vec<_>>().join(",");
+    let (mut flags, mut attempts) = (Vec::new(), Vec::new());
+    if !assumed.is_empty() {
+        flags.push(format!("--api-versions={assumed}"));
+        attempts
+            .push((flags.clone(), format!("rendered as if the cluster had {assumed:?}; give its CRDs with --with")));
+    }
+    if !release.unknown.is_empty() {
+        flags.push("--skip-schema-validation".to_owned());
+        attempts.push((flags, "rendered without the chart's schema, because some values are not known".to_owned()));
+    }
+    attempts
 }
 
 /// Makes `to` a copy of a chart, with all the dependencies that it declares.
 fn assemble(
+    request: &Request<'_>,
     copier: &mut Copier<'_>,
     chart: &Path,
     to: &Path,
@@ -135,18 +161,16 @@ fn assemble(
             .strip_prefix("file://")
             .and_then(|path| chart.join(path).canonicalize().ok())
             .filter(|local| boundary.contains(local));
-        match local
-            .or_else(|| sibling(boundary, chart, dependency))
-            .filter(|local| parents.len() < MAX_DEPTH && !parents.contains(local))
-        {
-            Some(local) => {
-                assemble(copier, &local, &to.join(format!("charts/local-{index}")), job, parents)?;
+        let found = local.or_else(|| sibling(boundary, chart, dependency));
+        match found.map_or_else(|| request.charts.get(request.renderer, &locked(boundary, &file, dependency)), Ok) {
+            Ok(found) if parents.len() < MAX_DEPTH && !parents.contains(&found) => {
+                assemble(request, copier, &found, &to.join(format!("charts/local-{index}")), job, parents)?;
                 kept.push(dependency);
             }
-            None => job.omitted.push((
-                file.clone(),
-                format!("the dependency {}, which needs helm dependency build,", text(dependency, &["name"])),
-            )),
+            other => {
+                let why = other.map_or_else(|why| why.to_string(), |_| "it is nested too deeply".to_owned());
+                job.omitted.push((file.clone(), format!("the dependency {} ({why})", text(dependency, &["name"]))));
+            }
         }
     }
     parents.pop();
@@ -156,6 +180,19 @@ fn assemble(
     // It may be a link to the original.
     fs::remove_file(&copy)?;
     fs::write(copy, json::encode_text(&about))
+}
+
+/// Returns a dependency that `file` declares, in the version of the lock file unless it names one itself.
+fn locked(boundary: &Boundary, file: &Path, dependency: &Value) -> RemoteChart {
+    let chart = |entry: &Value| {
+        RemoteChart::new(text(entry, &["repository"]), text(entry, &["name"]), text(entry, &["version"]))
+    };
+    if chart(dependency).is_pinned() {
+        return chart(dependency);
+    }
+    let lock = kustomization::read(boundary, &file.with_extension("lock")).unwrap_or_default();
+    let is_same = |entry: &&Value| ["name", "repository"].iter().all(|field| entry.get(field) == dependency.get(field));
+    chart(items(&lock, &["dependencies"]).iter().find(is_same).unwrap_or(dependency))
 }
 
 /// Returns the chart beside another that has the name and version of a dependency.

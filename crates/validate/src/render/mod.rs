@@ -6,16 +6,22 @@
 mod application_set;
 mod argo;
 mod build;
+mod capabilities;
 mod chart_copy;
 mod flux;
 mod helm;
+mod helm_release;
 mod kustomize;
+mod post_render;
+mod releases;
+mod remote_charts;
 mod renderer;
 mod tree;
 mod unit;
+mod values;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -25,15 +31,18 @@ use registry::fields::flag;
 
 use self::{
     build::{Builder, finding},
+    releases::Waiting,
+    remote_charts::RemoteChart,
     tree::{Tree, below, parts},
     unit::{Method, Release, Unit, relative, text},
 };
-pub(crate) use self::{flux::is_kustomization, renderer::Renderer};
+pub(crate) use self::{flux::is_kustomization, remote_charts::RemoteCharts, renderer::Renderer};
 use crate::{
     document::{Deliveries, Delivery, Document},
     input::{InputError, Reader, SkipReason},
     kustomization::{self, Role},
-    outcome::{Outcome, Severity},
+    outcome::{Origin, Outcome, Severity},
+    output::Membership,
     settings::ListedUnit,
     variables::{self, Variables},
 };
@@ -53,6 +62,11 @@ pub(crate) struct Request<'a> {
     pub(crate) version: &'a str,
     pub(crate) variables: &'a Variables,
     pub(crate) renderer: Renderer<'a>,
+    pub(crate) charts: &'a RemoteCharts,
+    /// What every cluster has.
+    pub(crate) context: &'a [Value],
+    /// Whether something outside the tree gives every Kustomization a `postBuild`.
+    pub(crate) assumes_post_build: bool,
 }
 
 /// The documents that go to one cluster.
@@ -62,6 +76,7 @@ pub(crate) struct Bundle {
     pub(crate) key: String,
     pub(crate) namespace: Option<String>,
     pub(crate) documents: Vec<Document>,
+    pub(crate) membership: Membership,
 }
 
 /// Returns the bundles of a directory, and the outcomes of what could not be rendered.
@@ -73,8 +88,10 @@ pub(crate) fn render(
     let mut tree = Tree::new(request.directory, request.origin, request.renderer.boundary.clone());
     tree.list(reader, request.directory)?;
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
-    let (has_mutator, may_inherit) =
-        (flux::has_mutator(&tree), flux::patches_post_build(&tree) || request.directory != tree.root);
+    let (has_mutator, may_inherit) = (
+        request.assumes_post_build || flux::has_mutator(&tree),
+        flux::patches_post_build(&tree) || request.directory != tree.root,
+    );
     let (clusters, used, begun) = Default::default();
     let mut walk = Walk {
         builder: Builder::new(reader, tree, request),
@@ -85,6 +102,7 @@ pub(crate) fn render(
         clusters,
         used,
         begun,
+        waiting: Vec::new(),
     };
     if request.units.is_empty() {
         walk.discover()?;
@@ -134,6 +152,7 @@ struct Walk<'a> {
     used: HashSet<PathBuf>,
     /// The keys and recipes of the units that have begun a cluster.
     begun: HashSet<(String, String)>,
+    waiting: Vec<Waiting>,
 }
 
 impl Walk<'_> {
@@ -221,18 +240,30 @@ impl Walk<'_> {
     /// Returns the units that an object names, or why they cannot be rendered.
     fn units_of(&mut self, object: &Value, file: &Path) -> Result<Vec<Result<Unit, String>>, InputError> {
         let Builder { tree, reader, .. } = &mut self.builder;
+        let Request { charts, renderer, .. } = self.request;
+        let directory = |source| match RemoteChart::of_source(source) {
+            Some(chart) => charts.get(*renderer, &chart).map_err(|why| why.to_string()),
+            None => argo::directory(tree, source),
+        };
         let mut directories: Vec<_> =
-            argo::sources(object).into_iter().map(|source| (Some(source), argo::directory(tree, source))).collect();
+            argo::sources(object).into_iter().map(|source| (Some(source), directory(source))).collect();
         directories.extend(is_kustomization(object).then(|| (None, flux::directory(tree, object, file))));
         let mut units = Vec::new();
         for (source, directory) in directories {
-            if let Ok(directory) = &directory {
+            if let Ok(directory) = &directory
+                && !directory.starts_with(charts.directory())
+            {
                 tree.list(reader, directory)?;
             }
             units.push(directory.and_then(|directory| match source {
                 Some(source) => argo::unit(tree, object, source, &directory),
                 None => Ok(flux::unit(tree, object, &directory)),
             }));
+        }
+        for unit in units.iter_mut().flatten().filter(|unit| unit.directory.starts_with(charts.directory())) {
+            if let Method::Helm(release) = &mut unit.method {
+                release.declared_in = Some(file.to_owned());
+            }
         }
         for generated in application_set::applications(&self.builder.tree, object) {
             match generated {
@@ -256,6 +287,9 @@ impl Walk<'_> {
             }
             for (cluster, unit) in std::mem::take(&mut due) {
                 due.extend(self.join(cluster, unit, depth < MAX_CHAIN)?);
+            }
+            if due.is_empty() {
+                due = self.render_releases(depth)?;
             }
         }
         Ok(())
@@ -326,6 +360,14 @@ impl Walk<'_> {
                     }
                 }
             }
+            if helm_release::is_release(&object) {
+                self.waiting.push(Waiting {
+                    cluster,
+                    unit: self.clusters[cluster].units.len(),
+                    document: documents.len(),
+                    file,
+                });
+            }
             documents.push(document);
         }
         self.clusters[cluster].units.push((unit, documents));
@@ -357,9 +399,23 @@ impl Walk<'_> {
         Some(variables)
     }
 
+    /// Returns the documents of a cluster, and what could not be rendered for it.
+    fn origins(&self, cluster: &Cluster) -> BTreeSet<Origin> {
+        let problems = cluster.units.iter().filter_map(|(unit, _)| self.builder.problems_of.get(&unit.recipe()));
+        let documents = cluster.units.iter().flat_map(|(_, documents)| documents);
+        documents.map(|document| document.origin).chain(problems.flatten().copied()).collect()
+    }
+
     fn finish(&self, mut cluster: Cluster, deliveries: &mut Deliveries) -> Bundle {
         let namespace = cluster.units.first().and_then(|(unit, _)| unit.namespace.clone());
-        let mut bundle = Bundle { key: cluster.key.clone(), namespace, documents: Vec::new() };
+        let name = cluster.units.first().map(|(unit, _)| self.name(unit).to_string()).unwrap_or_default();
+        let membership = Membership {
+            name,
+            is_deployed: !cluster.is_unused,
+            units: cluster.units.len(),
+            origins: self.origins(&cluster),
+        };
+        let mut bundle = Bundle { key: cluster.key.clone(), namespace, membership, documents: Vec::new() };
         for (unit, documents) in std::mem::take(&mut cluster.units) {
             let (variables, is_forced) = (self.variables(&cluster, &unit), flag(&unit.owner, &["spec", "force"]));
             let mode = if unit.owner.is_null() && matches!(unit.method, Method::Helm(_)) {
@@ -380,6 +436,7 @@ impl Walk<'_> {
                         unknown: unknown.unwrap_or_default(),
                     },
                 );
+                helm_release::deliver(&unit, &mut document.value, deliveries.entry(document.origin).or_default());
                 bundle.documents.push(document);
             }
         }

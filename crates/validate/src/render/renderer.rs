@@ -29,6 +29,9 @@ const SYSTEM: [&str; 15] = [
     "/usr/share/zoneinfo",
 ];
 
+/// What a download needs of the environment, in either case.
+const FOR_DOWNLOADS: [&str; 6] = ["HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "PATH", "SSL_CERT_DIR", "SSL_CERT_FILE"];
+
 /// How renderers are run.
 #[derive(Clone, Copy)]
 pub(crate) struct Renderer<'a> {
@@ -50,6 +53,21 @@ impl Renderer<'_> {
             let advice = "put the program itself on PATH instead of a wrapper, or pass --confine-renderers=false";
             format!("{said}\n{} does not start while it is confined; {advice}", name.display())
         })
+    }
+
+    /// Runs `helm pull`. It needs the network, so it has no sandbox, but it is given no path of the repository.
+    pub(super) fn download(self, mut command: Command, scratch: &Path) -> io::Result<()> {
+        if self.is_confined {
+            let kept =
+                env::vars_os().filter(|(name, _)| FOR_DOWNLOADS.iter().any(|kept| name.eq_ignore_ascii_case(kept)));
+            command.env_clear().envs(kept).env("HOME", scratch).current_dir(scratch);
+        }
+        // Helm files a chart under the digest that its server claims, so no two downloads share a cache.
+        let places = ["HELM_CACHE_HOME", "HELM_CONTENT_CACHE", "HELM_REPOSITORY_CACHE", "TMPDIR"];
+        command.envs(places.map(|name| (name, scratch))).env("KUBECONFIG", "/dev/null");
+        program::output_in_group(command, None)
+            .map(drop)
+            .map_err(|said| io::Error::other(said.trim_start_matches("Error: ")))
     }
 
     fn run(self, mut command: Command, scratch: &Path) -> Result<Vec<u8>, String> {

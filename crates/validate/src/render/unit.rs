@@ -1,6 +1,7 @@
 //! A unit: a directory, and how it is turned into manifests.
 
 use std::{
+    collections::BTreeSet,
     io,
     path::{Component, Path, PathBuf},
     process::Command,
@@ -8,6 +9,7 @@ use std::{
 
 use apimachinery::Value;
 
+use super::post_render::PostRenderers;
 use crate::{document::ApplyMode, kustomization};
 
 #[derive(Clone, Debug)]
@@ -46,6 +48,15 @@ pub(super) struct Release {
     /// Values as YAML, which come after the files.
     pub(super) inline: Option<String>,
     pub(super) flags: Vec<String>,
+    /// Files that together replace the chart's own values.
+    pub(super) defaults: Vec<PathBuf>,
+    pub(super) post_renderers: PostRenderers,
+    /// The file of the HelmRelease, or of the Application with a remote chart.
+    pub(super) declared_in: Option<PathBuf>,
+    /// What the values have stand-ins for.
+    pub(super) unknown: BTreeSet<String>,
+    /// Whether the cluster has further values, whose keys are not known.
+    pub(super) lacks_values: bool,
 }
 
 /// A renderer's command.
@@ -76,6 +87,10 @@ impl Unit {
         Unit::new(directory, Method::Kustomize { resources: vec![directory.to_owned()], edits })
     }
 
+    pub(super) fn release(&self) -> Option<&Release> {
+        if let Method::Helm(release) = &self.method { Some(release) } else { None }
+    }
+
     /// Returns a text that is the same for units with the same output.
     pub(super) fn recipe(&self) -> String {
         format!("{:?}", (&self.directory, &self.method, &self.namespace))
@@ -84,6 +99,7 @@ impl Unit {
     /// Returns the file that a finding about all of it is reported at.
     pub(super) fn file(&self) -> PathBuf {
         match &self.method {
+            Method::Helm(Release { declared_in: Some(file), .. }) => file.clone(),
             Method::Helm(release) => release.files.last().cloned().unwrap_or_else(|| self.directory.join("Chart.yaml")),
             _ => kustomization::file_in(&self.directory).unwrap_or_else(|| self.directory.clone()),
         }

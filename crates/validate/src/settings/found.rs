@@ -25,7 +25,7 @@ impl Settings {
         for &(flag, value) in flags {
             let path = Path::new(value);
             let checked = match flag {
-                "allow-read" | "confine-renderers" => {
+                "allow-read" | "confine-renderers" | "pull-charts" => {
                     Err(io::Error::other("only a file that --config names may set it"))
                 }
                 "with" => boundary.check(path),

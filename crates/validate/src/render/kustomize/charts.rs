@@ -6,13 +6,17 @@ use apimachinery::{Value, object};
 use registry::fields::items;
 
 use super::{Stage, cleaned};
-use crate::{kustomization::folded, program, render::unit::text};
+use crate::{
+    kustomization::folded,
+    program,
+    render::{remote_charts::RemoteChart, unit::text},
+};
 
 /// The fields that become arguments of helm as they are.
 const ARGUMENTS: [&str; 5] = ["apiVersions", "kubeVersion", "nameTemplate", "namespace", "releaseName"];
 
 impl Stage<'_> {
-    /// Leads the local charts to copies, and removes the others. Returns whether there were any.
+    /// Leads the charts that are at hand to copies, and removes the others. Returns whether there were any.
     pub(super) fn localize_charts(&mut self, file: &Path, content: &mut Value) -> io::Result<bool> {
         let all = with_folded_names(content);
         let (charts, deprecated) = (items(&all, &["helmcharts"]), items(&all, &["helmchartinflationgenerator"]));
@@ -27,17 +31,26 @@ impl Stage<'_> {
         let mut kept = Vec::new();
         for mut chart in charts.iter().map(with_folded_names) {
             let name = text(&chart, &["name"]).to_owned();
-            if !text(&chart, &["repo"]).is_empty() {
-                self.omit(file, format!("the remote chart {name}"));
-            } else if program::find("helm").is_none() {
-                self.omit(file, format!("the chart, for lack of helm, {name}"));
+            let (repository, request) = (text(&chart, &["repo"]), self.request);
+            let source = if repository.is_empty() {
+                Ok(self.checked(file, &format!("{home}/{name}"))?)
             } else {
-                check_arguments(file, &chart)?;
-                self.charts += 1;
-                let (source, copy) = (self.checked(file, &format!("{home}/{name}"))?, format!("chart-{}", self.charts));
-                self.copier.copy(&source, &self.scratch.join(&copy))?;
-                chart.set(&["name"], copy);
-                kept.push(chart);
+                request.charts.get(request.renderer, &RemoteChart::new(repository, &name, text(&chart, &["version"])))
+            };
+            match source {
+                Err(why) => self.omit(file, format!("the remote chart {name} ({why})")),
+                Ok(_) if program::find("helm").is_none() => {
+                    self.omit(file, format!("the chart, for lack of helm, {name}"));
+                }
+                Ok(source) => {
+                    check_arguments(file, &chart)?;
+                    self.charts += 1;
+                    let copy = format!("chart-{}", self.charts);
+                    self.copier.copy(&source, &self.scratch.join(&copy))?;
+                    chart.set(&["name"], copy);
+                    chart.make_object().retain(|field, _| !["repo", "version"].contains(&field));
+                    kept.push(chart);
+                }
             }
         }
         // This drops `configHome` too, where helm would find plugins to run.

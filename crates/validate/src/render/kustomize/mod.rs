@@ -17,6 +17,7 @@ use apimachinery::{Value, array, config::redact_urls, json, object};
 use registry::fields::items;
 
 use super::{
+    Request,
     chart_copy::Copier,
     unit::{Job, relative, utf8},
 };
@@ -33,16 +34,17 @@ pub(super) fn program() -> Option<(&'static str, &'static str)> {
 
 /// Prepares the build of `resources` in an empty directory. The paths of `edits` are relative to `directory`.
 pub(super) fn job(
-    boundary: &Boundary,
+    request: &Request<'_>,
     directory: &Path,
     resources: &[PathBuf],
     edits: &Value,
     scratch: &Path,
 ) -> io::Result<Job> {
     let (program, subcommand) = program().ok_or_else(|| io::Error::other("kustomize is missing"))?;
+    let boundary = request.renderer.boundary;
     let copier = Copier::new(boundary);
     let mut stage =
-        Stage { boundary, scratch, copier, copies: 0, charts: 0, usable: HashMap::new(), omitted: Vec::new() };
+        Stage { request, boundary, scratch, copier, copies: 0, charts: 0, usable: HashMap::new(), omitted: Vec::new() };
     let own = kustomization::file_in(directory);
     // Flux and Argo CD edit the file itself. For these fields, an overlay would give another result.
     let is_edited = ["components", "namePrefix", "nameSuffix"].iter().any(|field| edits.get(field).is_some());
@@ -63,6 +65,7 @@ pub(super) fn job(
 }
 
 struct Stage<'a> {
+    request: &'a Request<'a>,
     boundary: &'a Boundary,
     scratch: &'a Path,
     copier: Copier<'a>,
