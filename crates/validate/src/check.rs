@@ -1,22 +1,20 @@
 //! A whole run: reads or renders the input, finds the definitions that it needs, and judges each cluster by itself.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     path::{Path, PathBuf},
     pin::Pin,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-use apimachinery::{
-    Value,
-    meta::{Meta, kind_of},
-};
+use apimachinery::{Value, meta::kind_of};
 use sandbox::Sandbox;
 
 use crate::{
     boundary::Boundary,
     catalogue::Catalogue,
     document::{Deliveries, Delivery, Document},
+    earlier,
     engine::{self, Cluster, Inputs, Library, Options, Surroundings},
     error::CheckError,
     git,
@@ -59,6 +57,10 @@ pub struct Plan {
     pub allowed: Vec<PathBuf>,
     /// Whether renderers keep the user's environment and rights. The paths that they are given are still checked.
     pub trusts_renderers: bool,
+    /// Whether what no cluster receives can have errors.
+    pub has_strict_leftovers: bool,
+    /// Whether plain directories are read without what git ignores. Rendered ones always are.
+    pub skips_git_ignored: bool,
 }
 
 /// A control plane that is being started.
@@ -81,6 +83,7 @@ pub fn check<'a>(
     start: &(dyn Fn() -> Starting<'a> + Sync),
 ) -> Result<Vec<Outcome>, CheckError> {
     reader.allowed = Boundary::default().with(&plan.allowed).with(&plan.paths).with(&plan.settings.tree);
+    reader.skips_git_ignored = plan.skips_git_ignored;
     if plan.renders && !plan.trusts_renderers && !Sandbox::is_enforced() {
         reader.note("this system has no Landlock, so only the checks of their input confine the renderers".to_owned());
     }
@@ -90,6 +93,7 @@ pub fn check<'a>(
     let bundles = gathering.current()?;
     let with = gathering.reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")))?;
     let earlier = gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")))?;
+    let earlier = earlier::by_key(earlier, &bundles);
     let Gathering { deliveries, problems, .. } = gathering;
     let library = library(plan, options, reader, &bundles, &with.documents)?;
 
@@ -100,7 +104,7 @@ pub fn check<'a>(
     let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &revise };
     let (progress, finished, has_failed) = (Progress::new(), AtomicUsize::new(0), AtomicBool::new(false));
     let total = bundles.iter().map(|bundle| bundle.documents.len()).sum();
-    let judged = threads::map(bundles, |Bundle { key, namespace, documents }| {
+    let judged = threads::map(bundles, |Bundle { key, namespace, documents, .. }| {
         let (count, mut options) = (documents.len(), options.clone());
         options.namespace = namespace.unwrap_or(options.namespace);
         if options.stops_at_error && has_failed.load(Relaxed) {
@@ -129,6 +133,10 @@ pub fn check<'a>(
             .filter(|_| options.treats_warnings_as_errors)
             .for_each(|finding| finding.severity = Severity::Error);
         problem.verdict = if problem.findings.is_empty() { Verdict::Skipped } else { Verdict::of(&problem.findings) };
+        // A leftover that cannot be rendered has only a warning, but nothing of it is valid.
+        if problem.verdict == Verdict::Valid {
+            problem.verdict = Verdict::NotFullyChecked;
+        }
         outcomes.push(problem);
     }
     for of_cluster in judged {
@@ -259,15 +267,23 @@ impl Gathering<'_> {
         let (namespace, version, variables) = (&self.options.namespace, &self.plan.version, &self.variables);
         let boundary = self.reader.allowed.around(&[directory]).with(units.iter().flat_map(|unit| &unit.values));
         let renderer = Renderer { boundary: &boundary, is_confined: !self.plan.trusts_renderers };
-        let request =
-            Request { directory: &canonical(directory)?, origin, units, namespace, version, variables, renderer };
+        let request = Request {
+            directory: &canonical(directory)?,
+            origin,
+            units,
+            namespace,
+            version,
+            variables,
+            has_strict_leftovers: self.plan.has_strict_leftovers,
+            renderer,
+        };
         let (mut bundles, problems) = render::render(self.reader, &request, &mut self.deliveries)?;
         bundles.iter_mut().for_each(|bundle| bundle.key = format!("{} {}", origin.display(), bundle.key));
         Ok((bundles, problems))
     }
 
-    /// Returns what was applied before, by the key of its bundle.
-    fn earlier(&mut self) -> Result<HashMap<String, Vec<Document>>, CheckError> {
+    /// Returns what was applied before.
+    fn earlier(&mut self) -> Result<Vec<Bundle>, CheckError> {
         let (plan, mut bundles, mut files) = (self.plan, Vec::new(), Vec::new());
         for against in &plan.against {
             let path = Path::new(against);
@@ -279,7 +295,9 @@ impl Gathering<'_> {
                     )));
                 }
                 [only] if plan.renders && path.is_dir() => {
-                    bundles.extend(self.counterpart(only, &canonical(only)?, &canonical(path)?)?)
+                    let mut rendered = self.counterpart(only, &canonical(only)?, &canonical(path)?)?;
+                    earlier::keep_first(&mut rendered);
+                    bundles.extend(rendered);
                 }
                 _ if plan.renders && path.is_dir() => {
                     return Err(CheckError::new("a directory can be compared with only one that is rendered"));
@@ -290,9 +308,7 @@ impl Gathering<'_> {
         let input = self.reader.read_manifests(&files)?;
         self.problems.extend(input.refused);
         bundles.push(self.plain(input.documents));
-        let mut earlier: HashMap<_, Vec<_>> = HashMap::new();
-        bundles.into_iter().for_each(|bundle| earlier.entry(bundle.key).or_default().extend(bundle.documents));
-        Ok(earlier)
+        Ok(bundles)
     }
 
     /// Reads the operands as they were in a git revision.
@@ -312,19 +328,7 @@ impl Gathering<'_> {
         for path in &self.plan.paths {
             bundles.extend(self.counterpart(path, &root, &tree)?);
         }
-        // Of several documents for one object, only the first is judged as an update.
-        let mut seen = HashSet::new();
-        for Bundle { key, documents, .. } in &mut bundles {
-            documents.retain(|Document { value, .. }| {
-                let meta = Meta::of(value);
-                seen.insert((
-                    key.clone(),
-                    kind_of(value).group_kind(),
-                    meta.namespace().to_owned(),
-                    meta.name().to_owned(),
-                ))
-            });
-        }
+        earlier::keep_first(&mut bundles);
         Ok(bundles)
     }
 

@@ -46,6 +46,8 @@ pub(crate) struct Delivery {
     pub(crate) is_unused: bool,
     /// Whether it is a resource of a kustomization that was not built, whose patches may change any value.
     pub(crate) is_fragment: bool,
+    /// Whether no cluster receives it, although the repository has deployers.
+    pub(crate) is_leftover: bool,
     /// The variables for which it has stand-ins.
     pub(crate) unknown: BTreeSet<String>,
 }

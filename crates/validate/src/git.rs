@@ -72,15 +72,25 @@ pub(crate) fn show(directory: &Path, name: &OsStr, revision: &str) -> Result<Opt
     }
 }
 
-/// Returns the [`repository_name`] of each remote.
+/// Returns the URL of each remote.
 pub(crate) fn remotes(root: &Path) -> Vec<String> {
     let listed = program::output(git(root, &["config", "--get-regexp", r"^remote\..*\.url$"])).unwrap_or_default();
-    String::from_utf8_lossy(&listed).lines().map(repository_name).collect()
+    String::from_utf8_lossy(&listed).lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
 }
 
-/// Returns the last part of a repository's URL, which its forks and mirrors share.
-pub(crate) fn repository_name(url: &str) -> String {
-    url.trim_end_matches('/').trim_end_matches(".git").rsplit(['/', ':']).next().unwrap_or_default().to_lowercase()
+/// Returns the branch that is checked out, and the default one of `origin`, as far as they are known.
+pub(crate) fn branches(root: &Path) -> Vec<String> {
+    let target = |name| program::output(git(root, &["symbolic-ref", "--short", name])).ok();
+    let targets = ["HEAD", "refs/remotes/origin/HEAD"].into_iter().filter_map(target);
+    targets.map(|name| String::from_utf8_lossy(&name).trim().trim_start_matches("origin/").to_owned()).collect()
+}
+
+/// Returns the name in a repository's URL, which its forks and mirrors share, and its owner.
+pub(crate) fn name_and_owner(url: &str) -> [String; 2] {
+    // Azure has `_git` between them, except over SSH.
+    let mut parts =
+        url.trim_end_matches('/').trim_end_matches(".git").rsplit(['/', ':']).filter(|part| *part != "_git");
+    [(); 2].map(|()| parts.next().unwrap_or_default().to_lowercase())
 }
 
 /// Writes the files of a revision below `scratch`, and returns their root. The repository does not change.

@@ -5,6 +5,7 @@ mod catalogue;
 mod check;
 mod cluster_flags;
 mod document;
+mod earlier;
 pub mod engine;
 mod error;
 mod export;

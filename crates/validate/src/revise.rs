@@ -74,6 +74,12 @@ impl Reviser<'_> {
             self.exceptions.iter().filter(|exception| exception.accepts(origin, object, finding)).count() == 0
         });
         drop_lone_sequel(findings);
+        if self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_leftover) {
+            for finding in findings.iter_mut().filter(|finding| finding.severity == Severity::Error) {
+                finding.severity = Severity::Warning;
+                finding.message.push_str("; no cluster receives this");
+            }
+        }
     }
 
     fn keeps_duplicate(&self, origin: Origin, first: Origin, finding: &mut Finding) -> bool {

@@ -52,6 +52,8 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("warnings-as-errors", Bool, "", "Treat warnings, and what could not be checked, as errors."),
     Flag::new("ignore-missing-schemas", Bool, "", "Skip the documents of kinds that have no CRD or schema, which are otherwise errors. This is the default with --render."),
     Flag::new("ignore-filename-pattern", StringArray, "", "A regular expression for paths that are not read. Repeat the flag for several."),
+    Flag::new("skip-git-ignored", Bool, "", "In directories, skip the files that git ignores. --render always does."),
+    Flag::new("strict-leftovers", Bool, "", "With --render, also report errors in what no Flux Kustomization or Argo CD Application deploys. If false, they are warnings."),
     Flag::new("skip", Strings, "", "Kinds that are not judged, such as Secret or apps/v1/Deployment."),
     Flag::new("reject", Strings, "", "Kinds that are errors, in the same form."),
     Flag::new("exit-on-error", Bool, "", "Skip the documents that would be applied after the first invalid one."),
@@ -154,6 +156,8 @@ pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
         plan.paths.push(if plan.renders { "." } else { "-" }.into());
     }
     plan.with = flags.list("with").into_iter().map(PathBuf::from).collect();
+    plan.skips_git_ignored = flags.bool("skip-git-ignored");
+    plan.has_strict_leftovers = flags.bool("strict-leftovers");
     plan.against = flags.list("against");
     for pair in flags.list("substitute") {
         let (name, value) = pair.split_once('=').ok_or_else(|| anyhow!("--substitute: {pair:?} is not NAME=VALUE"))?;

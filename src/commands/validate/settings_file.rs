@@ -10,12 +10,13 @@ use validate::{Catalogue, Plan, Settings, SettingsSource};
 use super::settings;
 
 /// The flags by which a file can make a document pass without a finding.
-const SILENCING: [&str; 6] = [
+const SILENCING: [&str; 7] = [
     "admission-control",
     "disable-admission-plugins",
     "ignore-filename-pattern",
     "ignore-missing-schemas",
     "skip",
+    "skip-git-ignored",
     "strict",
 ];
 

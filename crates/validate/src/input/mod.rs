@@ -70,6 +70,8 @@ pub struct Reader {
     notes: Vec<String>,
     /// Where links may lead, besides the paths that are read and their repositories.
     pub(crate) allowed: Boundary,
+    /// Whether manifests that git ignores are skipped in directories.
+    pub(crate) skips_git_ignored: bool,
     /// The number of findings that exceptions have removed.
     pub(crate) excepted: usize,
 }
@@ -147,11 +149,15 @@ impl Reader {
         self.read_candidates(walk::candidates(&self.allowed.around(paths), paths, &self.ignored)?)
     }
 
-    /// Like [`read`](Self::read), without the patches of kustomizations and what git ignores.
+    /// Like [`read`](Self::read), without the patches of kustomizations.
     pub(crate) fn read_manifests(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
         let boundary = self.allowed.around(paths);
         let mut candidates = walk::candidates(&boundary, paths, &self.ignored)?;
-        walk::skip_untracked(paths, &mut candidates);
+        if self.skips_git_ignored {
+            walk::skip_untracked(paths, &mut candidates);
+        } else {
+            walk::skip_untracked_links(&mut candidates);
+        }
         walk::skip_patches(&boundary, &mut candidates);
         self.read_candidates(candidates)
     }

@@ -98,6 +98,16 @@ pub(super) fn skip_untracked(paths: &[PathBuf], candidates: &mut [Candidate]) {
     }
 }
 
+/// Skips the links to the outside that git ignores. They are a build's, such as Nix's `result`.
+pub(super) fn skip_untracked_links(candidates: &mut [Candidate]) {
+    for found in candidates.iter_mut().filter(|found| found.kind == Kind::Outside) {
+        let path = Path::new(".").join(&found.path);
+        if path.parent().zip(path.file_name()).is_some_and(|(directory, name)| git::is_ignored(directory, name)) {
+            found.kind = Kind::Skipped(SkipReason::Untracked);
+        }
+    }
+}
+
 /// Skips the files that kustomizations use, but never as resources.
 pub(super) fn skip_patches(boundary: &Boundary, candidates: &mut [Candidate]) {
     let files = candidates.iter().filter(|found| kustomization::is_named(&found.path) && found.path.is_file());

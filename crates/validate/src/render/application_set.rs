@@ -8,20 +8,31 @@ use std::{
 use apimachinery::{Map, Value, json, meta::selector::LabelSelector};
 use registry::fields::{flag, items};
 
-use super::{argo::glob, tree::Tree, unit::text};
+use super::{
+    glob::{IN_NAME, IN_PATH, glob},
+    tree::Tree,
+    unit::text,
+};
 use crate::kustomization;
 
 /// The most Applications of one set.
 const MAX_APPLICATIONS: usize = 10_000;
 /// The most bytes that one text of a template grows to.
-const MAX_FILLED: usize = 1 << 20;
+pub(super) const MAX_FILLED: usize = 1 << 20;
+
+/// The parameter that describes what a `clusters` generator selects. No template can name it.
+const SELECTED: &str = " clusters";
 
 /// The values for one Application, by their dotted names.
 type Parameters = BTreeMap<String, String>;
 
+pub(super) fn is_set(object: &Value) -> bool {
+    text(object, &["kind"]) == "ApplicationSet" && text(object, &["apiVersion"]).starts_with("argoproj.io/")
+}
+
 /// Returns the Applications of an object if it is a set, and why others are not known.
 pub(super) fn applications(tree: &Tree, set: &Value) -> Vec<Result<Value, String>> {
-    if text(set, &["kind"]) != "ApplicationSet" || !text(set, &["apiVersion"]).starts_with("argoproj.io/") {
+    if !is_set(set) {
         return Vec::new();
     }
     if text(set, &["spec", "templatePatch"]).contains("source") {
@@ -55,6 +66,12 @@ fn application(template: &Value, parameters: &Parameters) -> Result<Value, Strin
     let name =
         parts.map(|part| part.split_once("}}").map_or(part, |(_, rest)| rest)).collect::<Vec<_>>().join("unknown");
     application.set(&["metadata", "name"], name);
+    let is_open = |field| text(&application, &["spec", "destination", field]).contains("{{");
+    if let Some(selected) = parameters.get(SELECTED)
+        && (is_open("name") || is_open("server"))
+    {
+        application.set(&["spec", "destination", "name"], selected.as_str());
+    }
     application.set(&["apiVersion"], "argoproj.io/v1alpha1");
     application.set(&["kind"], "Application");
     Ok(application)
@@ -69,7 +86,10 @@ fn generate(tree: &Tree, generator: &Value) -> Result<Vec<Parameters>, String> {
         }
         ("list", _) => items(options, &["elements"]).iter().map(|element| flattened("", element)).collect(),
         ("git", _) => of_git(tree, options)?,
-        ("clusters", _) => vec![Parameters::new()],
+        ("clusters", _) => {
+            let selector = options.get("selector").map_or_else(|| "{}".to_owned(), json::encode_text);
+            vec![[(SELECTED.to_owned(), format!("the clusters that match {selector}"))].into()]
+        }
         ("matrix", [first, second]) => {
             let mut pairs = Vec::new();
             for outer in generate(tree, first)? {
@@ -114,8 +134,8 @@ fn of_git(tree: &Tree, options: &Value) -> Result<Vec<Parameters>, String> {
     };
     let directories = tree.files().iter().flat_map(|file| file.ancestors().skip(1)).collect();
     let mut all: Vec<_> =
-        select("directories", "[^/]*", directories).iter().map(|path| of_path(prefix, path, "")).collect();
-    for file in select("files", ".*", tree.files().iter().map(|file| file.as_path()).collect()) {
+        select("directories", IN_NAME, directories).iter().map(|path| of_path(prefix, path, "")).collect();
+    for file in select("files", IN_PATH, tree.files().iter().map(|file| file.as_path()).collect()) {
         let content = kustomization::read(&tree.boundary, &tree.root.join(&file))
             .map_err(|_| format!("{file} is not YAML or JSON"))?;
         let (directory, name) = file.rsplit_once('/').unwrap_or((".", &file));

@@ -1,141 +1,178 @@
 //! The units of an Argo CD Application.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+};
 
-use apimachinery::{Value, config::redact_urls, json, meta::Meta, object};
-use regex_automata::meta::Regex;
-use registry::fields::{flag, items};
+use apimachinery::{Value, config::redact_urls, meta::Meta, object, patch::merge};
+use registry::fields::items;
 
 use super::{
+    argo_options::Source,
+    build::finding,
     helm::is_chart,
-    tree::{Tree, below},
-    unit::{Method, Release, Unit, picked, relative, text},
+    tree::Tree,
+    unit::{Method, Unit, Unrendered, is_zero, picked, text},
 };
-use crate::{document::ApplyMode, kustomization};
+use crate::{
+    document::{ApplyMode, Document},
+    earlier::identity,
+    input::{InputError, Reader},
+    kustomization,
+    outcome::{Finding, Rule, Severity},
+};
+
+/// The sections of a source, each of which selects a tool.
+const TOOLS: [&str; 4] = ["directory", "helm", "kustomize", "plugin"];
+
+pub(super) fn is_application(object: &Value) -> bool {
+    text(object, &["kind"]) == "Application" && text(object, &["apiVersion"]).starts_with("argoproj.io/")
+}
 
 /// Returns the sources of an object that give manifests, if it is an Application.
 pub(super) fn sources(object: &Value) -> Vec<&Value> {
-    let is_application =
-        text(object, &["kind"]) == "Application" && text(object, &["apiVersion"]).starts_with("argoproj.io/");
-    let several = items(object, &["spec", "sources"]);
-    let all = several.iter().chain(object.at(&["spec", "source"]).filter(|_| several.is_empty()));
-    all.filter(|source| is_application && (source.get("path").is_some() || source.get("chart").is_some())).collect()
+    if !is_application(object) {
+        return Vec::new();
+    }
+    let has_manifests = |source: &&Value| ["path", "chart"].iter().any(|field| !text(source, &[field]).is_empty());
+    match (object.at(&["spec", "sourceHydrator", "drySource"]), items(object, &["spec", "sources"])) {
+        (Some(dry), _) => vec![dry],
+        (None, []) => {
+            Vec::from_iter(object.at(&["spec", "source"]).filter(|one| has_manifests(one) || one.get("path").is_some()))
+        }
+        (None, several) => several.iter().filter(has_manifests).collect(),
+    }
 }
 
-/// Returns the directory of a source, or why it cannot be rendered.
-pub(super) fn directory(tree: &Tree, source: &Value) -> Result<PathBuf, String> {
+/// Returns the cluster of an Application, unless that is the one that it is in.
+pub(super) fn destination(object: &Value) -> Option<String> {
+    let [name, server] = ["name", "server"].map(|field| text(object, &["spec", "destination", field]));
+    let named = if name.is_empty() { server.trim_end_matches('/') } else { name };
+    let is_local = ["", "in-cluster"].contains(&named) || named.starts_with("https://kubernetes.default.svc");
+    (!is_local).then(|| redact_urls(named).to_string())
+}
+
+/// Returns whether a source is certain to be this tree.
+pub(super) fn is_this_tree(tree: &Tree, source: &Value) -> bool {
+    tree.is_remote(text(source, &["repoURL"])) && tree.is_current(text(source, &["targetRevision"]))
+}
+
+/// Returns the directory of a source.
+pub(super) fn directory(tree: &Tree, object: &Value, source: &Value) -> Result<PathBuf, Unrendered> {
     let (url, path) = (text(source, &["repoURL"]), text(source, &["path"]));
-    if let Some(chart) = source.str_at(&["chart"]) {
-        return Err(format!("the chart {chart} is remote"));
+    if let Some(chart) = source.str_at(&["chart"]).filter(|chart| !chart.is_empty()) {
+        // The values that this repository lacks are a mistake whether or not the chart is at hand.
+        Source { application: object, source, directory: &tree.root }
+            .value_files(tree, &|file| file.starts_with('$'))?;
+        return Err(Unrendered::Unknown(format!("the chart {chart} is remote")));
     }
-    if source.get("plugin").is_some_and(|plugin| !plugin.is_null()) {
-        return Err(format!("the path {path:?} is rendered by a plugin"));
+    if path.starts_with('/') {
+        return Err(Unrendered::Mistake(format!("the path {path:?} is absolute, which Argo CD refuses")));
     }
-    let found = tree.locate(path, &tree.root, tree.is_own(url));
-    found.ok_or_else(|| format!("the path {path:?} of {} is not in this repository", redact_urls(url)))
+    tree.locate(path, &tree.root, tree.is_own(url)).ok_or_else(|| {
+        let is_certain = is_this_tree(tree, source) && tree.would_have(&tree.root.join(path));
+        Unrendered::new(is_certain, format!("the path {path:?} of {} is not in this repository", redact_urls(url)))
+    })
 }
 
-pub(super) fn unit(tree: &Tree, object: &Value, source: &Value, directory: &Path) -> Result<Unit, String> {
-    let section = |name| source.get(name).unwrap_or(&Value::Null);
-    let unit = if is_chart(directory) && section("kustomize").is_null() {
-        Unit::new(directory, Method::Helm(release(tree, object, section("helm"), directory)?))
-    } else if kustomization::file_in(directory).is_some() {
-        Unit::overlay(directory, edits(section("kustomize")))
-    } else {
-        Unit::new(directory, Method::Files(files(tree, section("directory"), directory)?))
+pub(super) fn unit(
+    (tree, reader): (&mut Tree, &mut Reader),
+    object: &Value,
+    source: &Value,
+    directory: &Path,
+) -> Result<Result<Unit, Unrendered>, InputError> {
+    let source = &match with_overrides(tree, object, source, directory) {
+        Ok(source) => source,
+        Err(why) => return Ok(Err(why)),
     };
-    let is_applied = items(object, &["spec", "syncPolicy", "syncOptions"]).contains(&"ServerSideApply=true".into());
-    Ok(Unit {
-        namespace: object
-            .str_at(&["spec", "destination", "namespace"])
-            .filter(|name| !name.is_empty())
-            .map(str::to_owned),
-        mode: is_applied.then_some(ApplyMode::ServerSide("argocd-controller")),
+    let (options, path) = (Source { application: object, source, directory }, text(source, &["path"]));
+    let tools: Vec<_> = TOOLS.into_iter().filter(|tool| source.get(tool).is_some_and(|set| !set.is_null())).collect();
+    let unit = match tools[..] {
+        ["plugin"] => Err(Unrendered::Unknown(format!("the path {path:?} is rendered by a plugin"))),
+        [] | ["kustomize"] if kustomization::file_in(directory).is_some() => {
+            Ok(Unit::overlay(directory, options.edits(tree)))
+        }
+        [] | ["helm"] if is_chart(directory) => {
+            options.release(tree).map(|release| Unit::new(directory, Method::Helm(release)))
+        }
+        [] | ["directory"] => Ok(options.files(tree, reader)?),
+        [tool] => {
+            let file = if tool == "helm" { "Chart.yaml" } else { "kustomization" };
+            let is_certain = is_this_tree(tree, source) && tree.would_have(directory);
+            Err(Unrendered::new(is_certain, format!("the source has {tool} options, but {path:?} has no {file}")))
+        }
+        _ => Err(Unrendered::Mistake(format!(
+            "the source has options of {}, but may have one kind",
+            tools.join(" and ")
+        ))),
+    };
+    Ok(unit.map(|unit| Unit {
+        namespace: namespace(object).map(str::to_owned),
+        mode: has_option(object, "ServerSideApply=true").then_some(ApplyMode::ServerSide("argocd-controller")),
         owner: object.clone(),
         ..unit
-    })
+    }))
 }
 
-fn edits(options: &Value) -> Value {
-    let mut edits = picked(
-        options,
-        &["commonAnnotations", "components", "namePrefix", "nameSuffix", "namespace", "patches", "replicas"],
-    );
-    if let Some(labels) = options.get("commonLabels") {
-        let labels =
-            object! { "pairs" => labels.clone(), "includeSelectors" => !flag(options, &["labelWithoutSelector"]) };
-        edits.set(&["labels"], vec![labels]);
-    }
-    for replicas in edits.get_mut("replicas").and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Ok(count) = text(replicas, &["count"]).parse::<i64>() {
-            replicas.set(&["count"], count);
+fn namespace(object: &Value) -> Option<&str> {
+    object.str_at(&["spec", "destination", "namespace"]).filter(|name| !name.is_empty())
+}
+
+fn has_option(object: &Value, option: &str) -> bool {
+    items(object, &["spec", "syncPolicy", "syncOptions"]).contains(&option.into())
+}
+
+/// Returns a source without the sections that set nothing, and with the overrides that its directory has.
+fn with_overrides(tree: &Tree, object: &Value, source: &Value, directory: &Path) -> Result<Value, Unrendered> {
+    let mut source = source.clone();
+    source.make_object().retain(|field, value| field == "plugin" || !is_zero(value));
+    for name in [".argocd-source.yaml".to_owned(), format!(".argocd-source-{}.yaml", Meta::of(object).name())] {
+        let file = directory.join(&name);
+        if name.contains('/') || !file.is_file() {
+            continue;
         }
+        let mistake = |why: String| Unrendered::Mistake(format!("{name}: {why}"));
+        let mut patch = kustomization::read(&tree.boundary, &file).map_err(mistake)?;
+        patch.make_object().retain(|field, _| TOOLS.contains(&field));
+        source = merge::apply(&source, &patch).map_err(|why| mistake(why.to_string()))?;
     }
-    edits.set(&["images"], items(options, &["images"]).iter().filter_map(Value::as_str).map(image).collect::<Value>());
-    edits
+    Ok(source)
 }
 
-/// Reads `[old=]name[:tag][@digest]`.
-fn image(written: &str) -> Value {
-    let (old, new) = written.split_once('=').map_or((None, written), |(old, new)| (Some(old), new));
-    let (new, digest) = new.split_once('@').unwrap_or((new, ""));
-    let (name, tag) = new.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((new, ""));
-    object! { "name" => old.unwrap_or(name), "newName" => name, "newTag" => tag, "digest" => digest }
+/// Returns the Namespace that an Application has Argo CD create with labels or annotations.
+pub(super) fn managed_namespace(object: &Value) -> Option<Value> {
+    let mut metadata =
+        picked(object.at(&["spec", "syncPolicy", "managedNamespaceMetadata"])?, &["annotations", "labels"]);
+    metadata.set(&["name"], namespace(object)?);
+    let is_known = !apimachinery::json::encode_text(&metadata).contains("{{");
+    (is_known && has_option(object, "CreateNamespace=true"))
+        .then(|| object! { "apiVersion" => "v1", "kind" => "Namespace", "metadata" => metadata })
 }
 
-fn release(tree: &Tree, object: &Value, options: &Value, chart: &Path) -> Result<Release, String> {
-    let mut files = Vec::new();
-    for written in items(options, &["valueFiles"]).iter().filter_map(Value::as_str) {
-        // `$name/` is the root of another source.
-        let rooted = written.split_once('/').filter(|_| written.starts_with(['$', '/']));
-        let path = rooted.map_or_else(|| chart.join(written), |(_, path)| tree.root.join(path));
-        match path.canonicalize().ok().filter(|path| path.starts_with(&tree.root)) {
-            Some(path) => files.push(path),
-            None if flag(options, &["ignoreMissingValueFiles"]) => {}
-            None => return Err(format!("the values {} are not in this repository", redact_urls(written))),
-        }
+/// Returns whether Argo CD renders an object but never applies it.
+pub(super) fn skips(object: &Value) -> bool {
+    let is_unsupported = |hook: &str| hook.trim().starts_with("test") || hook.trim().ends_with("-rollback");
+    match ["argocd.argoproj.io/hook", "helm.sh/hook"].map(|name| Meta::of(object).annotation(name)) {
+        [Some(hook), _] => hook == "Skip",
+        [None, hooks] => hooks.is_some_and(|hooks| hooks.split(',').all(is_unsupported)),
     }
-    let set = |parameter: &Value| {
-        let (name, value) = (text(parameter, &["name"]), text(parameter, &["value"]));
-        let value =
-            if value.starts_with('{') { value.to_owned() } else { value.replace("\\,", ",").replace(',', "\\,") };
-        format!("--set{}={name}={value}", if flag(parameter, &["forceString"]) { "-string" } else { "" })
-    };
-    Ok(Release {
-        name: Some(options.str_at(&["releaseName"]).unwrap_or(Meta::of(object).name()).to_owned()),
-        files,
-        inline: options
-            .get("valuesObject")
-            .map(json::encode_text)
-            .or_else(|| options.str_at(&["values"]).map(str::to_owned)),
-        flags: items(options, &["parameters"]).iter().map(set).collect(),
-    })
 }
 
-fn files(tree: &Tree, options: &Value, directory: &Path) -> Result<Vec<PathBuf>, String> {
-    let [included, excluded] = ["include", "exclude"].map(|field| glob(text(options, &[field]), ".*"));
-    let is_taken = |file: &&PathBuf| {
-        let name = relative(directory, file);
-        (flag(options, &["recurse"]) || !name.contains('/'))
-            && included.as_ref().is_none_or(|glob| glob.is_match(&name))
-            && excluded.as_ref().is_none_or(|glob| !glob.is_match(&name))
-    };
-    let files: Vec<_> = below(&tree.manifests, directory).filter(is_taken).cloned().collect();
-    if files.is_empty() { Err("its directory has no manifests in YAML or JSON".to_owned()) } else { Ok(files) }
-}
-
-/// Compiles a pattern in which `*` stands for the regular expression `star`.
-pub(super) fn glob(pattern: &str, star: &str) -> Option<Regex> {
-    let translate = |character| match character {
-        '*' => star.to_owned(),
-        '?' => ".".to_owned(),
-        '{' => "(?:".to_owned(),
-        ',' => "|".to_owned(),
-        '}' => ")".to_owned(),
-        '[' | '-' | ']' => character.to_string(),
-        _ => format!("\\x{{{:x}}}", u32::from(character)),
-    };
-    Regex::new(&format!("^(?:{})$", pattern.chars().map(translate).collect::<String>()))
-        .ok()
-        .filter(|_| !pattern.is_empty())
+/// Of the documents that the sources of one Application have for an object, keeps the last.
+pub(super) fn drop_repeated(units: &mut [(Unit, Vec<Document>)]) {
+    let mut all: HashMap<_, Vec<_>> = HashMap::new();
+    for document in units.iter().flat_map(|(_, documents)| documents) {
+        all.entry(identity(document)).or_default().push(document.origin);
+    }
+    all.retain(|(_, _, name), origins| !name.is_empty() && origins.len() > 1);
+    for (_, documents) in units {
+        documents.retain_mut(|document| {
+            let Some(origins) = all.get(&identity(document)) else { return true };
+            let message = "duplicate object: Argo CD applies only this last document for it".to_owned();
+            let warning = finding(Severity::Warning, "metadata.name", message);
+            document.findings.push(Finding { rule: Rule::DuplicateObject, ..warning });
+            origins.last() == Some(&document.origin)
+        });
+    }
 }

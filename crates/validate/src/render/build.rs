@@ -13,13 +13,14 @@ use super::{
     Request, helm, kustomize,
     tree::{Tree, parts},
     unit::{Method, Unit, text},
+    values::Values,
 };
 use crate::{
     boundary::Boundary,
     document::{ApplyMode, Document},
     input::{InputError, Provenance, Reader},
     kustomization::{self, Role},
-    outcome::{Finding, Outcome, Rule, Severity},
+    outcome::{Finding, Origin, Outcome, Rule, Severity},
     threads,
 };
 
@@ -38,7 +39,12 @@ pub(super) struct Builder<'a> {
     pub(super) problems: Vec<Outcome>,
     /// The recipes that failed for lack of something, which is no error.
     pub(super) excused: HashSet<String>,
-    reported: HashSet<(PathBuf, String)>,
+    /// The problems of each recipe. Several may share one.
+    pub(super) blamed: HashMap<String, Vec<Origin>>,
+    /// The problems of the unit that is being built.
+    pending: Vec<Origin>,
+    reported: HashMap<(PathBuf, String), Origin>,
+    refused: HashSet<PathBuf>,
 }
 
 /// What has become of a job. Its scratch directory lasts as long, because origins lead through it.
@@ -56,8 +62,20 @@ pub(super) fn finding(severity: Severity, field: &str, message: String) -> Findi
 
 impl<'a> Builder<'a> {
     pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
-        let (built, problems, excused, reported) = Default::default();
-        Builder { reader, tree, request, helm: OnceCell::new(), built, problems, excused, reported }
+        let (built, problems, excused, blamed, pending, reported, refused) = Default::default();
+        Builder {
+            reader,
+            tree,
+            request,
+            helm: OnceCell::new(),
+            built,
+            problems,
+            excused,
+            blamed,
+            pending,
+            reported,
+            refused,
+        }
     }
 
     /// Returns how the `helm` on `PATH` sends objects, or `None` if there is none.
@@ -94,6 +112,10 @@ impl<'a> Builder<'a> {
                 }
                 _ => due.push(unit),
             }
+            for (file, severity, message) in &unit.flaws {
+                self.report(file, *severity, message.clone());
+            }
+            self.blame(unit);
             self.built.insert(unit.recipe(), documents);
         }
         let request = self.request;
@@ -105,9 +127,14 @@ impl<'a> Builder<'a> {
                         self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), false)?
                     }
                 }
+                self.blame(unit);
             }
         }
         Ok(())
+    }
+
+    fn blame(&mut self, unit: &Unit) {
+        self.blamed.entry(unit.recipe()).or_default().append(&mut self.pending);
     }
 
     fn take(
@@ -160,6 +187,7 @@ impl<'a> Builder<'a> {
         for refused in input.refused {
             let file = template(self.reader, refused.origin).unwrap_or_else(|| unit.file());
             self.reader.set_provenance(refused.origin, Provenance { file, source: None, patches: Vec::new() });
+            self.pending.push(refused.origin);
             self.problems.push(refused);
         }
         self.built.insert(unit.recipe(), documents);
@@ -185,6 +213,7 @@ impl<'a> Builder<'a> {
         }
         let has = |words: &[&str]| words.iter().any(|words| said.contains(words));
         let (is_excused, start) = match &unit.method {
+            Method::Kustomize { .. } if !kustomize::lacks_target(said) => (false, "cannot be rendered"),
             _ if is_partial && !has(&["no such file", "MalformedYAML", "parse error"]) => {
                 (true, "cannot be rendered without what was left out")
             }
@@ -194,6 +223,13 @@ impl<'a> Builder<'a> {
                     && has(&["execution error", "specifications of the schema"]) =>
             {
                 (true, "cannot be rendered without values")
+            }
+            // The values of an environment may be one layer of several.
+            _ if self.request.units.is_empty()
+                && Values::of(unit) == Some(Values::Environment)
+                && has(&["execution error", "missing propert", " is required", "nil pointer"]) =>
+            {
+                (true, "cannot be rendered without further values")
             }
             _ => (false, "cannot be rendered"),
         };
@@ -209,16 +245,22 @@ impl<'a> Builder<'a> {
 
     /// Reports the syntax errors of a file, once.
     fn report_refused(&mut self, file: &Path) -> Result<(), InputError> {
-        if self.reported.insert((file.to_owned(), String::new())) {
-            self.problems.extend(self.tree.read(self.reader, file)?.refused.iter().cloned());
+        let refused = &self.tree.read(self.reader, file)?.refused;
+        self.pending.extend(refused.iter().map(|outcome| outcome.origin));
+        if self.refused.insert(file.to_owned()) {
+            self.problems.extend(refused.iter().cloned());
         }
         Ok(())
     }
 
     fn report(&mut self, file: &Path, severity: Severity, message: String) {
-        if self.reported.insert((file.to_owned(), message.clone())) {
-            self.problems.push(self.reader.about_file(file, finding(severity, "", message)));
-        }
+        let origin = self.reported.entry((file.to_owned(), format!("{severity:?} {message}"))).or_insert_with(|| {
+            let problem = self.reader.about_file(file, finding(severity, "", message));
+            let origin = problem.origin;
+            self.problems.push(problem);
+            origin
+        });
+        self.pending.push(*origin);
     }
 }
 

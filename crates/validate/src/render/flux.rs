@@ -1,20 +1,20 @@
 //! The unit and the variables of a Flux Kustomization.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use apimachinery::{Value, json, meta::Meta, object};
 use registry::fields::{flag, items};
 
 use super::{
-    tree::{Tree, below},
-    unit::{Method, Unit, picked, text},
+    tree::{Tree, parts},
+    unit::{Method, Unit, Unrendered, is_zero, picked, text},
+    values::is_yaml,
 };
 use crate::{
     document::{ApplyMode, UNKNOWN},
+    input::{InputError, Reader},
     kustomization,
+    outcome::Severity,
     variables::Variables,
 };
 
@@ -22,29 +22,103 @@ pub(crate) fn is_kustomization(object: &Value) -> bool {
     text(object, &["apiVersion"]).starts_with("kustomize.toolkit.fluxcd.io/")
 }
 
-/// Returns the directory of a Kustomization that is written in `file`, or why there is none.
-pub(super) fn directory(tree: &Tree, object: &Value, file: &Path) -> Result<PathBuf, String> {
-    let path = text(object, &["spec", "path"]);
-    let [kind, name] = ["kind", "name"].map(|field| text(object, &["spec", "sourceRef", field]));
-    // Another branch may hold quite another tree, such as a tenant's.
-    let is_this = |source: &Value| {
-        tree.is_own(text(source, &["spec", "url"]))
-            && ["", "main", "master"].contains(&text(source, &["spec", "ref", "branch"]))
-    };
-    let is_own = name == "flux-system" || tree.named(kind, name).iter().any(is_this);
-    let found =
-        if kind == "ExternalArtifact" { generated(tree, name, path, file) } else { tree.locate(path, file, is_own) };
-    found.ok_or_else(|| format!("the path {path:?} of the {kind} {name} is not in this repository"))
+/// Returns the cluster of a Kustomization, unless that is the one that it is in.
+pub(super) fn destination(object: &Value) -> Option<String> {
+    let name = |field| object.str_at(&["spec", "kubeConfig", field, "name"]);
+    Some(format!("{}/{}", Meta::of(object).namespace(), name("secretRef").or(name("configMapRef"))?))
 }
 
-/// Returns the units of the Kustomizations that the Flux Operator creates for its instances.
-pub(super) fn instances(tree: &Tree) -> Vec<Unit> {
-    let owner = object! {
-        "apiVersion" => "kustomize.toolkit.fluxcd.io/v1", "kind" => "Kustomization",
-        "metadata" => object! { "name" => "flux-system", "namespace" => "flux-system" },
+/// Returns whether Flux builds an object but never applies it.
+pub(super) fn skips(object: &Value) -> bool {
+    let marks = [
+        ("kustomize.toolkit.fluxcd.io/reconcile", "disabled"),
+        ("kustomize.toolkit.fluxcd.io/ssa", "ignore"),
+        ("config.kubernetes.io/local-config", "true"),
+    ];
+    let is_marked =
+        |map| marks.iter().any(|(key, value)| text(object, &["metadata", map, key]).eq_ignore_ascii_case(value));
+    is_marked("annotations") || is_marked("labels")
+}
+
+fn source_of(object: &Value) -> [&str; 2] {
+    ["kind", "name"].map(|field| text(object, &["spec", "sourceRef", field]))
+}
+
+/// Returns whether the source of a Kustomization is certain to be this tree, and no more.
+fn is_this_tree(tree: &Tree, object: &Value) -> bool {
+    let [kind, name] = source_of(object);
+    let is_this = |source: &Value| {
+        let url = text(source, &["spec", "url"]);
+        let mut revisions = source.at(&["spec", "ref"]).and_then(Value::as_object).into_iter().flatten();
+        (tree.is_remote(url) || name == "flux-system" && !tree.is_foreign(url))
+            && revisions.all(|(_, revision)| tree.is_current(text(revision, &[])))
+            && items(source, &["spec", "include"]).is_empty()
     };
-    let paths = tree.of_kind("FluxInstance").filter_map(|instance| instance.str_at(&["spec", "sync", "path"]));
-    paths.filter_map(|path| tree.locate(path, &tree.root, false)).map(|path| unit(tree, &owner, &path)).collect()
+    let is_found = |other: &Value| {
+        source_of(other) == [kind, name] && tree.locate(text(other, &["spec", "path"]), &tree.root, false).is_some()
+    };
+    match tree.named(kind, name) {
+        _ if kind != "GitRepository" => false,
+        // A bootstrap may create this source without a manifest.
+        [] => name == "flux-system" && tree.of_kind("Kustomization").any(is_found),
+        sources => sources.iter().all(is_this),
+    }
+}
+
+/// Returns the directory of a Kustomization that is written in `file`.
+pub(super) fn directory(tree: &Tree, object: &Value, file: &Path) -> Result<PathBuf, Unrendered> {
+    check(object).map_err(Unrendered::Mistake)?;
+    let (path, [kind, name]) = (text(object, &["spec", "path"]), source_of(object));
+    // Another branch may hold quite another tree, such as a tenant's.
+    let is_this = |source: &Value| {
+        tree.is_own(text(source, &["spec", "url"])) && tree.is_current(text(source, &["spec", "ref", "branch"]))
+    };
+    let is_own = name == "flux-system" || tree.named(kind, name).iter().any(is_this);
+    let is_certain = is_this_tree(tree, object) && tree.would_have(&tree.root.join(path.trim_start_matches('/')));
+    let found = if kind == "ExternalArtifact" {
+        generated(tree, name, path, file)
+    } else {
+        tree.locate(path, if is_certain { &tree.root } else { file }, is_own)
+    };
+    found.ok_or_else(|| {
+        Unrendered::new(is_certain, format!("the path {path:?} of the {kind} {name} is not in this repository"))
+    })
+}
+
+/// Finds what Flux refuses in a Kustomization although its CRD accepts it.
+fn check(object: &Value) -> Result<(), String> {
+    let mut components = items(object, &["spec", "components"]).iter().filter_map(Value::as_str);
+    if components.any(|path| path.starts_with('/') || !path.contains("${") && kustomization::is_remote(path)) {
+        return Err("Flux needs a relative path for each component".to_owned());
+    }
+    let is_name = |name: &str| {
+        name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    let mut variables =
+        object.at(&["spec", "postBuild", "substitute"]).and_then(Value::as_object).into_iter().flatten();
+    match variables.find(|(name, _)| !is_name(name)) {
+        Some((name, _)) => Err(format!("Flux refuses {name:?} as the name of a variable")),
+        None => Ok(()),
+    }
+}
+
+/// Returns the units of the Kustomizations that the Flux Operator creates for its instances, and for those of its chart.
+pub(super) fn instances(tree: &mut Tree, reader: &mut Reader) -> Result<Vec<Unit>, InputError> {
+    let of_charts =
+        tree.of_kind("HelmRelease").filter_map(|release| release.at(&["spec", "values", "instance", "sync"]));
+    let syncs = tree.of_kind("FluxInstance").filter_map(|instance| instance.at(&["spec", "sync"])).chain(of_charts);
+    let mut units = Vec::new();
+    for sync in syncs.cloned().collect::<Vec<_>>() {
+        let Some(directory) = tree.locate(text(&sync, &["path"]), &tree.root, false) else { continue };
+        let source = object! { "kind" => sync.str_at(&["kind"]).unwrap_or("GitRepository"), "name" => "flux-system" };
+        let owner = object! {
+            "apiVersion" => "kustomize.toolkit.fluxcd.io/v1", "kind" => "Kustomization",
+            "metadata" => object! { "name" => "flux-system", "namespace" => "flux-system" },
+            "spec" => object! { "sourceRef" => source },
+        };
+        units.push(unit((tree, reader), &owner, &directory)?);
+    }
+    Ok(units)
 }
 
 /// Finds a path of an artifact that an ArtifactGenerator copies together.
@@ -60,32 +134,80 @@ fn generated(tree: &Tree, name: &str, path: &str, file: &Path) -> Option<PathBuf
     })
 }
 
-pub(super) fn unit(tree: &Tree, object: &Value, directory: &Path) -> Unit {
+pub(super) fn unit(
+    (tree, reader): (&mut Tree, &mut Reader),
+    object: &Value,
+    directory: &Path,
+) -> Result<Unit, InputError> {
     let spec = object.get("spec").unwrap_or(&Value::Null);
     let mut edits = picked(spec, &["components", "images", "namePrefix", "nameSuffix", "patches"]);
     if let Some(namespace) = spec.str_at(&["targetNamespace"]) {
         edits.set(&["namespace"], namespace);
     }
-    if let Some(components) = edits.get_mut("components").and_then(Value::as_array_mut) {
-        components.retain(|path| !flag(spec, &["ignoreMissingComponents"]) || directory.join(text(path, &[])).exists());
+    if flag(spec, &["ignoreMissingComponents"]) {
+        tree.drop_missing_components(directory, &mut edits);
     }
-    let resources = resources(tree, directory);
+    // Each cluster may have a source of this name. A file counts as left out only if all agree.
+    let [kind, name] = source_of(object);
+    let sources = match tree.named(kind, name) {
+        [] => vec![Value::Null],
+        sources => sources.to_vec(),
+    };
+    let ignores: Vec<_> = sources.iter().map(|source| tree.source_ignore(text(source, &["spec", "ignore"]))).collect();
+    let is_left_out = |file: &Path| {
+        sources
+            .iter()
+            .zip(&ignores)
+            .all(|(source, ignore)| ignore.excludes(file) || !is_checked_out(tree, source, file))
+    };
+    let found = resources(tree, directory, &is_left_out);
+    let all = Unit::new(directory, Method::Kustomize { resources: found.clone(), edits: edits.clone() });
+    let (is_certain, mut flaws) = (is_this_tree(tree, object), Vec::new());
+    if is_certain {
+        let files = parts(&tree.boundary, &all).into_keys().map(|part| kustomization::file_in(&part).unwrap_or(part));
+        let why = "a kustomization needs this file, but Flux leaves it out of the source";
+        flaws.extend(files.filter(|file| is_left_out(file)).map(|file| (file, Severity::Error, why.to_owned())));
+    }
+    let mut resources = Vec::new();
+    for path in found.into_iter().filter(|path| path.is_dir() || !reader.is_ignored(path)).collect::<Vec<_>>() {
+        if path.is_dir() || tree.read(reader, &path).map(|input| input.documents.len() + input.refused.len())? > 0 {
+            resources.push(path);
+        } else if let Some((severity, why)) = stray(tree, &path) {
+            let is_sure = is_certain && !ignores.iter().any(|ignore| ignore.excludes(&path));
+            flaws.push((path, if is_sure { severity } else { Severity::Unchecked }, why.to_owned()));
+        }
+    }
     let is_plain = edits == Value::object() && resources.iter().all(|path| path.is_file());
     let method = if is_plain { Method::Files(resources) } else { Method::Kustomize { resources, edits } };
-    Unit { mode: Some(ApplyMode::FLUX), owner: object.clone(), ..Unit::new(directory, method) }
+    Ok(Unit { mode: Some(ApplyMode::FLUX), owner: object.clone(), flaws, ..Unit::new(directory, method) })
 }
 
-/// Without a kustomization, Flux takes the YAML files and the outermost kustomizations below the directory.
-fn resources(tree: &Tree, directory: &Path) -> Vec<PathBuf> {
+fn is_checked_out(tree: &Tree, source: &Value, file: &Path) -> bool {
+    let sparse = items(source, &["spec", "sparseCheckout"]);
+    sparse.is_empty() || sparse.iter().any(|path| file.starts_with(tree.root.join(text(path, &[]))))
+}
+
+/// Without a kustomization, Flux takes the YAML files and the outermost kustomizations below the directory. An artifact
+/// has no links.
+fn resources(tree: &Tree, directory: &Path, is_left_out: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     if kustomization::file_in(directory).is_some() {
         return vec![directory.to_owned()];
     }
-    let files = below(&tree.manifests, directory).filter(|file| file.extension().is_some_and(|end| end != "json"));
-    let outermost = |path: &PathBuf| {
-        let inside = path.ancestors().take_while(|parent| *parent != directory);
-        inside.filter(|parent| tree.kustomizations.contains(*parent)).last().unwrap_or(path).to_owned()
-    };
-    files.chain(below(&tree.kustomizations, directory)).map(outermost).collect::<BTreeSet<_>>().into_iter().collect()
+    let mut found = tree.scan(directory, &|inner| kustomization::file_in(inner).is_none_or(|file| is_left_out(&file)));
+    found.retain(|path| !path.is_symlink() && (path.is_dir() || path.is_file() && is_yaml(path) && !is_left_out(path)));
+    found
+}
+
+/// Returns what to say of a YAML file without manifests that Flux takes.
+fn stray(tree: &Tree, file: &Path) -> Option<(Severity, &'static str)> {
+    match kustomization::read(&tree.boundary, file) {
+        Ok(value) if value.is_null() || value == Value::object() || skips(&value) => None,
+        Ok(value) if text(&value, &["kind"]).ends_with("List") => None,
+        Ok(value) if text(&value, &["kind"]).starts_with("ENC[") => {
+            Some((Severity::Unchecked, "it is encrypted as a whole"))
+        }
+        _ => Some((Severity::Error, "this is no manifest, and Flux stops at it; move it, or list it in .sourceignore")),
+    }
 }
 
 /// Returns whether a tree has a webhook, a policy or an operator that changes Kustomizations. Of a chart, only the
@@ -108,7 +230,7 @@ pub(super) fn patches_post_build(tree: &Tree) -> bool {
 
 /// Returns the variables of a Kustomization, if it substitutes. `applied` has its cluster's ConfigMaps and Secrets.
 pub(super) fn variables(tree: &Tree, object: &Value, applied: &[Value]) -> Option<Variables> {
-    let post_build = object.at(&["spec", "postBuild"]).filter(|value| !value.is_null())?;
+    let post_build = object.at(&["spec", "postBuild"]).filter(|value| !is_zero(value))?;
     let mut variables = Variables::new();
     let mut take = |values: Option<&Value>, is_public: bool| {
         for (name, value) in values.and_then(Value::as_object).into_iter().flatten() {

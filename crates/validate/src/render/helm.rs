@@ -12,7 +12,7 @@ use registry::{features::Versions, fields::items};
 use super::{
     chart_copy::Copier,
     renderer::Renderer,
-    unit::{Job, Method, Release, Unit, text, utf8},
+    unit::{Job, Release, Unit, text, utf8},
 };
 use crate::{boundary::Boundary, document::ApplyMode, kustomization, program};
 
@@ -58,19 +58,6 @@ fn entries(boundary: &Boundary, directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths
-}
-
-/// Returns the units of a chart: one with its defaults, and one for each file of values in `ci`.
-pub(super) fn units(boundary: &Boundary, chart: &Path) -> Vec<Unit> {
-    if kustomization::read(boundary, &chart.join("Chart.yaml")).is_ok_and(|about| text(&about, &["type"]) == "library")
-    {
-        return Vec::new();
-    }
-    let tested = entries(boundary, &chart.join("ci"))
-        .into_iter()
-        .filter(|file| file.extension().is_some_and(|end| end == "yaml" || end == "yml"));
-    let all = [Vec::new()].into_iter().chain(tested.map(|file| vec![file]));
-    all.map(|files| Unit::new(chart, Method::Helm(Release { files, ..Release::default() }))).collect()
 }
 
 /// Prepares the rendering of a release for a Kubernetes version, in an empty directory.

@@ -1,21 +1,28 @@
 //! Finds the units of a tree, has them rendered, and groups them into clusters.
 //!
-//! A cluster begins with a unit that nothing else names. The units of the Flux Kustomizations in it join it, and those
-//! of Argo CD Applications begin their own. What is left over after that begins further clusters.
+//! The walk begins with entries: units that nothing else names. The units of their deployers, which are Flux
+//! Kustomizations and Argo CD Applications, join the clusters of their destinations.
 
 mod application_set;
 mod argo;
+mod argo_options;
 mod build;
 mod chart_copy;
+mod cluster;
+mod discover;
 mod flux;
+mod glob;
 mod helm;
 mod kustomize;
 mod renderer;
+mod source_ignore;
+mod standing;
 mod tree;
 mod unit;
+mod values;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -24,16 +31,18 @@ use apimachinery::{Value, meta::Meta};
 use registry::fields::flag;
 
 use self::{
-    build::{Builder, finding},
+    build::Builder,
+    cluster::{Address, Cluster},
+    standing::{Entry, Standing, possible_paths},
     tree::{Tree, below, parts},
-    unit::{Method, Release, Unit, relative, text},
+    unit::{Method, Release, Unit, Unrendered, relative, text},
 };
 pub(crate) use self::{flux::is_kustomization, renderer::Renderer};
 use crate::{
     document::{Deliveries, Delivery, Document},
-    input::{InputError, Reader, SkipReason},
+    input::{InputError, Reader},
     kustomization::{self, Role},
-    outcome::{Outcome, Severity},
+    outcome::Outcome,
     settings::ListedUnit,
     variables::{self, Variables},
 };
@@ -52,14 +61,22 @@ pub(crate) struct Request<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) version: &'a str,
     pub(crate) variables: &'a Variables,
+    /// Whether what no cluster receives is judged as if one did.
+    pub(crate) has_strict_leftovers: bool,
     pub(crate) renderer: Renderer<'a>,
 }
 
 /// The documents that go to one cluster.
 #[derive(Default)]
 pub(crate) struct Bundle {
-    /// The same in every revision.
+    /// The same in every revision, unless its entry moves.
     pub(crate) key: String,
+    /// What reports call it.
+    pub(crate) name: String,
+    /// If not, it is a leftover.
+    pub(crate) is_deployed: bool,
+    /// Where its deployers send it, if it has any.
+    pub(crate) destination: Option<String>,
     pub(crate) namespace: Option<String>,
     pub(crate) documents: Vec<Document>,
 }
@@ -75,14 +92,16 @@ pub(crate) fn render(
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
     let (has_mutator, may_inherit) =
         (flux::has_mutator(&tree), flux::patches_post_build(&tree) || request.directory != tree.root);
-    let (clusters, used, begun) = Default::default();
+    let (entries, clusters, addresses, used, begun) = Default::default();
     let mut walk = Walk {
         builder: Builder::new(reader, tree, request),
         request,
         substitutes,
         has_mutator,
         may_inherit,
+        entries,
         clusters,
+        addresses,
         used,
         begun,
     };
@@ -92,9 +111,7 @@ pub(crate) fn render(
         let units = request.units.iter().filter(|unit| unit.path.starts_with(request.directory));
         walk.follow(units.map(|unit| listed(&walk.builder.tree, unit)).collect())?;
     }
-    let bundles =
-        std::mem::take(&mut walk.clusters).into_iter().map(|cluster| walk.finish(cluster, deliveries)).collect();
-    Ok((bundles, walk.builder.problems))
+    Ok(walk.conclude(deliveries))
 }
 
 fn listed(tree: &Tree, ListedUnit { path, namespace, values }: &ListedUnit) -> Unit {
@@ -108,18 +125,6 @@ fn listed(tree: &Tree, ListedUnit { path, namespace, values }: &ListedUnit) -> U
     Unit { namespace: namespace.clone(), ..unit }
 }
 
-#[derive(Default)]
-struct Cluster {
-    key: String,
-    units: Vec<(Unit, Vec<Document>)>,
-    /// The Flux Kustomizations that have been followed, by namespace and name.
-    followed: HashSet<String>,
-    /// Its ConfigMaps and Secrets.
-    settings: Vec<Value>,
-    /// Whether it begins with files that lie among kustomizations, none of which uses them.
-    is_unused: bool,
-}
-
 struct Walk<'a> {
     builder: Builder<'a>,
     request: &'a Request<'a>,
@@ -129,121 +134,48 @@ struct Walk<'a> {
     has_mutator: bool,
     /// Whether a patch may give one to a Kustomization whose parent is not known.
     may_inherit: bool,
+    entries: Vec<Entry>,
     clusters: Vec<Cluster>,
+    /// The index of each cluster.
+    addresses: HashMap<Address, usize>,
     /// The files and directories that have been rendered.
     used: HashSet<PathBuf>,
-    /// The keys and recipes of the units that have begun a cluster.
+    /// The owners and recipes of the entries.
     begun: HashSet<(String, String)>,
 }
 
 impl Walk<'_> {
-    fn discover(&mut self) -> Result<(), InputError> {
-        let (tree, boundary) = (&self.builder.tree, self.request.renderer.boundary);
-        let files = tree.kustomizations.iter().filter_map(|directory| kustomization::file_in(directory));
-        let named: HashMap<_, _> = files
-            .flat_map(|file| kustomization::local_paths(boundary, &file))
-            .map(|(role, path)| (path, role))
-            .collect();
-        let of_file = |file: &PathBuf| {
-            tree.sources[file]
-                .documents
-                .iter()
-                .map(|document| (file.clone(), document.value.clone()))
-                .collect::<Vec<_>>()
-        };
-        let (mut deployed, mut roots) = (HashSet::new(), flux::instances(tree));
-        roots.retain(|unit| unit.directory.starts_with(self.request.directory));
-        for (file, object) in tree.manifests.iter().flat_map(of_file).collect::<Vec<_>>() {
-            for unit in self.units_of(&object, &file)?.into_iter().flatten() {
-                let parts = parts(boundary, &unit);
-                // The first Kustomization of a cluster applies itself. One without a path may get it from a patch.
-                if !is_kustomization(&object) || object.at(&["spec", "path"]).is_some() {
-                    roots.extend(parts.contains_key(&file).then_some(unit));
-                    deployed.extend(parts.into_keys());
-                }
-            }
-        }
-        self.follow(roots)?;
-        // A chart may hold Applications, which no file shows.
-        let charts = below(&self.builder.tree.charts, self.request.directory);
-        let units = charts
-            .flat_map(|chart| helm::units(boundary, chart).into_iter().skip(usize::from(deployed.contains(chart))))
-            .collect();
-        self.follow(units)?;
-        for taken in [deployed, HashSet::new()] {
-            let is_free = |path: &PathBuf| !taken.contains(path) && !named.contains_key(path);
-            self.follow(self.overlays(&is_free))?;
-            self.follow(self.loose(&is_free))?;
-        }
-        // What is left of the resources is in unused components, or in units that need a remote source.
-        let fragments = self.loose(&|path| named.get(path) == Some(&Role::Resource));
-        self.follow(fragments.into_iter().map(|unit| Unit { is_fragment: true, ..unit }).collect())?;
-        for file in
-            below(&self.builder.tree.manifests, self.request.directory).filter(|file| !self.used.contains(*file))
-        {
-            self.builder.reader.skip(file, SkipReason::Unused);
-        }
-        Ok(())
-    }
-
-    /// Returns the kustomizations that can be built by themselves, and have not been.
-    fn overlays(&self, is_free: &dyn Fn(&PathBuf) -> bool) -> Vec<Unit> {
-        let all = below(&self.builder.tree.kustomizations, self.request.directory);
-        let units =
-            all.filter(|path| is_free(path) && !self.used.contains(*path)).map(|path| Unit::overlay(path, Value::Null));
-        units
-            .filter(|unit| {
-                !kustomization::read(&self.builder.tree.boundary, &unit.file())
-                    .is_ok_and(|content| text(&content, &["kind"]) == "Component")
-            })
-            .collect()
-    }
-
-    /// Returns the manifests that are left, by directory.
-    fn loose(&self, is_free: &dyn Fn(&PathBuf) -> bool) -> Vec<Unit> {
-        let Builder { tree, reader, .. } = &self.builder;
-        // A repository also has templates, and the files of other tools in their own dialects.
-        let is_meant = |refused: &Outcome| {
-            let text = reader.text(refused.origin);
-            text.is_empty() || !text.contains("{{") && (text.contains("apiVersion") || text.contains("kind:"))
-        };
-        let mut directories: BTreeMap<&Path, Vec<PathBuf>> = BTreeMap::new();
-        for file in
-            below(&tree.manifests, self.request.directory).filter(|file| is_free(file) && !self.used.contains(*file))
-        {
-            if tree.sources[file].refused.iter().all(is_meant) {
-                directories.entry(file.parent().unwrap_or(file)).or_default().push(file.clone());
-            }
-        }
-        directories.into_iter().map(|(directory, files)| Unit::new(directory, Method::Files(files))).collect()
-    }
-
     /// Returns the units that an object names, or why they cannot be rendered.
-    fn units_of(&mut self, object: &Value, file: &Path) -> Result<Vec<Result<Unit, String>>, InputError> {
+    fn units_of(&mut self, object: &Value, file: &Path) -> Result<Vec<Result<Unit, Unrendered>>, InputError> {
         let Builder { tree, reader, .. } = &mut self.builder;
-        let mut directories: Vec<_> =
-            argo::sources(object).into_iter().map(|source| (Some(source), argo::directory(tree, source))).collect();
-        directories.extend(is_kustomization(object).then(|| (None, flux::directory(tree, object, file))));
+        let mut directories: Vec<_> = argo::sources(object)
+            .into_iter()
+            .map(|source| (Some(source), argo::directory(tree, object, source)))
+            .collect();
+        if is_kustomization(object) {
+            directories.push((None, flux::directory(tree, object, file)));
+        }
         let mut units = Vec::new();
         for (source, directory) in directories {
             if let Ok(directory) = &directory {
                 tree.list(reader, directory)?;
             }
-            units.push(directory.and_then(|directory| match source {
-                Some(source) => argo::unit(tree, object, source, &directory),
-                None => Ok(flux::unit(tree, object, &directory)),
-            }));
+            units.push(match (source, directory) {
+                (_, Err(why)) => Err(why),
+                (Some(source), Ok(directory)) => argo::unit((tree, reader), object, source, &directory)?,
+                (None, Ok(directory)) => Ok(flux::unit((tree, reader), object, &directory)?),
+            });
         }
         for generated in application_set::applications(&self.builder.tree, object) {
             match generated {
                 Ok(application) => units.extend(self.units_of(&application, file)?),
-                Err(why) => units.push(Err(why)),
+                Err(why) => units.push(Err(Unrendered::Unknown(why))),
             }
         }
         Ok(units)
     }
 
-    /// Begins a cluster with each unit, and renders all that they lead to.
+    /// Makes an entry of each unit, and renders all that they lead to.
     fn follow(&mut self, units: Vec<Unit>) -> Result<(), InputError> {
         let mut due: Vec<_> = units.into_iter().filter_map(|unit| self.begin(unit)).collect();
         for depth in 1..=MAX_CHAIN {
@@ -262,74 +194,101 @@ impl Walk<'_> {
     }
 
     fn begin(&mut self, unit: Unit) -> Option<(usize, Unit)> {
-        let tree = &self.builder.tree;
-        let is_loose = matches!(unit.method, Method::Files(_)) && unit.owner.is_null();
-        let is_unused = is_loose && unit.directory.ancestors().any(|parent| tree.kustomizations.contains(parent));
-        let variant = if unit.owner.is_null() && matches!(unit.method, Method::Helm(_)) {
-            relative(&unit.directory, &unit.file())
-        } else {
-            owner_name(&unit.owner)
-        };
-        let key =
-            format!("{} {variant} {is_unused} {:?}", relative(self.request.directory, &unit.directory), unit.namespace);
-        self.begun.insert((key.clone(), unit.recipe())).then(|| {
-            self.clusters.push(Cluster {
-                key,
-                is_unused,
-                followed: [owner_name(&unit.owner)].into(),
-                ..Cluster::default()
-            });
-            (self.clusters.len() - 1, unit)
-        })
+        if !self.begun.insert((owner_name(&unit.owner), unit.recipe())) {
+            return None;
+        }
+        let above = self.builder.tree.kustomization_above(&unit.directory);
+        let is_disabled = unit.is_loose() && !unit.is_fragment && above.is_some_and(|above| self.used.contains(above));
+        self.entries.push(Entry::new(unit.clone(), is_disabled));
+        self.send(Address { entry: self.entries.len() - 1, ..Address::default() }, unit)
+    }
+
+    /// Finds the cluster of a unit whose deployer is at an address. Returns `None` if that has the unit already.
+    fn send(&mut self, mut address: Address, unit: Unit) -> Option<(usize, Unit)> {
+        if let Some(destination) = argo::destination(&unit.owner).or_else(|| flux::destination(&unit.owner)) {
+            address.destination = destination;
+        }
+        let index = *self.addresses.entry(address.clone()).or_insert(self.clusters.len());
+        if index == self.clusters.len() {
+            self.clusters.push(Cluster { address, ..Cluster::default() });
+        }
+        // An Application may have several sources.
+        let source = if is_kustomization(&unit.owner) { String::new() } else { unit.recipe() };
+        self.clusters[index].followed.insert(owner_name(&unit.owner) + &source).then_some((index, unit))
     }
 
     /// Adds a rendered unit to its cluster, and returns the units that it names.
     fn join(&mut self, cluster: usize, unit: Unit, may_go_on: bool) -> Result<Vec<(usize, Unit)>, InputError> {
-        let is_excused = self.builder.excused.contains(&unit.recipe());
-        let is_left = |(path, role): &(PathBuf, Role)| is_excused && *role == Role::Resource && path.is_file();
-        self.used.extend(
-            parts(&self.builder.tree.boundary, &unit).into_iter().filter(|part| !is_left(part)).map(|(path, _)| path),
-        );
+        self.note_parts(cluster, &unit);
+        let Builder { tree, reader, built, .. } = &mut self.builder;
         // A Kustomization that applies itself ends up as it is rendered, and may then render something else.
-        let own = self.builder.built[&unit.recipe()]
+        let own = built[&unit.recipe()]
             .iter()
             .map(|(document, _)| &document.value)
             .find(|object| is_kustomization(object) && owner_name(object) == owner_name(&unit.owner));
         if let Some(own) = own.filter(|own| may_go_on && **own != unit.owner) {
-            return Ok(vec![(cluster, flux::unit(&self.builder.tree, own, &unit.directory))]);
+            return Ok(vec![(cluster, flux::unit((tree, reader), own, &unit.directory)?)]);
         }
         let (name, variables) = (self.name(&unit), self.variables(&self.clusters[cluster], &unit));
         let (mut documents, mut next) = (Vec::new(), Vec::new());
         for (mut document, file) in self.builder.built[&unit.recipe()].clone() {
             document.origin = self.builder.reader.in_unit(document.origin, &name)?;
-            let mut object = document.value.clone();
-            let is_flux = is_kustomization(&object);
-            if let Some(variables) = variables.as_ref().filter(|_| is_flux) {
+            let (mut object, mut address) = (document.value.clone(), self.clusters[cluster].address.clone());
+            if let Some(variables) = variables.as_ref().filter(|_| is_deployer(&object)) {
                 variables::substitute(&mut object, variables);
             }
-            let named = if unit.is_fragment { Vec::new() } else { self.units_of(&object, &file)? };
+            if unit.is_loose() && !is_kustomization(&object) {
+                address.root = format!("{} in {}", owner_name(&object), relative(&unit.directory, &file));
+            }
+            let named = if !is_deployer(&object) || unit.is_fragment || unit.skips(&object) {
+                Vec::new()
+            } else if may_go_on {
+                self.units_of(&object, &file)?
+            } else {
+                vec![Err(Unrendered::Unknown(format!("it ends a chain of {MAX_CHAIN}")))]
+            };
+            self.entries[address.entry].note(&self.builder.tree, &object, &named);
             for named in named {
-                match named.and_then(|named| {
-                    may_go_on.then_some(named).ok_or_else(|| format!("it ends a chain of {MAX_CHAIN}"))
-                }) {
-                    Err(why) => {
-                        document.findings.push(finding(Severity::Unchecked, "spec", format!("not rendered: {why}")))
-                    }
-                    Ok(named) if !is_flux || object.at(&["spec", "kubeConfig"]).is_some() => {
-                        next.extend(self.begin(named))
-                    }
+                match named {
                     Ok(named) => {
                         let named = Unit { is_orphan: unit.owner.is_null(), ..named };
-                        next.extend(
-                            self.clusters[cluster].followed.insert(owner_name(&object)).then_some((cluster, named)),
-                        )
+                        let Some((to, named)) = self.send(address.clone(), named) else { continue };
+                        if let Some(value) = argo::managed_namespace(&named.owner) {
+                            let origin = self.builder.reader.in_unit(document.origin, &name)?;
+                            self.clusters[to].namespaces.push(Document { value, origin, findings: Vec::new() });
+                        }
+                        next.push((to, named));
                     }
+                    Err(why) => document.findings.push(why.finding()),
                 }
             }
             documents.push(document);
         }
         self.clusters[cluster].units.push((unit, documents));
         Ok(next)
+    }
+
+    /// Notes the files that a rendered unit uses, and those that it would lead to if it has failed.
+    fn note_parts(&mut self, cluster: usize, unit: &Unit) {
+        let (tree, entry) = (&self.builder.tree, &mut self.entries[self.clusters[cluster].address.entry]);
+        let is_excused = self.builder.excused.contains(&unit.recipe());
+        let has_failed = self.builder.built[&unit.recipe()].is_empty();
+        for (path, role) in parts(&tree.boundary, unit) {
+            if has_failed && let Some(input) = tree.sources.get(&path) {
+                for Document { value, .. } in &input.documents {
+                    entry.note(tree, value, &[]);
+                    entry.possible.extend(possible_paths(tree, value));
+                }
+            }
+            if !unit.owner.is_null() {
+                entry.received.insert(path.clone());
+            }
+            if is_excused && role == Role::Resource && path.is_file() {
+                entry.possible.extend(path.parent().map(|directory| relative(&tree.root, directory)));
+            } else {
+                self.used.insert(path);
+            }
+        }
     }
 
     fn name(&self, unit: &Unit) -> Arc<str> {
@@ -357,34 +316,106 @@ impl Walk<'_> {
         Some(variables)
     }
 
+    /// Returns the bundles, and the problems of their units.
+    fn conclude(mut self, deliveries: &mut Deliveries) -> (Vec<Bundle>, Vec<Outcome>) {
+        let (standings, mut clusters) = (self.standings(), std::mem::take(&mut self.clusters));
+        clusters.retain(|cluster| standings[cluster.address.entry] != Standing::Superseded);
+        let mut is_deployed: HashMap<_, bool> = HashMap::new();
+        for cluster in &mut clusters {
+            cluster.is_deployed = standings[cluster.address.entry] == Standing::Deployed;
+            for origin in cluster.units.iter().filter_map(|(unit, _)| self.builder.blamed.get(&unit.recipe())).flatten()
+            {
+                *is_deployed.entry(*origin).or_default() |= cluster.is_deployed;
+            }
+        }
+        self.builder.problems.retain(|problem| is_deployed.contains_key(&problem.origin));
+        for (origin, is_deployed) in is_deployed {
+            deliveries.insert(origin, Delivery { is_leftover: !is_deployed, ..Delivery::default() });
+        }
+        let clusters = cluster::merged(clusters, &self.entries);
+        (clusters.into_iter().map(|cluster| self.finish(cluster, deliveries)).collect(), self.builder.problems)
+    }
+
+    /// Returns a cluster's bundle without its documents.
+    fn bundle(&self, cluster: &Cluster) -> Bundle {
+        let (Address { entry, root, destination }, is_deployed) = (&cluster.address, cluster.is_deployed);
+        let unit = &self.entries[*entry].unit;
+        let (mut name, variant) = match unit.method {
+            _ if !unit.owner.is_null() => (self.builder.reader.shown(&unit.directory), owner_name(&unit.owner)),
+            Method::Helm(_) => (self.name(unit).to_string(), relative(&unit.directory, &unit.file())),
+            _ => (self.name(unit).to_string(), self.is_unused(unit).to_string()),
+        };
+        for (word, part) in [(" by the ", root), (" to ", destination)] {
+            if !part.is_empty() {
+                name.extend([word, part]);
+            }
+        }
+        let directory = relative(self.request.directory, &unit.directory);
+        let has_deployer = is_deployed && cluster.units.iter().any(|(unit, _)| is_deployer(&unit.owner));
+        Bundle {
+            key: format!("{directory} {variant} {root} {destination} {has_deployer} {:?}", unit.namespace),
+            name,
+            is_deployed,
+            destination: has_deployer.then(|| destination.clone()),
+            namespace: unit.namespace.clone(),
+            documents: Vec::new(),
+        }
+    }
+
+    /// Returns whether a unit's files lie among kustomizations, none of which uses them.
+    fn is_unused(&self, unit: &Unit) -> bool {
+        unit.is_loose() && self.builder.tree.kustomization_above(&unit.directory).is_some()
+    }
+
     fn finish(&self, mut cluster: Cluster, deliveries: &mut Deliveries) -> Bundle {
-        let namespace = cluster.units.first().and_then(|(unit, _)| unit.namespace.clone());
-        let mut bundle = Bundle { key: cluster.key.clone(), namespace, documents: Vec::new() };
-        for (unit, documents) in std::mem::take(&mut cluster.units) {
-            let (variables, is_forced) = (self.variables(&cluster, &unit), flag(&unit.owner, &["spec", "force"]));
+        let (mut bundle, mut units) = (self.bundle(&cluster), std::mem::take(&mut cluster.units));
+        for (unit, documents) in &mut units {
+            let (variables, is_forced) = (self.variables(&cluster, unit), flag(&unit.owner, &["spec", "force"]));
             let mode = if unit.owner.is_null() && matches!(unit.method, Method::Helm(_)) {
                 self.builder.helm()
             } else {
                 unit.mode
             };
-            for mut document in documents {
+            for document in documents {
                 let unknown = variables.as_ref().map(|variables| variables::substitute(&mut document.value, variables));
                 flux::add_common_metadata(&unit.owner, &mut document.value);
+                unit.place(&mut document.value);
                 deliveries.insert(
                     document.origin,
                     Delivery {
                         mode,
                         is_forced,
-                        is_unused: cluster.is_unused && unit.owner.is_null(),
+                        is_unused: self.is_unused(unit),
                         is_fragment: unit.is_fragment,
+                        is_leftover: !cluster.is_deployed || unit.skips(&document.value),
                         unknown: unknown.unwrap_or_default(),
                     },
                 );
+            }
+        }
+        for sources in units.chunk_by_mut(|(one, _), (other, _)| one.owner == other.owner) {
+            if argo::is_application(&sources[0].0.owner) {
+                argo::drop_repeated(sources);
+            }
+        }
+        bundle.documents.extend(units.into_iter().flat_map(|(_, documents)| documents));
+        // A manifest of a namespace takes the place of an Application's metadata for it.
+        let namespaces = bundle.documents.iter().filter(|document| text(&document.value, &["kind"]) == "Namespace");
+        let mut described: HashSet<_> =
+            namespaces.map(|document| Meta::of(&document.value).name().to_owned()).collect();
+        for document in cluster.namespaces {
+            if described.insert(Meta::of(&document.value).name().to_owned()) {
+                deliveries
+                    .insert(document.origin, Delivery { is_leftover: !cluster.is_deployed, ..Delivery::default() });
                 bundle.documents.push(document);
             }
         }
         bundle
     }
+}
+
+fn is_deployer(object: &Value) -> bool {
+    is_kustomization(object) || argo::is_application(object) || application_set::is_set(object)
 }
 
 fn owner_name(owner: &Value) -> String {

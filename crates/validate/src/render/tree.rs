@@ -2,18 +2,22 @@
 
 use std::{
     cell::OnceCell,
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    fs,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use apimachinery::{Str, Value, meta::Meta};
 
 use super::{
     helm::is_chart,
+    source_ignore::SourceIgnore,
     unit::{Method, Unit, text},
 };
 use crate::{
     boundary::Boundary,
+    document::UNKNOWN,
     git,
     input::{self, Input, InputError, Reader},
     kustomization::{self, Role},
@@ -24,7 +28,14 @@ pub(super) struct Tree {
     /// The repository's root, or else the directory that is rendered.
     pub(super) root: PathBuf,
     pub(super) boundary: Boundary,
-    remotes: Vec<String>,
+    /// The name and the owner of each.
+    remotes: Vec<[String; 2]>,
+    branches: Vec<String>,
+    /// What git ignores, and so no deployer gets.
+    ignored: HashSet<PathBuf>,
+    submodules: Vec<PathBuf>,
+    /// By a source's `ignore`.
+    source_ignores: HashMap<String, Arc<SourceIgnore>>,
     /// The charts that are not inside another.
     pub(super) charts: BTreeSet<PathBuf>,
     /// The directories that have a kustomization.
@@ -43,12 +54,73 @@ pub(super) struct Tree {
 impl Tree {
     /// `origin` is the directory in the work tree that `directory` stands for.
     pub(super) fn new(directory: &Path, origin: &Path, boundary: Boundary) -> Tree {
-        let remotes = git::root(origin).map(|root| git::remotes(&root)).unwrap_or_default();
-        Tree {
-            root: git::root(directory).unwrap_or_else(|| directory.to_owned()),
-            boundary,
-            remotes,
-            ..Tree::default()
+        let root = git::root(directory).unwrap_or_else(|| directory.to_owned());
+        let mut tree = Tree { root, boundary, ..Tree::default() };
+        if let Some(repository) = git::root(origin) {
+            tree.remotes = git::remotes(&repository).iter().map(|url| git::name_and_owner(url)).collect();
+            tree.branches = git::branches(&repository);
+        }
+        tree.ignored = git::ignored(&tree.root).iter().map(|path| tree.root.join(path)).collect();
+        for (key, path) in tree.text(&tree.root.join(".gitmodules")).lines().filter_map(|line| line.split_once('=')) {
+            if key.trim() == "path" {
+                tree.submodules.push(tree.root.join(path.trim()));
+            }
+        }
+        tree
+    }
+
+    /// Returns the entries of a directory by name, with those of the directories that `enters` in their place. Like a
+    /// deployer, it sees hidden ones, and enters no link.
+    pub(super) fn scan(&self, directory: &Path, enters: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
+        if !self.boundary.contains(directory) {
+            return Vec::new();
+        }
+        let entries: BTreeSet<_> =
+            fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        let mut found = Vec::new();
+        for path in entries.into_iter().filter(|path| !git::is_metadata(path) && !self.ignored.contains(path)) {
+            if path.is_dir() && !path.is_symlink() && enters(&path) {
+                found.extend(self.scan(&path, enters));
+            } else {
+                found.push(path);
+            }
+        }
+        found
+    }
+
+    /// Returns a file's text, or nothing if it cannot or may not be read.
+    pub(super) fn text(&self, file: &Path) -> String {
+        if self.boundary.contains(file) && file.is_file() {
+            kustomization::read_text(file).unwrap_or_default()
+        } else {
+            String::new()
+        }
+    }
+
+    /// Follows the links in a path, unless they lead outside.
+    pub(super) fn real(&self, path: PathBuf) -> PathBuf {
+        path.canonicalize().ok().filter(|real| self.boundary.contains(real)).unwrap_or(path)
+    }
+
+    pub(super) fn source_ignore(&mut self, ignore: &str) -> Arc<SourceIgnore> {
+        if !self.source_ignores.contains_key(ignore) {
+            self.source_ignores.insert(ignore.to_owned(), Arc::new(SourceIgnore::new(self, ignore)));
+        }
+        self.source_ignores[ignore].clone()
+    }
+
+    /// Returns the nearest directory at or above a path that has a kustomization.
+    pub(super) fn kustomization_above<'a>(&self, path: &'a Path) -> Option<&'a Path> {
+        path.ancestors().find(|parent| self.kustomizations.contains(*parent))
+    }
+
+    /// Those that lead outside stay, for the build to refuse them.
+    pub(super) fn drop_missing_components(&self, directory: &Path, edits: &mut Value) {
+        if let Some(components) = edits.get_mut("components").and_then(Value::as_array_mut) {
+            components.retain(|written| {
+                let path = directory.join(text(written, &[]));
+                !self.boundary.contains(&path) || path.exists()
+            });
         }
     }
 
@@ -101,10 +173,33 @@ impl Tree {
         from.take_while(move |((other, _), _)| other == kind).flat_map(|(_, objects)| objects)
     }
 
-    /// Returns whether a URL is this repository's.
+    /// Returns whether a URL has this repository's name.
     pub(super) fn is_own(&self, url: &str) -> bool {
-        let name = git::repository_name(url);
-        self.remotes.contains(&name) || !name.is_empty() && self.root.ends_with(&name)
+        let [name, _] = git::name_and_owner(url);
+        self.remotes.iter().any(|[own, _]| *own == name) || !name.is_empty() && self.root.ends_with(&name)
+    }
+
+    /// Returns whether it also has the owner of a remote. Many repositories are called `charts` or `manifests`.
+    pub(super) fn is_remote(&self, url: &str) -> bool {
+        self.remotes.contains(&git::name_and_owner(url))
+    }
+
+    /// Returns whether it is known to be another repository's.
+    pub(super) fn is_foreign(&self, url: &str) -> bool {
+        !self.remotes.is_empty() && !self.is_own(url)
+    }
+
+    /// Returns whether a revision is this tree, or will be after a merge.
+    pub(super) fn is_current(&self, revision: &str) -> bool {
+        let branch = revision.trim_start_matches("refs/heads/");
+        ["", "HEAD", "main", "master"].contains(&branch) || self.branches.iter().any(|own| own == branch)
+    }
+
+    /// Returns whether a path would be here if the repository had it.
+    pub(super) fn would_have(&self, path: &Path) -> bool {
+        self.root.join(".git").exists()
+            && !["${", "{{", UNKNOWN].iter().any(|mark| path.to_string_lossy().contains(mark))
+            && !self.submodules.iter().any(|submodule| path.starts_with(submodule))
     }
 
     /// Finds the directory that a `file` names. An artifact may hold only a part of the repository, so the path may be

@@ -8,7 +8,12 @@ use std::{
 
 use apimachinery::Value;
 
-use crate::{document::ApplyMode, kustomization};
+use super::{argo, build::finding, flux};
+use crate::{
+    document::ApplyMode,
+    kustomization,
+    outcome::{Finding, Severity},
+};
 
 #[derive(Clone, Debug)]
 pub(super) struct Unit {
@@ -24,6 +29,30 @@ pub(super) struct Unit {
     pub(super) is_orphan: bool,
     /// Whether its files are resources of kustomizations that were not built.
     pub(super) is_fragment: bool,
+    /// The files that its deployer stops at, or that cannot be checked, each with a message.
+    pub(super) flaws: Vec<(PathBuf, Severity, String)>,
+}
+
+/// Why a source of a deployer gives no unit.
+pub(super) enum Unrendered {
+    /// The deployer fails too.
+    Mistake(String),
+    /// The deployer has something that this tree does not.
+    Unknown(String),
+}
+
+impl Unrendered {
+    /// `is_certain` tells whether the deployer reads this very tree.
+    pub(super) fn new(is_certain: bool, why: String) -> Unrendered {
+        if is_certain { Unrendered::Mistake(why) } else { Unrendered::Unknown(why) }
+    }
+
+    pub(super) fn finding(self) -> Finding {
+        match self {
+            Unrendered::Mistake(why) => finding(Severity::Error, "spec", format!("cannot be rendered: {why}")),
+            Unrendered::Unknown(why) => finding(Severity::Unchecked, "spec", format!("not rendered: {why}")),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +98,7 @@ impl Unit {
             owner: Value::Null,
             is_orphan: false,
             is_fragment: false,
+            flaws: Vec::new(),
         }
     }
 
@@ -76,9 +106,39 @@ impl Unit {
         Unit::new(directory, Method::Kustomize { resources: vec![directory.to_owned()], edits })
     }
 
+    /// Returns whether it is plain files that nothing names.
+    pub(super) fn is_loose(&self) -> bool {
+        matches!(self.method, Method::Files(_)) && self.owner.is_null()
+    }
+
+    /// Returns whether its deployer leaves out one of its objects.
+    pub(super) fn skips(&self, object: &Value) -> bool {
+        flux::is_kustomization(&self.owner) && flux::skips(object)
+            || argo::is_application(&self.owner) && argo::skips(object)
+    }
+
+    /// Gives its namespace to an object that names none. The engine removes that again if the kind has none.
+    pub(super) fn place(&self, object: &mut Value) {
+        if let Some(namespace) = &self.namespace
+            && let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut)
+            && metadata.get("namespace").is_none_or(|own| own.is_null() || own.as_str() == Some(""))
+        {
+            metadata.insert("namespace", namespace.as_str());
+        }
+    }
+
     /// Returns a text that is the same for units with the same output.
     pub(super) fn recipe(&self) -> String {
-        format!("{:?}", (&self.directory, &self.method, &self.namespace))
+        format!("{:?}", (&self.directory, &self.method, &self.namespace, &self.flaws))
+    }
+
+    /// Returns the paths that set it apart from other units.
+    pub(super) fn sources(&self) -> &[PathBuf] {
+        match &self.method {
+            Method::Helm(release) if release.files.is_empty() => std::slice::from_ref(&self.directory),
+            Method::Helm(release) => &release.files,
+            Method::Files(paths) | Method::Kustomize { resources: paths, .. } => paths,
+        }
     }
 
     /// Returns the file that a finding about all of it is reported at.
@@ -109,6 +169,21 @@ pub(super) fn text<'a>(object: &'a Value, path: &[&str]) -> &'a str {
 /// Returns an object with those fields of another that are set.
 pub(super) fn picked(from: &Value, fields: &[&str]) -> Value {
     let mut to = from.clone();
-    to.make_object().retain(|field, value| fields.contains(&field) && !value.is_null());
+    to.make_object().retain(|field, value| fields.contains(&field) && !value.is_null() && value.as_str() != Some(""));
     to
+}
+
+/// Returns whether a value sets nothing in a Go struct.
+pub(super) fn is_zero(value: &Value) -> bool {
+    match value {
+        // Any member of these is data.
+        Value::Object(members) => members.iter().all(|(name, member)| match name.as_str() {
+            "commonAnnotations" | "commonLabels" | "substitute" | "valuesObject" => {
+                member.as_object().is_none_or(|map| map.is_empty())
+            }
+            _ => is_zero(member),
+        }),
+        Value::Array(items) => items.is_empty(),
+        _ => value.is_null() || value.as_bool() == Some(false) || value.as_str() == Some(""),
+    }
 }

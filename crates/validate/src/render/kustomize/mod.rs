@@ -18,7 +18,7 @@ use registry::fields::items;
 
 use super::{
     chart_copy::Copier,
-    unit::{Job, relative, utf8},
+    unit::{Job, picked, relative, utf8},
 };
 use crate::{
     boundary::{Boundary, LEADS_OUTSIDE},
@@ -44,15 +44,14 @@ pub(super) fn job(
     let mut stage =
         Stage { boundary, scratch, copier, copies: 0, charts: 0, usable: HashMap::new(), omitted: Vec::new() };
     let own = kustomization::file_in(directory);
-    // Flux and Argo CD edit the file itself. For these fields, an overlay would give another result.
-    let is_edited = ["components", "namePrefix", "nameSuffix"].iter().any(|field| edits.get(field).is_some());
+    // Flux and Argo CD edit the file itself. An overlay would patch what its replacements and its prefix have made.
+    let is_edited = resources == [directory] && edits.as_object().is_some_and(|edits| !edits.is_empty());
     let mut top = match own.as_ref().filter(|_| is_edited) {
         Some(own) => kustomization::read(boundary, own).map_err(io::Error::other)?,
         None => object! { "resources" => resources.iter().map(|path| path.display().to_string()).collect::<Vec<_>>() },
     };
     for (field, value) in edits.as_object().into_iter().flatten() {
-        let joined = value.as_array().map(|more| [items(&top, &[field]), more].concat().into());
-        top.set(&[field], joined.unwrap_or_else(|| value.clone()));
+        edit(&mut top, field, value);
     }
     stage.localize(&own.unwrap_or_else(|| directory.join("kustomization.yaml")), &mut top)?;
     let base = stage.write(top)?;
@@ -60,6 +59,46 @@ pub(super) fn job(
     command.arg(subcommand).arg(&base).arg("--load-restrictor=LoadRestrictionsNone");
     command.args((stage.charts > 0).then_some("--enable-helm"));
     Ok(Job { command, base, omitted: stage.omitted, unchecked: stage.copier.unchecked })
+}
+
+/// Adds to a list or a map of a kustomization, and replaces any other field.
+fn edit(content: &mut Value, field: &str, value: &Value) {
+    match value {
+        Value::Array(more) => {
+            let mut all = items(content, &[field]).to_vec();
+            for item in more.iter() {
+                // The file's own entry may rename an image, which a second one would then not match.
+                match all.iter_mut().find(|own| field == "images" && own.get("name") == item.get("name")) {
+                    Some(own) => own
+                        .make_object()
+                        .extend(picked(item, &["newName", "newTag", "digest"]).make_object().iter().cloned()),
+                    None => all.push(item.clone()),
+                }
+            }
+            content.set(&[field], all);
+        }
+        Value::Object(more) => content.at_mut(&[field]).make_object().extend(more.iter().cloned()),
+        _ => content.set(&[field], value.clone()),
+    }
+}
+
+/// Returns whether a failure may be for lack of an object or a field, which a remote source could have given.
+/// kustomize tells its causes only as text.
+pub(super) fn lacks_target(said: &str) -> bool {
+    const WORDS: [&str; 11] = [
+        "cannot be mapped to a field",
+        "cannot merge or replace",
+        "does not apply",
+        "does not match a config",
+        "failed to find unique target",
+        "is missing",
+        "no matches for",
+        "no resource matches",
+        "nothing selected",
+        "testing value",
+        "unable to find",
+    ];
+    WORDS.iter().any(|words| said.contains(words))
 }
 
 struct Stage<'a> {
@@ -201,7 +240,7 @@ impl Stage<'_> {
 }
 
 /// Removes each `..` with the name before it, as Go does, even if that is a link.
-fn cleaned(path: &Path) -> PathBuf {
+pub(super) fn cleaned(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {
         if part == Component::ParentDir {

@@ -1,0 +1,61 @@
+//! The values with which a chart is rendered if no deployer names any.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    tree::Tree,
+    unit::{Method, Release, Unit, text},
+};
+use crate::kustomization;
+
+/// The directories of a chart that have values for environments.
+const ENVIRONMENTS: [&str; 4] = ["env", "environments", "envs", "values"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Values {
+    Defaults,
+    /// A file in `ci`, with which the chart's authors test it.
+    Test,
+    Environment,
+}
+
+impl Values {
+    /// Returns those of a unit, if it is a chart that no deployer names.
+    pub(super) fn of(unit: &Unit) -> Option<Values> {
+        match &unit.method {
+            Method::Helm(release) if unit.owner.is_null() => Some(match release.files.first() {
+                None => Values::Defaults,
+                Some(file) if file.starts_with(unit.directory.join("ci")) => Values::Test,
+                Some(_) => Values::Environment,
+            }),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the units of a chart: one with its defaults, and one for each file of other values.
+pub(super) fn units(tree: &Tree, chart: &Path) -> Vec<Unit> {
+    let about = kustomization::read(&tree.boundary, &chart.join("Chart.yaml")).unwrap_or_default();
+    if text(&about, &["type"]) == "library" {
+        return Vec::new();
+    }
+    let tests = tree.scan(&chart.join("ci"), &|_| false).into_iter().filter(|file| is_yaml(file));
+    let all = [Vec::new()].into_iter().chain(tests.chain(environments(tree, chart)).map(|file| vec![file]));
+    all.map(|files| Unit::new(chart, Method::Helm(Release { files, ..Release::default() }))).collect()
+}
+
+/// Returns files such as `values-live.yaml`, `live.values.yaml` and `values/live.yaml`.
+pub(super) fn environments(tree: &Tree, chart: &Path) -> Vec<PathBuf> {
+    let is_listed = |path: &Path| ENVIRONMENTS.iter().any(|name| path.starts_with(chart.join(name)));
+    let mut files = tree.scan(chart, &is_listed);
+    files.retain(|file| {
+        let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+        let words: Vec<_> = stem.split(['-', '.', '_']).collect();
+        is_yaml(file) && (is_listed(file) || words.len() > 1 && words.contains(&"values") && !words.contains(&"schema"))
+    });
+    files
+}
+
+pub(super) fn is_yaml(file: &Path) -> bool {
+    file.extension().is_some_and(|end| end == "yaml" || end == "yml")
+}
