@@ -17,6 +17,7 @@ const SILENCING: [&str; 7] = [
     "ignore-filename-pattern",
     "ignore-missing-schemas",
     "skip",
+    "skip-git-ignored",
     "strict",
 ];
 

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     io::{self, Write},
 };
 
@@ -18,12 +18,11 @@ use crate::{
 const MAX_ROWS: usize = 20;
 
 /// The outcomes that belong to a cluster.
-#[derive(Default)]
 pub(crate) struct Membership {
     pub(crate) name: String,
     pub(crate) is_deployed: bool,
     pub(crate) units: usize,
-    pub(crate) origins: BTreeSet<Origin>,
+    pub(crate) origins: Vec<Origin>,
 }
 
 #[derive(Default, Serialize)]

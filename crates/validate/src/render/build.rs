@@ -17,6 +17,7 @@ use super::{
     kustomize,
     tree::{Tree, parts},
     unit::{Job, Method, Release, Unit, text},
+values::Values,
 };
 use crate::{
     boundary::Boundary,
@@ -46,10 +47,12 @@ pub(super) struct Builder<'a> {
     pub(super) excused: HashSet<String>,
     /// Why the recipes of HelmReleases have failed.
     pub(super) failures: HashMap<String, Finding>,
-    /// The problems of each recipe, and those of the one at hand.
-    pub(super) problems_of: HashMap<String, Vec<Origin>>,
-    met: Vec<Origin>,
-    reported: HashMap<(PathBuf, String), Vec<Origin>>,
+    /// The problems of each recipe. Several may share one.
+    pub(super) blamed: HashMap<String, Vec<Origin>>,
+    /// The problems of the unit that is being built.
+    pending: Vec<Origin>,
+    reported: HashMap<(PathBuf, String), Origin>,
+    refused: HashSet<PathBuf>,
     /// What the clusters are known to serve.
     apis: Apis,
 }
@@ -71,9 +74,9 @@ pub(super) fn finding(severity: Severity, field: &str, message: String) -> Findi
 
 impl<'a> Builder<'a> {
     pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
-        let (built, problems, excused, failures, problems_of, met, reported) = Default::default();
-        let mut apis = capabilities::built_in(request.version);
-        apis.extend(defined_apis(tree.of_kind("CustomResourceDefinition").chain(request.context)));
+        let (built, problems, excused, blamed, pending, reported, refused) = Default::default();
+let mut apis = capabilities::built_in(request.version);
+apis.extend(defined_apis(tree.of_kind("CustomResourceDefinition").chain(request.context)));
         Builder {
             reader,
             tree,
@@ -82,11 +85,12 @@ impl<'a> Builder<'a> {
             built,
             problems,
             excused,
-            failures,
-            problems_of,
-            met,
+failures: HashMap::new(),
+            blamed,
+            pending,
             reported,
-            apis,
+            refused,
+apis,
         }
     }
 
@@ -126,8 +130,11 @@ impl<'a> Builder<'a> {
                 _ => due.push(unit),
             }
             self.apis.extend(defined_apis(documents.iter().map(|(document, _)| &document.value)));
+            for (file, severity, message) in &unit.flaws {
+                self.report(file, *severity, message.clone());
+            }
+            self.blame(unit);
             self.built.insert(unit.recipe(), documents);
-            self.problems_of.insert(unit.recipe(), std::mem::take(&mut self.met));
         }
         // A chart may ask for an API that another unit defines, so its output is held until all are known.
         let (request, mut held, mut held_bytes) = (self.request, Vec::new(), 0);
@@ -163,8 +170,12 @@ impl<'a> Builder<'a> {
             Err(why) => self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), false)?,
         }
         self.apis.extend(defined_apis(self.built[&unit.recipe()].iter().map(|(document, _)| &document.value)));
-        self.problems_of.insert(unit.recipe(), std::mem::take(&mut self.met));
+        self.blame(unit);
         Ok(())
+    }
+
+    fn blame(&mut self, unit: &Unit) {
+        self.blamed.entry(unit.recipe()).or_default().append(&mut self.pending);
     }
 
     fn take(
@@ -218,7 +229,7 @@ impl<'a> Builder<'a> {
         for refused in input.refused {
             let file = template(self.reader, refused.origin).unwrap_or_else(|| unit.file());
             self.reader.set_provenance(refused.origin, Provenance { file, source: None, patches: Vec::new() });
-            self.met.push(refused.origin);
+            self.pending.push(refused.origin);
             self.problems.push(refused);
         }
         self.built.insert(unit.recipe(), documents);
@@ -244,6 +255,7 @@ impl<'a> Builder<'a> {
         }
         let has = |words: &[&str]| words.iter().any(|words| said.contains(words));
         let (is_excused, start) = match &unit.method {
+            Method::Kustomize { .. } if !kustomize::lacks_target(said) => (false, "cannot be rendered"),
             _ if is_partial && !has(&["no such file", "MalformedYAML", "parse error"]) => {
                 (true, "cannot be rendered without what was left out")
             }
@@ -254,8 +266,15 @@ impl<'a> Builder<'a> {
             {
                 (true, "cannot be rendered without values")
             }
-            Method::Helm(release) if !release.unknown.is_empty() => {
+            Method::Helm(release) if !release.unknown.is_empty() && !has(&["parse error at"]) => {
                 (true, "cannot be rendered without the values that are not known")
+}
+            // The values of an environment may be one layer of several.
+            _ if self.request.units.is_empty()
+                && Values::of(unit) == Some(Values::Environment)
+                && has(&["execution error", "missing propert", " is required", "nil pointer"]) =>
+            {
+                (true, "cannot be rendered without further values")
             }
             _ => (false, "cannot be rendered"),
         };
@@ -281,20 +300,21 @@ impl<'a> Builder<'a> {
     /// Reports the syntax errors of a file, once.
     fn report_refused(&mut self, file: &Path) -> Result<(), InputError> {
         let refused = &self.tree.read(self.reader, file)?.refused;
-        self.met.extend_from_slice(self.reported.entry((file.to_owned(), String::new())).or_insert_with(|| {
-            self.problems.extend_from_slice(refused);
-            refused.iter().map(|problem| problem.origin).collect()
-        }));
+        self.pending.extend(refused.iter().map(|outcome| outcome.origin));
+        if self.refused.insert(file.to_owned()) {
+            self.problems.extend(refused.iter().cloned());
+        }
         Ok(())
     }
 
     fn report(&mut self, file: &Path, severity: Severity, message: String) {
-        self.met.extend_from_slice(self.reported.entry((file.to_owned(), message.clone())).or_insert_with(|| {
+        let origin = self.reported.entry((file.to_owned(), format!("{severity:?} {message}"))).or_insert_with(|| {
             let problem = self.reader.about_file(file, finding(severity, "", message));
             let origin = problem.origin;
             self.problems.push(problem);
-            vec![origin]
-        }));
+            origin
+        });
+        self.pending.push(*origin);
     }
 }
 

@@ -5,23 +5,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, json, meta::Meta};
+use apimachinery::{Value, json, meta::Meta, object};
 use registry::fields::{flag, items};
 
 use super::{
     Request,
-    build::finding,
     helm::is_chart,
     post_render::PostRenderers,
     remote_charts::RemoteChart,
     tree::Tree,
-    unit::{Method, Release, Unit, text},
-    values::{Values, mark_stand_ins},
+    unit::{Method, Release, Unit, Unrendered, text},
+    flux, release_values::{ReleaseValues, mark_stand_ins},
 };
 use crate::{
     catalogue::sha256,
     document::{ApplyMode, Delivery, UNKNOWN},
-    outcome::{Finding, Severity},
+    outcome::Finding,
 };
 
 /// The longest name that Helm takes for a release.
@@ -55,11 +54,11 @@ pub(super) enum Chart {
 }
 
 pub(super) fn not_rendered(why: impl std::fmt::Display) -> Finding {
-    finding(Severity::Unchecked, "spec", format!("not rendered: {why}"))
+    Unrendered::Unknown(why.to_string()).finding()
 }
 
 fn refused(why: impl std::fmt::Display) -> Finding {
-    finding(Severity::Error, "spec.chart", format!("cannot be rendered: {why}"))
+    Unrendered::Mistake(why.to_string()).finding()
 }
 
 fn given<'a>(object: &'a Value, path: &[&str]) -> Option<&'a str> {
@@ -71,7 +70,7 @@ impl HelmRelease<'_> {
     pub(super) fn unit(&self, request: &Request<'_>) -> Result<(Unit, Vec<Finding>), Finding> {
         let (spec, meta) = (self.object.get("spec").unwrap_or(&Value::Null), Meta::of(&self.object));
         let values =
-            Values::of(spec, |kind, name| self.referred.get(&[kind, meta.namespace(), name].map(str::to_owned)))?;
+            ReleaseValues::of(spec, |kind, name| self.referred.get(&[kind, meta.namespace(), name].map(str::to_owned)))?;
         let (chart, options) = self.chart()?;
         let directory = match &chart {
             Chart::Local(path) if path.is_dir() => path.clone(),
@@ -140,28 +139,19 @@ impl HelmRelease<'_> {
             chart.is_plain_http = flag(source, &["spec", "insecure"]);
             return Ok(Chart::Remote(chart));
         }
-        let is_this = |source: &Value| {
-            self.tree.is_own(text(source, &["spec", "url"]))
-                && ["", "main", "master"].contains(&text(source, &["spec", "ref", "branch"]))
-                && ["commit", "name", "semver", "tag"].iter().all(|pin| given(source, &["spec", "ref", pin]).is_none())
-        };
-        let is_own = text(reference, &["name"]) == "flux-system" || source.as_ref().is_ok_and(|source| is_this(source));
-        let path = inside(&self.tree.root, name).filter(|path| self.tree.boundary.contains(path));
-        match path.filter(|path| is_chart(path) || path.is_file()) {
-            Some(path) if is_own || source.is_err() => Ok(Chart::Local(path)),
-            None if is_own && self.is_whole(name, source.ok()) => {
-                Err(refused(format!("the repository has no chart {name:?}")))
-            }
-            _ => Err(not_rendered(format!("the chart {name:?} is in another repository or revision"))),
+        let (tree, source) = (self.tree, source.unwrap_or(&Value::Null));
+        let mut revisions = source.at(&["spec", "ref"]).and_then(Value::as_object).into_iter().flatten();
+        let is_elsewhere = given(source, &["spec", "url"]).is_some_and(|url| tree.is_foreign(url))
+            || revisions.any(|(_, revision)| !tree.is_current(text(revision, &[])));
+        if is_elsewhere && text(reference, &["name"]) != "flux-system" {
+            return Err(not_rendered(format!("the chart {name:?} is in another repository or revision")));
         }
-    }
-
-    /// Returns whether a path that the tree lacks is certain to be missing in the source too.
-    fn is_whole(&self, path: &str, source: Option<&Value>) -> bool {
-        !path.contains(UNKNOWN)
-            && self.tree.root.join(".git").exists()
-            && !self.tree.root.join(".gitmodules").exists()
-            && source.is_none_or(|source| items(source, &["spec", "include"]).is_empty())
+        let path = inside(&tree.root, name).filter(|path| tree.boundary.contains(path));
+        path.filter(|path| is_chart(path) || path.is_file()).map(Chart::Local).ok_or_else(|| {
+            let is_certain = flux::is_this_tree(tree, &object! { "spec" => spec.clone() })
+                && tree.would_have(&tree.root.join(name.trim_start_matches('/')));
+            Unrendered::new(is_certain, format!("the chart {name:?} is not in this repository")).finding()
+        })
     }
 
     /// Finds a source in the cluster, or else in the tree if all of that name agree.
@@ -220,14 +210,11 @@ fn flags(spec: &Value) -> Vec<String> {
     flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Gives an object of a HelmRelease the namespace and the labels that it is sent with, and notes what is not known of it.
+/// Gives an object of a HelmRelease the labels that it is sent with, and notes what is not known of it.
 pub(super) fn deliver(unit: &Unit, object: &mut Value, delivery: &mut Delivery) {
     let Some(release) = unit.release() else { return };
     if !is_release(&unit.owner) || object.get("metadata").and_then(Value::as_object).is_none() {
         return;
-    }
-    if object.at(&["metadata", "namespace"]).is_none_or(|name| name.is_null() || name.as_str() == Some("")) {
-        object.set(&["metadata", "namespace"], unit.namespace.clone());
     }
     if object.at(&["metadata", "labels"]).is_none_or(|labels| labels.is_null() || labels.as_object().is_some()) {
         let owner = Meta::of(&unit.owner);

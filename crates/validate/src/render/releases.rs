@@ -11,7 +11,6 @@ use apimachinery::{Value, meta::Meta};
 use super::{
     Cluster, MAX_CHAIN, Walk,
     helm_release::{Chart, HelmRelease, REFERRED, Referred, not_rendered},
-    owner_name,
     unit::{Unit, text},
 };
 use crate::{input::InputError, outcome::Finding, threads, variables};
@@ -37,13 +36,9 @@ impl Walk<'_> {
             match unit {
                 Err(finding) => findings.push(finding),
                 Ok((unit, missing)) => {
-                    let recipe = unit.recipe();
-                    findings.extend(missing.into_iter().chain(self.builder.failures.get(&recipe).cloned()));
-                    if unit.owner.at(&["spec", "kubeConfig"]).is_some() {
-                        due.extend(self.begin(unit));
-                    } else if cluster.followed.insert(owner_name(&unit.owner) + &recipe) {
-                        due.push((at.cluster, unit));
-                    }
+                                        findings.extend(missing.into_iter().chain(self.builder.failures.get(&unit.recipe()).cloned()));
+let address = cluster.address.clone();
+due.extend(self.send(address, unit));
                 }
             }
         }
