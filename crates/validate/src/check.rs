@@ -302,7 +302,7 @@ impl Gathering<'_> {
             namespace,
             version,
             variables,
-has_strict_leftovers: self.plan.has_strict_leftovers,
+            has_strict_leftovers: self.plan.has_strict_leftovers,
             renderer,
             charts,
             context: &self.context,

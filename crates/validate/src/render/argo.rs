@@ -9,10 +9,11 @@ use apimachinery::{Value, config::redact_urls, meta::Meta, object, patch::merge}
 use registry::fields::items;
 
 use super::{
-    Request, remote_charts::RemoteChart,
+    Request,
     argo_options::Source,
     build::finding,
     helm::is_chart,
+    remote_charts::RemoteChart,
     tree::Tree,
     unit::{Method, Unit, Unrendered, is_zero, picked, text},
 };
@@ -60,7 +61,12 @@ pub(super) fn is_this_tree(tree: &Tree, source: &Value) -> bool {
 }
 
 /// Returns the directory of a source.
-pub(super) fn directory(request: &Request<'_>, tree: &Tree, object: &Value, source: &Value) -> Result<PathBuf, Unrendered> {
+pub(super) fn directory(
+    request: &Request<'_>,
+    tree: &Tree,
+    object: &Value,
+    source: &Value,
+) -> Result<PathBuf, Unrendered> {
     let (url, path) = (text(source, &["repoURL"]), text(source, &["path"]));
     if let Some(chart) = RemoteChart::of_source(source) {
         // The values that this repository lacks are a mistake whether or not the chart is at hand.

@@ -156,7 +156,7 @@ impl Source<'_> {
             files: self.value_files(tree, &|_| true)?,
             inline: object.map(json::encode_text).or_else(|| given("values").map(str::to_owned)),
             flags,
-..Release::default()
+            ..Release::default()
         })
     }
 

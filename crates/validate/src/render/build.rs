@@ -17,7 +17,7 @@ use super::{
     kustomize,
     tree::{Tree, parts},
     unit::{Job, Method, Release, Unit, text},
-values::Values,
+    values::Values,
 };
 use crate::{
     boundary::Boundary,
@@ -75,8 +75,8 @@ pub(super) fn finding(severity: Severity, field: &str, message: String) -> Findi
 impl<'a> Builder<'a> {
     pub(super) fn new(reader: &'a mut Reader, tree: Tree, request: &'a Request<'a>) -> Self {
         let (built, problems, excused, blamed, pending, reported, refused) = Default::default();
-let mut apis = capabilities::built_in(request.version);
-apis.extend(defined_apis(tree.of_kind("CustomResourceDefinition").chain(request.context)));
+        let mut apis = capabilities::built_in(request.version);
+        apis.extend(defined_apis(tree.of_kind("CustomResourceDefinition").chain(request.context)));
         Builder {
             reader,
             tree,
@@ -85,12 +85,12 @@ apis.extend(defined_apis(tree.of_kind("CustomResourceDefinition").chain(request.
             built,
             problems,
             excused,
-failures: HashMap::new(),
+            failures: HashMap::new(),
             blamed,
             pending,
             reported,
             refused,
-apis,
+            apis,
         }
     }
 
@@ -268,7 +268,7 @@ apis,
             }
             Method::Helm(release) if !release.unknown.is_empty() && !has(&["parse error at"]) => {
                 (true, "cannot be rendered without the values that are not known")
-}
+            }
             // The values of an environment may be one layer of several.
             _ if self.request.units.is_empty()
                 && Values::of(unit) == Some(Values::Environment)

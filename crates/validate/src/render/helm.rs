@@ -13,9 +13,9 @@ use super::{
     Request,
     capabilities::{self, Apis},
     chart_copy::Copier,
+    release_values,
     remote_charts::RemoteChart,
     renderer::Renderer,
-release_values,
     unit::{Job, Release, Unit, text, utf8},
 };
 use crate::{boundary::Boundary, document::ApplyMode, kustomization, program};
@@ -93,7 +93,10 @@ fn replace_defaults(boundary: &Boundary, files: &[PathBuf], copy: &Path) -> io::
     let mut merged = Value::object();
     for file in files {
         let read = kustomization::read(boundary, file);
-        release_values::merge(&mut merged, &read.map_err(|why| io::Error::other(format!("{}: {why}", file.display())))?);
+        release_values::merge(
+            &mut merged,
+            &read.map_err(|why| io::Error::other(format!("{}: {why}", file.display())))?,
+        );
     }
     if copy.is_symlink() {
         fs::remove_file(copy)?;

@@ -9,13 +9,13 @@ use apimachinery::{Value, json, meta::Meta, object};
 use registry::fields::{flag, items};
 
 use super::{
-    Request,
+    Request, flux,
     helm::is_chart,
     post_render::PostRenderers,
+    release_values::{ReleaseValues, mark_stand_ins},
     remote_charts::RemoteChart,
     tree::Tree,
     unit::{Method, Release, Unit, Unrendered, text},
-    flux, release_values::{ReleaseValues, mark_stand_ins},
 };
 use crate::{
     catalogue::sha256,
@@ -69,8 +69,9 @@ impl HelmRelease<'_> {
     /// Returns the unit, and the findings about the values that it lacks.
     pub(super) fn unit(&self, request: &Request<'_>) -> Result<(Unit, Vec<Finding>), Finding> {
         let (spec, meta) = (self.object.get("spec").unwrap_or(&Value::Null), Meta::of(&self.object));
-        let values =
-            ReleaseValues::of(spec, |kind, name| self.referred.get(&[kind, meta.namespace(), name].map(str::to_owned)))?;
+        let values = ReleaseValues::of(spec, |kind, name| {
+            self.referred.get(&[kind, meta.namespace(), name].map(str::to_owned))
+        })?;
         let (chart, options) = self.chart()?;
         let directory = match &chart {
             Chart::Local(path) if path.is_dir() => path.clone(),

@@ -39,8 +39,8 @@ use registry::fields::flag;
 use self::{
     build::Builder,
     cluster::{Address, Cluster},
-    standing::{Entry, Standing, possible_paths},
     releases::Waiting,
+    standing::{Entry, Standing, possible_paths},
     tree::{Tree, below, parts},
     unit::{Method, Release, Unit, Unrendered, relative, text},
 };
@@ -49,7 +49,8 @@ use crate::{
     document::{Deliveries, Delivery, Document},
     input::{InputError, Reader},
     kustomization::{self, Role},
-    outcome::{Origin, Outcome}, output::Membership,
+    outcome::{Origin, Outcome},
+    output::Membership,
     settings::ListedUnit,
     variables::{self, Variables},
 };
@@ -113,8 +114,10 @@ pub(crate) fn render(
     let mut tree = Tree::new(request.directory, request.origin, request.renderer.boundary.clone());
     tree.list(reader, request.directory)?;
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
-    let (has_mutator, may_inherit) =
-        (request.assumes_post_build || flux::has_mutator(&tree), flux::patches_post_build(&tree) || request.directory != tree.root);
+    let (has_mutator, may_inherit) = (
+        request.assumes_post_build || flux::has_mutator(&tree),
+        flux::patches_post_build(&tree) || request.directory != tree.root,
+    );
     let (entries, clusters, addresses, used, begun) = Default::default();
     let mut walk = Walk {
         builder: Builder::new(reader, tree, request),
@@ -182,7 +185,9 @@ impl Walk<'_> {
         }
         let (mut units, remote) = (Vec::new(), self.request.charts.directory());
         for (source, directory) in directories {
-            if let Ok(directory) = &directory && !directory.starts_with(remote) {
+            if let Ok(directory) = &directory
+                && !directory.starts_with(remote)
+            {
                 tree.list(reader, directory)?;
             }
             units.push(match (source, directory) {
@@ -219,9 +224,9 @@ impl Walk<'_> {
             for (cluster, unit) in std::mem::take(&mut due) {
                 due.extend(self.join(cluster, unit, depth < MAX_CHAIN)?);
             }
-if due.is_empty() {
-due = self.render_releases(depth)?;
-}
+            if due.is_empty() {
+                due = self.render_releases(depth)?;
+            }
         }
         Ok(())
     }
@@ -296,7 +301,12 @@ due = self.render_releases(depth)?;
                 }
             }
             if helm_release::is_release(&object) && !unit.skips(&object) {
-                self.waiting.push(Waiting { cluster, unit: self.clusters[cluster].units.len(), document: documents.len(), file });
+                self.waiting.push(Waiting {
+                    cluster,
+                    unit: self.clusters[cluster].units.len(),
+                    document: documents.len(),
+                    file,
+                });
             }
             documents.push(document);
         }
@@ -396,8 +406,8 @@ due = self.render_releases(depth)?;
             destination: has_deployer.then(|| destination.clone()),
             namespace: unit.namespace.clone(),
             documents: Vec::new(),
-units: cluster.units.len(),
-problems: problems.flatten().copied().collect(),
+            units: cluster.units.len(),
+            problems: problems.flatten().copied().collect(),
         }
     }
 
@@ -420,16 +430,16 @@ problems: problems.flatten().copied().collect(),
                 flux::add_common_metadata(&unit.owner, &mut document.value);
                 unit.place(&mut document.value);
                 let mut delivery = Delivery {
-                        mode,
-                        is_forced,
-                        is_unused: self.is_unused(unit),
-                        is_fragment: unit.is_fragment,
-                        is_leftover: !cluster.is_deployed || unit.skips(&document.value),
-                        lacks_values: unit.release().is_some_and(|release| release.lacks_values),
-unknown: unknown.unwrap_or_default(),
-};
-helm_release::deliver(unit, &mut document.value, &mut delivery);
-deliveries.insert(document.origin, delivery);
+                    mode,
+                    is_forced,
+                    is_unused: self.is_unused(unit),
+                    is_fragment: unit.is_fragment,
+                    is_leftover: !cluster.is_deployed || unit.skips(&document.value),
+                    lacks_values: unit.release().is_some_and(|release| release.lacks_values),
+                    unknown: unknown.unwrap_or_default(),
+                };
+                helm_release::deliver(unit, &mut document.value, &mut delivery);
+                deliveries.insert(document.origin, delivery);
             }
         }
         for sources in units.chunk_by_mut(|(one, _), (other, _)| one.owner == other.owner) {

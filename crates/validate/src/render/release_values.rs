@@ -27,7 +27,10 @@ pub(super) struct ReleaseValues {
 
 impl ReleaseValues {
     /// `find` returns the object of a kind and a name in the release's namespace.
-    pub(super) fn of<'a>(spec: &Value, find: impl Fn(&str, &str) -> Option<&'a Value>) -> Result<ReleaseValues, Finding> {
+    pub(super) fn of<'a>(
+        spec: &Value,
+        find: impl Fn(&str, &str) -> Option<&'a Value>,
+    ) -> Result<ReleaseValues, Finding> {
         let mut values = ReleaseValues { merged: Value::object(), ..ReleaseValues::default() };
         for (index, reference) in items(spec, &["valuesFrom"]).iter().enumerate() {
             let source = find(text(reference, &["kind"]), text(reference, &["name"]));

@@ -36,9 +36,9 @@ impl Walk<'_> {
             match unit {
                 Err(finding) => findings.push(finding),
                 Ok((unit, missing)) => {
-                                        findings.extend(missing.into_iter().chain(self.builder.failures.get(&unit.recipe()).cloned()));
-let address = cluster.address.clone();
-due.extend(self.send(address, unit));
+                    findings.extend(missing.into_iter().chain(self.builder.failures.get(&unit.recipe()).cloned()));
+                    let address = cluster.address.clone();
+                    due.extend(self.send(address, unit));
                 }
             }
         }

@@ -118,6 +118,8 @@ impl Unit {
 
     pub(super) fn release(&self) -> Option<&Release> {
         if let Method::Helm(release) = &self.method { Some(release) } else { None }
+    }
+
     /// Returns whether it is plain files that nothing names.
     pub(super) fn is_loose(&self) -> bool {
         matches!(self.method, Method::Files(_)) && self.owner.is_null()
