@@ -10,7 +10,7 @@ use validate::{Catalogue, Plan, Settings, SettingsSource};
 use super::settings;
 
 /// The flags by which a file can make a document pass without a finding.
-const SILENCING: [&str; 7] = [
+const SILENCING: [&str; 8] = [
     "admission-control",
     "assume-post-build",
     "disable-admission-plugins",
