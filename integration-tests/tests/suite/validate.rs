@@ -1,6 +1,7 @@
 //! `kube-apiserver validate`. In the manifests here, a comment such as `# error: text` expects a finding on its line.
 
 mod context;
+mod deployers;
 mod governance;
 mod pods;
 mod programs;
