@@ -21,7 +21,7 @@ use crate::{
     input::{InputError, Reader},
     outcome::{Finding, Identity, Origin, Outcome, Severity, Verdict},
     output::{Progress, counted},
-    render::{self, Bundle, Renderer, Request},
+    render::{self, Bundle, RemoteCharts, Renderer, Request},
     revise::Reviser,
     settings::{ListedUnit, Settings},
     threads,
@@ -57,6 +57,10 @@ pub struct Plan {
     pub allowed: Vec<PathBuf>,
     /// Whether renderers keep the user's environment and rights. The paths that they are given are still checked.
     pub trusts_renderers: bool,
+    /// Whether `helm pull` downloads the remote charts that the catalogue's cache lacks.
+    pub pulls_charts: bool,
+    /// Whether every Flux Kustomization is taken to have a `postBuild`, as when a webhook adds one.
+    pub assumes_post_build: bool,
     /// Whether what no cluster receives can have errors.
     pub has_strict_leftovers: bool,
     /// Whether plain directories are read without what git ignores. Rendered ones always are.
@@ -88,10 +92,26 @@ pub fn check<'a>(
         reader.note("this system has no Landlock, so only the checks of their input confine the renderers".to_owned());
     }
     let variables = plan.variables.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
-    let mut gathering =
-        Gathering { plan, options, reader, variables, deliveries: Deliveries::new(), problems: Vec::new() };
-    let bundles = gathering.current()?;
-    let with = gathering.reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")))?;
+    let mut gathering = Gathering {
+        plan,
+        options,
+        reader,
+        variables,
+        deliveries: Deliveries::new(),
+        problems: Vec::new(),
+        charts: None,
+        context: Vec::new(),
+    };
+    let read_with =
+        |reader: &mut Reader| reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")));
+    let (bundles, with) = if plan.renders {
+        let with = read_with(gathering.reader)?;
+        gathering.context =
+            plan.snapshot.iter().chain(with.documents.iter().map(|with| &with.value)).cloned().collect();
+        (gathering.current()?, with)
+    } else {
+        (gathering.current()?, read_with(gathering.reader)?)
+    };
     let earlier = gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")))?;
     let earlier = earlier::by_key(earlier, &bundles);
     let Gathering { deliveries, problems, .. } = gathering;
@@ -189,10 +209,6 @@ fn library(
     if plan.renders {
         let all = bundles.iter().flat_map(|bundle| &bundle.documents);
         library.compare(all.map(|document| (&document.value, reader.name(document.origin))));
-        let releases = documents().filter(|object| object.str_at(&["kind"]) == Some("HelmRelease")).count();
-        if releases > 0 {
-            reader.note(format!("HelmReleases whose charts were not rendered with their values: {releases}"));
-        }
     }
     if !library.schemas.is_empty() {
         let limits = "A schema does not tell a kind's scope, and may lack its CEL rules or be of another release";
@@ -213,6 +229,10 @@ struct Gathering<'a> {
     deliveries: Deliveries,
     /// What could not be read or rendered.
     problems: Vec<Outcome>,
+    /// Present once a tree has been rendered.
+    charts: Option<RemoteCharts>,
+    /// What every cluster has, for the charts.
+    context: Vec<Value>,
 }
 
 impl Gathering<'_> {
@@ -237,6 +257,7 @@ impl Gathering<'_> {
             if bundles.is_empty() && problems.is_empty() {
                 return Err(InputError::Empty(path.display().to_string()).into());
             }
+            self.reader.clusters.extend(bundles.iter().map(Bundle::membership));
             all.extend(bundles.into_iter().filter(|bundle| !bundle.documents.is_empty()));
             self.problems.extend(problems);
         }
@@ -266,6 +287,13 @@ impl Gathering<'_> {
     ) -> Result<(Vec<Bundle>, Vec<Outcome>), CheckError> {
         let (namespace, version, variables) = (&self.options.namespace, &self.plan.version, &self.variables);
         let boundary = self.reader.allowed.around(&[directory]).with(units.iter().flat_map(|unit| &unit.values));
+        let charts =
+            self.charts.take().map_or_else(|| RemoteCharts::new(&self.plan.catalogue, self.plan.pulls_charts), Ok);
+        let charts = &*self
+            .charts
+            .insert(charts.map_err(|why| CheckError(format!("cannot create a temporary directory: {why}")))?);
+        self.reader.alias(charts.directory().to_owned(), "chart:".to_owned());
+        let boundary = boundary.with([charts.directory()]);
         let renderer = Renderer { boundary: &boundary, is_confined: !self.plan.trusts_renderers };
         let request = Request {
             directory: &canonical(directory)?,
@@ -276,6 +304,9 @@ impl Gathering<'_> {
             variables,
             has_strict_leftovers: self.plan.has_strict_leftovers,
             renderer,
+            charts,
+            context: &self.context,
+            assumes_post_build: self.plan.assumes_post_build,
         };
         let (mut bundles, problems) = render::render(self.reader, &request, &mut self.deliveries)?;
         bundles.iter_mut().for_each(|bundle| bundle.key = format!("{} {}", origin.display(), bundle.key));
