@@ -122,7 +122,7 @@ fn missing_values_excuse_only_gaps() {
             "a.yaml:1 unchecked: without the Secret",
             ".web/templates/web.yaml:1 unchecked: the Secret",
             ".web/templates/web.yaml:5 error: -1",
-            ".web/templates/web.yaml: Required",
+            ".web/templates/web.yaml:null unchecked: Required",
         ],
     );
 }
