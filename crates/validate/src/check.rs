@@ -1,29 +1,27 @@
 //! A whole run: reads or renders the input, finds the definitions that it needs, and judges each cluster by itself.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     path::{Path, PathBuf},
     pin::Pin,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-use apimachinery::{
-    Value,
-    meta::{Meta, kind_of},
-};
+use apimachinery::{Value, meta::kind_of};
 use sandbox::Sandbox;
 
 use crate::{
     boundary::Boundary,
     catalogue::Catalogue,
     document::{Deliveries, Delivery, Document},
+    earlier,
     engine::{self, Cluster, Inputs, Library, Options, Surroundings},
     error::CheckError,
     git,
     input::{InputError, Reader},
     outcome::{Finding, Identity, Origin, Outcome, Severity, Verdict},
     output::{Progress, counted},
-    render::{self, Bundle, Renderer, Request},
+    render::{self, Bundle, RemoteCharts, Renderer, Request},
     revise::Reviser,
     settings::{ListedUnit, Settings},
     threads,
@@ -59,6 +57,14 @@ pub struct Plan {
     pub allowed: Vec<PathBuf>,
     /// Whether renderers keep the user's environment and rights. The paths that they are given are still checked.
     pub trusts_renderers: bool,
+    /// Whether `helm pull` downloads the remote charts that the catalogue's cache lacks.
+    pub pulls_charts: bool,
+    /// Whether every Flux Kustomization is taken to have a `postBuild`, as when a webhook adds one.
+    pub assumes_post_build: bool,
+    /// Whether what no cluster receives can have errors.
+    pub has_strict_leftovers: bool,
+    /// Whether plain directories are read without what git ignores. Rendered ones always are.
+    pub skips_git_ignored: bool,
 }
 
 /// A control plane that is being started.
@@ -81,15 +87,33 @@ pub fn check<'a>(
     start: &(dyn Fn() -> Starting<'a> + Sync),
 ) -> Result<Vec<Outcome>, CheckError> {
     reader.allowed = Boundary::default().with(&plan.allowed).with(&plan.paths).with(&plan.settings.tree);
+    reader.skips_git_ignored = plan.skips_git_ignored;
     if plan.renders && !plan.trusts_renderers && !Sandbox::is_enforced() {
         reader.note("this system has no Landlock, so only the checks of their input confine the renderers".to_owned());
     }
     let variables = plan.variables.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
-    let mut gathering =
-        Gathering { plan, options, reader, variables, deliveries: Deliveries::new(), problems: Vec::new() };
-    let bundles = gathering.current()?;
-    let with = gathering.reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")))?;
+    let mut gathering = Gathering {
+        plan,
+        options,
+        reader,
+        variables,
+        deliveries: Deliveries::new(),
+        problems: Vec::new(),
+        charts: None,
+        context: Vec::new(),
+    };
+    let read_with =
+        |reader: &mut Reader| reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")));
+    let (bundles, with) = if plan.renders {
+        let with = read_with(gathering.reader)?;
+        gathering.context =
+            plan.snapshot.iter().chain(with.documents.iter().map(|with| &with.value)).cloned().collect();
+        (gathering.current()?, with)
+    } else {
+        (gathering.current()?, read_with(gathering.reader)?)
+    };
     let earlier = gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")))?;
+    let earlier = earlier::by_key(earlier, &bundles);
     let Gathering { deliveries, problems, .. } = gathering;
     let library = library(plan, options, reader, &bundles, &with.documents)?;
 
@@ -100,7 +124,7 @@ pub fn check<'a>(
     let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &revise };
     let (progress, finished, has_failed) = (Progress::new(), AtomicUsize::new(0), AtomicBool::new(false));
     let total = bundles.iter().map(|bundle| bundle.documents.len()).sum();
-    let judged = threads::map(bundles, |Bundle { key, namespace, documents }| {
+    let judged = threads::map(bundles, |Bundle { key, namespace, documents, .. }| {
         let (count, mut options) = (documents.len(), options.clone());
         options.namespace = namespace.unwrap_or(options.namespace);
         if options.stops_at_error && has_failed.load(Relaxed) {
@@ -129,6 +153,10 @@ pub fn check<'a>(
             .filter(|_| options.treats_warnings_as_errors)
             .for_each(|finding| finding.severity = Severity::Error);
         problem.verdict = if problem.findings.is_empty() { Verdict::Skipped } else { Verdict::of(&problem.findings) };
+        // A leftover that cannot be rendered has only a warning, but nothing of it is valid.
+        if problem.verdict == Verdict::Valid {
+            problem.verdict = Verdict::NotFullyChecked;
+        }
         outcomes.push(problem);
     }
     for of_cluster in judged {
@@ -181,10 +209,6 @@ fn library(
     if plan.renders {
         let all = bundles.iter().flat_map(|bundle| &bundle.documents);
         library.compare(all.map(|document| (&document.value, reader.name(document.origin))));
-        let releases = documents().filter(|object| object.str_at(&["kind"]) == Some("HelmRelease")).count();
-        if releases > 0 {
-            reader.note(format!("HelmReleases whose charts were not rendered with their values: {releases}"));
-        }
     }
     if !library.schemas.is_empty() {
         let limits = "A schema does not tell a kind's scope, and may lack its CEL rules or be of another release";
@@ -205,6 +229,10 @@ struct Gathering<'a> {
     deliveries: Deliveries,
     /// What could not be read or rendered.
     problems: Vec<Outcome>,
+    /// Present once a tree has been rendered.
+    charts: Option<RemoteCharts>,
+    /// What every cluster has, for the charts.
+    context: Vec<Value>,
 }
 
 impl Gathering<'_> {
@@ -229,6 +257,7 @@ impl Gathering<'_> {
             if bundles.is_empty() && problems.is_empty() {
                 return Err(InputError::Empty(path.display().to_string()).into());
             }
+            self.reader.clusters.extend(bundles.iter().map(Bundle::membership));
             all.extend(bundles.into_iter().filter(|bundle| !bundle.documents.is_empty()));
             self.problems.extend(problems);
         }
@@ -258,16 +287,34 @@ impl Gathering<'_> {
     ) -> Result<(Vec<Bundle>, Vec<Outcome>), CheckError> {
         let (namespace, version, variables) = (&self.options.namespace, &self.plan.version, &self.variables);
         let boundary = self.reader.allowed.around(&[directory]).with(units.iter().flat_map(|unit| &unit.values));
+        let charts =
+            self.charts.take().map_or_else(|| RemoteCharts::new(&self.plan.catalogue, self.plan.pulls_charts), Ok);
+        let charts = &*self
+            .charts
+            .insert(charts.map_err(|why| CheckError(format!("cannot create a temporary directory: {why}")))?);
+        self.reader.alias(charts.directory().to_owned(), "chart:".to_owned());
+        let boundary = boundary.with([charts.directory()]);
         let renderer = Renderer { boundary: &boundary, is_confined: !self.plan.trusts_renderers };
-        let request =
-            Request { directory: &canonical(directory)?, origin, units, namespace, version, variables, renderer };
+        let request = Request {
+            directory: &canonical(directory)?,
+            origin,
+            units,
+            namespace,
+            version,
+            variables,
+            has_strict_leftovers: self.plan.has_strict_leftovers,
+            renderer,
+            charts,
+            context: &self.context,
+            assumes_post_build: self.plan.assumes_post_build,
+        };
         let (mut bundles, problems) = render::render(self.reader, &request, &mut self.deliveries)?;
         bundles.iter_mut().for_each(|bundle| bundle.key = format!("{} {}", origin.display(), bundle.key));
         Ok((bundles, problems))
     }
 
-    /// Returns what was applied before, by the key of its bundle.
-    fn earlier(&mut self) -> Result<HashMap<String, Vec<Document>>, CheckError> {
+    /// Returns what was applied before.
+    fn earlier(&mut self) -> Result<Vec<Bundle>, CheckError> {
         let (plan, mut bundles, mut files) = (self.plan, Vec::new(), Vec::new());
         for against in &plan.against {
             let path = Path::new(against);
@@ -279,7 +326,9 @@ impl Gathering<'_> {
                     )));
                 }
                 [only] if plan.renders && path.is_dir() => {
-                    bundles.extend(self.counterpart(only, &canonical(only)?, &canonical(path)?)?)
+                    let mut rendered = self.counterpart(only, &canonical(only)?, &canonical(path)?)?;
+                    earlier::keep_first(&mut rendered);
+                    bundles.extend(rendered);
                 }
                 _ if plan.renders && path.is_dir() => {
                     return Err(CheckError::new("a directory can be compared with only one that is rendered"));
@@ -290,9 +339,7 @@ impl Gathering<'_> {
         let input = self.reader.read_manifests(&files)?;
         self.problems.extend(input.refused);
         bundles.push(self.plain(input.documents));
-        let mut earlier: HashMap<_, Vec<_>> = HashMap::new();
-        bundles.into_iter().for_each(|bundle| earlier.entry(bundle.key).or_default().extend(bundle.documents));
-        Ok(earlier)
+        Ok(bundles)
     }
 
     /// Reads the operands as they were in a git revision.
@@ -312,19 +359,7 @@ impl Gathering<'_> {
         for path in &self.plan.paths {
             bundles.extend(self.counterpart(path, &root, &tree)?);
         }
-        // Of several documents for one object, only the first is judged as an update.
-        let mut seen = HashSet::new();
-        for Bundle { key, documents, .. } in &mut bundles {
-            documents.retain(|Document { value, .. }| {
-                let meta = Meta::of(value);
-                seen.insert((
-                    key.clone(),
-                    kind_of(value).group_kind(),
-                    meta.namespace().to_owned(),
-                    meta.name().to_owned(),
-                ))
-            });
-        }
+        earlier::keep_first(&mut bundles);
         Ok(bundles)
     }
 

@@ -20,6 +20,9 @@ pub struct Document {
 /// Begins the stand-in for a value that is not known. It is valid in names, labels and hosts.
 pub(crate) const UNKNOWN: &str = "unknown--";
 
+/// Stands for an unknown number. It is a valid port and node port.
+pub(crate) const UNKNOWN_NUMBER: i64 = 31_397;
+
 /// How a tool sends its objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -46,6 +49,10 @@ pub(crate) struct Delivery {
     pub(crate) is_unused: bool,
     /// Whether it is a resource of a kustomization that was not built, whose patches may change any value.
     pub(crate) is_fragment: bool,
+    /// Whether no cluster receives it, although the repository has deployers.
+    pub(crate) is_leftover: bool,
+    /// Whether its chart was rendered without values that only the cluster has.
+    pub(crate) lacks_values: bool,
     /// The variables for which it has stand-ins.
     pub(crate) unknown: BTreeSet<String>,
 }

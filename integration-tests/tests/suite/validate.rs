@@ -1,9 +1,13 @@
 //! `kube-apiserver validate`. In the manifests here, a comment such as `# error: text` expects a finding on its line.
 
 mod context;
+mod deployers;
 mod governance;
 mod pods;
 mod programs;
+mod releases;
+mod remote_charts;
+mod report;
 mod repositories;
 mod schemas;
 mod tree;
