@@ -66,13 +66,8 @@ async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response,
     }
     let (wanted, audit) = (response::wanted(&request), request.audit.clone());
     let answer = handlers::serve(request, entry).await;
-    // Unrouted requests get no warning. Nor do media types that a route rejects, whose message starts with the status
-    // code.
-    let is_routed = |status: &Status| {
-        ![Status::path_not_found(), Status::method_not_allowed()].contains(status)
-            && !["406: ", "415: "].iter().any(|code| status.message.starts_with(code))
-    };
-    if answer.as_ref().is_err_and(|status| !is_routed(status)) {
+    // Unrouted requests get no warning. Nor do media types that a route rejects.
+    if answer.as_ref().is_err_and(response::is_of_router) {
         return answer;
     }
     audit.annotate_at_end("k8s.io/deprecated", "true");

@@ -237,7 +237,7 @@ fn not_acceptable(offer: &Offer, may_stream: bool, routed: bool) -> Status {
 }
 
 /// Returns whether upstream would send this Status from its router. Such a Status has empty details.
-fn is_of_router(status: &Status) -> bool {
+pub(crate) fn is_of_router(status: &Status) -> bool {
     matches!(status.code, 404 | 405 | 406 | 415) && status.details.as_deref() == Some(&Details::default())
 }
 

@@ -1,5 +1,8 @@
 //! Authentication and authorization errors that mean "not known yet": the objects that the answer depends on are not
 //! loaded, are unreadable, or cannot be confirmed. They become a retryable 503, never a 401 or 403.
+//!
+//! The mark is a prefix, because other crates' authorizers and authenticators return [`message`] as a plain string. Only
+//! [`status`] reads it. No other error may begin with a client's text.
 
 use std::fmt::Display;
 

@@ -104,6 +104,10 @@ impl Subject<'_> {
         match written {
             Ok(done) => Ok(Attempt::Done(done)),
             Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|found| *found))),
+            // etcd can apply the very write for which it reports its quota as exhausted.
+            Err(error @ (StoreError::Timeout(_) | StoreError::NoSpace(_))) => {
+                Ok(Attempt::Unconfirmed(Box::new(self.failed(lister, error))))
+            }
             Err(error) => Err(self.failed(lister, error)),
         }
     }

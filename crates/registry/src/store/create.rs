@@ -64,6 +64,7 @@ impl Registry {
     ) -> Result<Written, Status> {
         match self.create_with(write, object, None, notation).await? {
             Attempt::Done(written) => Ok(written),
+            Attempt::Unconfirmed(status) => Err(*status),
             Attempt::Conflict(_) => unreachable!("only an update is told of a conflict"),
         }
     }

@@ -5,7 +5,10 @@
 //! The first attempt uses the cached state, which is free. The cache of a remote store may lag, so a rejection based on
 //! it stands only if the store has the same state.
 
-use apimachinery::{Value, meta::status::Status};
+use apimachinery::{
+    Value,
+    meta::status::{Status, reason},
+};
 use bytes::Bytes;
 use storage::{
     KeyValue,
@@ -21,6 +24,8 @@ pub(super) enum Attempt<T> {
     Done(T),
     /// Another write intervened. Holds the resulting value, if any.
     Conflict(Option<KeyValue>),
+    /// The write failed, but may have been applied or may be applied later. It must be neither repeated nor undone.
+    Unconfirmed(Box<Status>),
 }
 
 impl<T> Attempt<T> {
@@ -28,6 +33,7 @@ impl<T> Attempt<T> {
         match self {
             Attempt::Done(result) => done(result).map(Attempt::Done),
             Attempt::Conflict(found) => Ok(Attempt::Conflict(found)),
+            Attempt::Unconfirmed(status) => Ok(Attempt::Unconfirmed(status)),
         }
     }
 }
@@ -99,8 +105,9 @@ impl<'a> GuaranteedUpdate<'a> {
         match attempt {
             Ok(Attempt::Done(done)) => return Ok(Some(done)),
             Ok(Attempt::Conflict(found)) => self.state = self.latest(found),
-            // A write that may have been applied must not be computed and sent again.
-            Err(status) if self.state.is_latest || super::may_be_written(&status) => return Err(status),
+            Ok(Attempt::Unconfirmed(status)) => return Err(*status),
+            // A timeout does not come from a stale state, and another read would wait as long.
+            Err(status) if self.state.is_latest || status.is(reason::TIMEOUT) => return Err(status),
             Err(status) => {
                 let stored = self.stored().await?;
                 if stored.entry == self.state.entry {

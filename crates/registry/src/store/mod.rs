@@ -248,6 +248,7 @@ fn is_too_large(status: &Status) -> bool {
 
 /// Returns whether a write that failed with this status may have been applied, or may be applied later. It must then
 /// neither be repeated blindly nor be undone. etcd can apply the very write for which it reports its quota as exhausted.
+#[deprecated(note = "it reads the message; take any failure with a code of 500 or above as possibly written")]
 pub fn may_be_written(status: &Status) -> bool {
     status.code == 504 && status.message.contains(UNKNOWN_OUTCOME) || status.message == ETCD_NO_SPACE
 }

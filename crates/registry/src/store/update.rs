@@ -470,6 +470,7 @@ impl Registry {
             // A concurrent update removed the last finalizer first.
             Attempt::Conflict(None) if current.is_latest => {}
             Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
+            Attempt::Unconfirmed(status) => return Ok(Attempt::Unconfirmed(status)),
         }
         Ok(Attempt::Done(written))
     }
