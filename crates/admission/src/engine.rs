@@ -7,7 +7,7 @@ use std::sync::Arc;
 use apimachinery::{
     Value,
     codec::json,
-    meta::{Meta, status::Status},
+    meta::{Meta, refusal::RefusalCause, status::Status},
 };
 use auth::Authorizer;
 use registry::{Lister, admission::Attributes};
@@ -43,7 +43,19 @@ pub(crate) enum EvaluationStep<'h, W> {
     /// An evaluation of a policy for a binding and one of its parameters.
     Evaluate(Invocation<'h, W>),
     /// A policy or binding that cannot be evaluated, with the reason.
-    Misconfigured(&'h Policy<W>, Option<&'h Binding>, String),
+    Misconfigured(&'h Policy<W>, Option<&'h Binding>, String, RefusalCause),
+}
+
+impl<'h, W> EvaluationStep<'h, W> {
+    /// Returns the step for a policy or binding that cannot be evaluated, unless the write has to be retried.
+    fn failed(policy: &'h Policy<W>, binding: Option<&'h Binding>, error: ParamError) -> Result<Self, Status> {
+        let (why, cause) = match error {
+            ParamError::Unavailable(status) => return Err(status),
+            ParamError::Misconfigured(why) => (why, RefusalCause::Misconfigured),
+            ParamError::Missing(why) => (why, RefusalCause::MissingParameter(policy.name.as_str().into())),
+        };
+        Ok(EvaluationStep::Misconfigured(policy, binding, why, cause))
+    }
 }
 
 /// A policy, for a binding and one of its parameters.
@@ -173,7 +185,7 @@ impl Engine {
                 Ok(Some(matched)) => matched,
                 Ok(None) => continue,
                 Err(why) => {
-                    steps.push(EvaluationStep::Misconfigured(policy, None, why));
+                    steps.push(EvaluationStep::Misconfigured(policy, None, why, RefusalCause::Misconfigured));
                     continue;
                 }
             };
@@ -181,9 +193,8 @@ impl Engine {
                 None => None,
                 Some(kind) => match kind.find(&self.tables, self.cluster.as_deref()).await {
                     Ok(source) => Some(source),
-                    Err(ParamError::Unavailable(status)) => return Err(status),
-                    Err(ParamError::Misconfigured(why)) => {
-                        steps.push(EvaluationStep::Misconfigured(policy, None, why));
+                    Err(error) => {
+                        steps.push(EvaluationStep::failed(policy, None, error)?);
                         continue;
                     }
                 },
@@ -200,10 +211,7 @@ impl Engine {
                     (Ok(true), ..) => Ok(vec![Value::Null]),
                 };
                 match found_params {
-                    Err(ParamError::Unavailable(status)) => return Err(status),
-                    Err(ParamError::Misconfigured(why)) => {
-                        steps.push(EvaluationStep::Misconfigured(policy, Some(binding), why))
-                    }
+                    Err(error) => steps.push(EvaluationStep::failed(policy, Some(binding), error)?),
                     Ok(params) => steps.extend(params.into_iter().map(|param| {
                         EvaluationStep::Evaluate(Invocation { policy, binding, matched: matched.clone(), param })
                     })),

@@ -42,6 +42,8 @@ pub(crate) struct ParamRef {
 pub(crate) enum ParamError {
     /// A problem with the binding or the stored objects, in upstream's words. The failure policy applies.
     Misconfigured(String),
+    /// The same, because the objects or their kind do not exist.
+    Missing(String),
     /// The objects are not known yet, so the write has to be retried.
     Unavailable(Status),
 }
@@ -89,7 +91,9 @@ impl ParamKind {
         };
         found.map_err(ParamError::Unavailable)?.ok_or_else(|| {
             let GroupVersionKind { group, version, kind } = &self.0;
-            format!("failed to find resource referenced by paramKind: '{group}/{version}, Kind={kind}'").into()
+            ParamError::Missing(format!(
+                "failed to find resource referenced by paramKind: '{group}/{version}, Kind={kind}'"
+            ))
         })
     }
 }
@@ -135,7 +139,8 @@ impl ParamRef {
             objects = self.select(registry, &registry.current().await.map_err(ParamError::Unavailable)?, namespace)?;
         }
         if objects.is_empty() && self.deny {
-            return Err("no params found for policy binding with `Deny` parameterNotFoundAction".into());
+            let why = "no params found for policy binding with `Deny` parameterNotFoundAction";
+            return Err(ParamError::Missing(why.into()));
         }
         let mut params = Vec::with_capacity(objects.len());
         for object in &objects {

@@ -11,6 +11,7 @@ use apimachinery::{
     meta::{
         GroupVersionKind, Meta,
         field_error::{FieldError, FieldErrorKind},
+        refusal::{self, RefusalCause},
         validation::{validate_common_update, validate_object_meta},
     },
     patch::apply::{ResetFields, Versions},
@@ -252,7 +253,9 @@ impl CustomVersion {
         if errors.iter().chain(&in_metadata).any(blocks) {
             let why = "some validation rules were not checked because the object was invalid; correct the existing errors to \
                        complete validation";
-            errors.push(FieldError::invalid("", Value::Null, why));
+            let error = FieldError::invalid("", Value::Null, why);
+            refusal::record_error(&error, || RefusalCause::RulesSkipped);
+            errors.push(error);
             return;
         }
         errors.extend(cel::run_with(semantics, tree, new, old, &Path::ROOT));

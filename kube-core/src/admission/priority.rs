@@ -2,7 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use apimachinery::{Value, meta::status::Status, object};
+use apimachinery::{
+    Value,
+    meta::{refusal::RefusalCause, status::Status},
+    object,
+};
 use boxed::async_trait;
 use generic_server::tasks::Task;
 use registry::{
@@ -150,7 +154,8 @@ impl Priority {
             self.default_class().await?
         } else {
             let found = self.class(&name).await?;
-            Some(found.ok_or_else(|| a.forbidden(object, format!("no PriorityClass with name {name} was found")))?)
+            let missing = || a.forbidden(object, format!("no PriorityClass with name {name} was found"));
+            Some(found.ok_or_else(|| missing().because(|| RefusalCause::MissingReference(name.clone())))?)
         };
         if let (true, Some(class)) = (name.is_empty(), &class) {
             object.set(&["spec", "priorityClassName"], class.str_at(&["metadata", "name"]).unwrap_or(""));

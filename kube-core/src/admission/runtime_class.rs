@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    meta::{Quantity, status::Status},
+    meta::{Quantity, refusal::RefusalCause, status::Status},
 };
 use boxed::async_trait;
 use registry::{
@@ -68,7 +68,8 @@ impl RuntimeClass {
         }
         let Some(class) = self.classes.find("", name).await? else {
             let shown = apimachinery::meta::go_text::quote(name);
-            return Err(a.forbidden(pod, format!("pod rejected: RuntimeClass {shown} not found")));
+            let status = a.forbidden(pod, format!("pod rejected: RuntimeClass {shown} not found"));
+            return Err(status.because(|| RefusalCause::MissingReference(name.to_owned())));
         };
         self.classes.decode(&class.json()).map(Some)
     }

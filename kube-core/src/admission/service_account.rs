@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Value, array,
-    meta::{Meta, go_text::quote, names, status::Status},
+    meta::{Meta, go_text::quote, names, refusal::RefusalCause, status::Status},
     object,
 };
 use boxed::async_trait;
@@ -117,7 +117,8 @@ impl ServiceAccount {
                 return self.accounts.decode(&account.json());
             }
         }
-        Err(a.forbidden(pod, looking_up(a, name, &format!("serviceaccount {} not found", quote(name)))))
+        let status = a.forbidden(pod, looking_up(a, name, &format!("serviceaccount {} not found", quote(name))));
+        Err(status.because(|| RefusalCause::MissingReference(format!("{}/{name}", a.namespace))))
     }
 }
 

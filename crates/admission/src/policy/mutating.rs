@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Instant};
 
 use apimachinery::{
     Str, Value,
-    meta::status::{Cause, Status},
+    meta::{
+        refusal::{RefusalCause, record},
+        status::{Cause, Status},
+    },
 };
 use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
@@ -84,7 +87,7 @@ pub(crate) struct Mutating {
 struct Refusals(Vec<(String, Str)>);
 
 impl Refusals {
-    fn add(&mut self, policy: &Policy<Mutations>, binding: Option<&Binding>, why: &str, reason: &'static str) {
+    fn add(&mut self, policy: &Policy<Mutations>, binding: Option<&Binding>, why: &str, cause: RefusalCause) {
         if !policy.fail {
             return;
         }
@@ -92,6 +95,8 @@ impl Refusals {
             Some(binding) => format!("policy '{}' with binding '{}' denied request: {why}", policy.name, binding.name),
             None => format!("policy \"{}\" denied request: {why}", policy.name),
         };
+        let reason = if cause == RefusalCause::ExpressionFailed { "Invalid" } else { "" };
+        record(&text, || cause);
         self.0.push((text, Str::new_static(reason)));
     }
 
@@ -132,9 +137,9 @@ impl Mutating {
         let mut is_applied = false;
         for step in steps {
             match step {
-                EvaluationStep::Misconfigured(policy, binding, why) => {
+                EvaluationStep::Misconfigured(policy, binding, why, cause) => {
                     let what = if binding.is_some() { "binding" } else { "policy" };
-                    refusals.add(policy, binding, &format!("failed to configure {what}: {why}"), "");
+                    refusals.add(policy, binding, &format!("failed to configure {what}: {why}"), cause);
                 }
                 EvaluationStep::Evaluate(invocation) => {
                     is_applied |= self.invoke(&mut found, &invocation, &mut refusals).await?;
@@ -165,7 +170,8 @@ impl Mutating {
         let mut documents = match self.engine.documents(found, matched).await {
             Ok(documents) => documents,
             Err(status) => {
-                refusals.add(policy, None, &format!("failed to configure policy: {}", status.message), "");
+                let why = format!("failed to configure policy: {}", status.message);
+                refusals.add(policy, None, &why, RefusalCause::Misconfigured);
                 return Ok(false);
             }
         };
@@ -176,7 +182,7 @@ impl Mutating {
             Verdict::Matches => {}
             Verdict::Differs => return Ok(false),
             Verdict::Fails(why) => {
-                refusals.add(policy, Some(binding), &why, "Invalid");
+                refusals.add(policy, Some(binding), &why, RefusalCause::ExpressionFailed);
                 return Ok(false);
             }
         }
@@ -204,7 +210,7 @@ impl Mutating {
                 }
                 Err(Failure::Refused(why)) => {
                     observe(Some(&why));
-                    refusals.add(policy, Some(binding), &why, "Invalid");
+                    refusals.add(policy, Some(binding), &why, RefusalCause::ExpressionFailed);
                 }
                 Err(Failure::Status(status)) => {
                     observe(Some(&status.message));

@@ -8,7 +8,10 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::status::{Cause, Status},
+    meta::{
+        refusal::{RefusalCause, record},
+        status::{Cause, Status},
+    },
 };
 use boxed::async_trait;
 use cel::Value as CelValue;
@@ -291,13 +294,15 @@ struct Refusal {
 }
 
 impl Refusal {
-    fn add(&mut self, policy: &str, binding: Option<&Binding>, why: &str, reason: &str) {
+    fn add(&mut self, policy: &str, binding: Option<&Binding>, why: &str, reason: &str, cause: RefusalCause) {
         let message = || {
             let of = match binding {
                 Some(binding) => format!("'{policy}' with binding '{}'", binding.name),
                 None => format!("'{policy}'"),
             };
-            format!("ValidatingAdmissionPolicy {of} denied request: {why}")
+            let message = format!("ValidatingAdmissionPolicy {of} denied request: {why}");
+            record(&message, || cause);
+            message
         };
         match (&self.first, &mut self.others) {
             (None, _) => self.first = Some((message(), reason.into())),
@@ -348,9 +353,9 @@ impl Validating {
         let mut notes = Notes::default();
         for step in self.engine.plan(&mut found, hooks).await? {
             match step {
-                EvaluationStep::Misconfigured(policy, binding, why) if policy.fail => {
+                EvaluationStep::Misconfigured(policy, binding, why, cause) if policy.fail => {
                     let what = if binding.is_some() { "binding" } else { "policy" };
-                    refusal.add(&policy.name, binding, &format!("failed to configure {what}: {why}"), "");
+                    refusal.add(&policy.name, binding, &format!("failed to configure {what}: {why}"), "", cause);
                 }
                 EvaluationStep::Misconfigured(..) => {}
                 EvaluationStep::Evaluate(invocation) => {
@@ -376,7 +381,7 @@ impl Validating {
                 if policy.fail {
                     let why =
                         format!("failed to configure policy: failed to convert object version: {}", status.message);
-                    refusal.add(&policy.name, None, &why, "");
+                    refusal.add(&policy.name, None, &why, "", RefusalCause::Misconfigured);
                 }
                 return Ok(());
             }
@@ -398,7 +403,7 @@ impl Validating {
             notes.add(&policy.name, &key, value);
         }
         for error in &findings.annotations {
-            refusal.add(&policy.name, Some(binding), error, "");
+            refusal.add(&policy.name, Some(binding), error, "", RefusalCause::ExpressionFailed);
             self.metrics.observe(&policy.name, binding, Some(error), Some("deny"), elapsed);
         }
         Ok(())
@@ -418,15 +423,18 @@ impl Validating {
         if finding.is_ignored {
             return observe("allow");
         }
+        let cause = || if finding.is_error { RefusalCause::ExpressionFailed } else { RefusalCause::Denied };
         for action in &binding.actions {
             match action.as_str() {
                 "Deny" => {
-                    refusal.add(&policy.name, Some(binding), &finding.message, &finding.reason);
+                    refusal.add(&policy.name, Some(binding), &finding.message, &finding.reason, cause());
                     observe("deny");
                 }
                 "Warn" => {
                     let of = format!("'{}' with binding '{}'", policy.name, binding.name);
-                    warnings.push(format!("Validation failed for ValidatingAdmissionPolicy {of}: {}", finding.message));
+                    let warning = format!("Validation failed for ValidatingAdmissionPolicy {of}: {}", finding.message);
+                    record(&warning, cause);
+                    warnings.push(warning);
                     observe("warn");
                 }
                 _ => observe("audit"),

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    meta::{GroupResource, status::Status},
+    meta::{GroupResource, refusal::RefusalCause, status::Status},
 };
 pub(crate) use metrics::Metrics;
 use outbound::Resolver;
@@ -145,7 +145,7 @@ impl Webhooks {
             Verdict::Fails(why) => {
                 let row = subject.a.row;
                 let resource = GroupResource::new(row.group.clone(), row.plural.clone());
-                Err(Status::forbidden(&resource, subject.a.name, why))
+                Err(Status::forbidden(&resource, subject.a.name, why).because(|| RefusalCause::ExpressionFailed))
             }
         }
     }

@@ -12,6 +12,8 @@ pub mod ip;
 pub mod names;
 pub mod netip;
 pub mod quantity;
+#[doc(hidden)]
+pub mod refusal;
 pub mod selector;
 pub mod semver;
 pub mod status;

@@ -11,6 +11,7 @@ use apimachinery::{
     meta::{
         field_error::{BadValue, FieldError, FieldErrorKind, is_full},
         go_text::quote,
+        refusal::{self, RefusalCause},
     },
     schema::{Semantics, is_unchanged},
     value::{Path, Segment},
@@ -210,12 +211,17 @@ impl Run {
             true => self.evaluate(program, &plain.with_optional_old(self.semantics), kind, rule, at)?,
             false => self.evaluate(program, &plain, kind, rule, at)?,
         };
+        let cause = |kind| RefusalCause::Rule { scope: at.to_string(), expression: rule.text.clone(), kind };
         match holds {
             Ok(CelValue::Bool(true)) => {}
             Ok(_) => {
                 // Upstream passes the plain old value to messages, even if the rule gets it as an optional.
                 match self.message(rule, &plain) {
-                    Ok(message) => self.findings.push(found(failed(rule, new, message, at))),
+                    Ok(message) => {
+                        let error = failed(rule, new, message, at);
+                        refusal::record_error(&error, || cause(Some(error.kind)));
+                        self.findings.push(found(error));
+                    }
                     Err(why) => {
                         self.findings.push(found(FieldError::invalid(reported_at(rule, at), kind, why)));
                         return Err(Stop);
@@ -230,7 +236,9 @@ impl Run {
                 } else {
                     format!("{text} evaluating rule: {}", rule.shown())
                 };
-                self.findings.push(FieldError::invalid(at, kind, detail));
+                let error = FieldError::invalid(at, kind, detail);
+                refusal::record_error(&error, || cause(None));
+                self.findings.push(error);
             }
         }
         Ok(())

@@ -1,6 +1,9 @@
 //! Enforces the bounds of a LimitRange, with upstream's error messages.
 
-use apimachinery::{Str, Value, meta::Quantity};
+use apimachinery::{
+    Str, Value,
+    meta::{Quantity, refusal::LimitViolation},
+};
 
 use super::Item;
 use crate::groups::core::pods::{Amounts, amounts_in, pod_limits, pod_requests};
@@ -17,8 +20,19 @@ struct Asked {
     limits: Amounts,
 }
 
+/// A violation's message and its cause.
+type Violation = (String, LimitViolation);
+
+fn unset(resource: &Str, message: String) -> Violation {
+    (message, LimitViolation { resource: resource.clone(), is_unset: true })
+}
+
+fn outside(resource: &Str, message: String) -> Violation {
+    (message, LimitViolation { resource: resource.clone(), is_unset: false })
+}
+
 /// Returns a pod's limit range violations.
-pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<String> {
+pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<Violation> {
     let mut found = Vec::new();
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     for item in range {
@@ -42,7 +56,7 @@ pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<String> {
 }
 
 /// Returns a claim's limit range violations. Only its requests are checked.
-pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<String> {
+pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<Violation> {
     let requests = amounts_in(claim.at(&["spec", "resources", "requests"]));
     let asked = Asked { requests, limits: Amounts::new() };
     let mut found = Vec::new();
@@ -51,8 +65,10 @@ pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<String> {
         for (name, max) in &item.max {
             let bound = format!("maximum {name} usage per {} is {max}", item.kind);
             match asked.requests.get(name) {
-                None => found.push(format!("{bound}.  No request is specified")),
-                Some(request) if exceeds(request, max) => found.push(format!("{bound}, but request is {request}")),
+                None => found.push(unset(name, format!("{bound}.  No request is specified"))),
+                Some(request) if exceeds(request, max) => {
+                    found.push(outside(name, format!("{bound}, but request is {request}")))
+                }
                 Some(_) => {}
             }
         }
@@ -60,41 +76,45 @@ pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<String> {
     found
 }
 
-fn check(item: &Item, asked: &Asked, found: &mut Vec<String>) {
+fn check(item: &Item, asked: &Asked, found: &mut Vec<Violation>) {
     found.extend(item.min.iter().filter_map(|(name, min)| below(item, name, min, asked)));
     found.extend(item.max.iter().filter_map(|(name, max)| above(item, name, max, asked)));
     found.extend(item.ratio.iter().filter_map(|(name, ratio)| too_far_apart(item, name, ratio, asked)));
 }
 
-fn below(item: &Item, name: &Str, min: &Quantity, asked: &Asked) -> Option<String> {
+fn below(item: &Item, name: &Str, min: &Quantity, asked: &Asked) -> Option<Violation> {
     let bound = format!("minimum {name} usage per {} is {min}", item.kind);
     let (request, limit) = (asked.requests.get(name), asked.limits.get(name));
     match request {
-        None => Some(format!("{bound}.  No request is specified")),
-        Some(request) if exceeds(min, request) => Some(format!("{bound}, but request is {request}")),
-        Some(_) => limit.filter(|limit| exceeds(min, limit)).map(|limit| format!("{bound}, but limit is {limit}")),
+        None => Some(unset(name, format!("{bound}.  No request is specified"))),
+        Some(request) if exceeds(min, request) => Some(outside(name, format!("{bound}, but request is {request}"))),
+        Some(_) => limit
+            .filter(|limit| exceeds(min, limit))
+            .map(|limit| outside(name, format!("{bound}, but limit is {limit}"))),
     }
 }
 
-fn above(item: &Item, name: &Str, max: &Quantity, asked: &Asked) -> Option<String> {
+fn above(item: &Item, name: &Str, max: &Quantity, asked: &Asked) -> Option<Violation> {
     let bound = format!("maximum {name} usage per {} is {max}", item.kind);
     let (request, limit) = (asked.requests.get(name), asked.limits.get(name));
     match limit {
-        None => Some(format!("{bound}.  No limit is specified")),
-        Some(limit) if exceeds(limit, max) => Some(format!("{bound}, but limit is {limit}")),
-        Some(_) => request.filter(|request| exceeds(request, max)).map(|r| format!("{bound}, but request is {r}")),
+        None => Some(unset(name, format!("{bound}.  No limit is specified"))),
+        Some(limit) if exceeds(limit, max) => Some(outside(name, format!("{bound}, but limit is {limit}"))),
+        Some(_) => request
+            .filter(|request| exceeds(request, max))
+            .map(|r| outside(name, format!("{bound}, but request is {r}"))),
     }
 }
 
-fn too_far_apart(item: &Item, name: &Str, ratio: &Quantity, asked: &Asked) -> Option<String> {
+fn too_far_apart(item: &Item, name: &Str, ratio: &Quantity, asked: &Asked) -> Option<Violation> {
     let bound = format!("{name} max limit to request ratio per {} is {ratio}", item.kind);
     let number = |amounts: &Amounts| amounts.get(name).cloned().unwrap_or_default();
     let (request, limit) = (number(&asked.requests), number(&asked.limits));
     if request.is_zero() {
-        return Some(format!("{bound}, but no request is specified or request is 0"));
+        return Some(unset(name, format!("{bound}, but no request is specified or request is 0")));
     }
     if limit.is_zero() {
-        return Some(format!("{bound}, but no limit is specified or limit is 0"));
+        return Some(unset(name, format!("{bound}, but no limit is specified or limit is 0")));
     }
     let in_milli = [&request, &limit, ratio].iter().all(|q| q.value() <= MAX_MILLI);
     let float = |q: &Quantity| if in_milli { q.milli_value() as f64 } else { q.value() as f64 };
@@ -103,7 +123,7 @@ fn too_far_apart(item: &Item, name: &Str, ratio: &Quantity, asked: &Asked) -> Op
         true => (provided * 1000.0, ratio.milli_value() as f64),
         false => (provided, ratio.value() as f64),
     };
-    (given > allowed).then(|| format!("{bound}, but provided ratio is {provided:.6}"))
+    (given > allowed).then(|| outside(name, format!("{bound}, but provided ratio is {provided:.6}")))
 }
 
 /// Returns whether one quantity exceeds another, comparing milli-units where they fit.
@@ -124,6 +144,10 @@ mod tests {
         json::decode(text.as_bytes()).expect("valid JSON")
     }
 
+    fn messages(found: Vec<Violation>) -> Vec<String> {
+        found.into_iter().map(|(message, _)| message).collect()
+    }
+
     fn range(limits: &str) -> Vec<Item> {
         Item::all_of(&value(&format!(r#"{{"spec":{{"limits":{limits}}}}}"#)))
     }
@@ -133,7 +157,7 @@ mod tests {
         let check = |item: &str, resources: &str, expect: &[&str]| {
             let range = range(&format!(r#"[{{"type":"Container",{item}}}]"#));
             let pod = value(&format!(r#"{{"spec":{{"containers":[{{"resources":{resources}}}]}}}}"#));
-            assert_eq!(of_pod(&range, &pod), expect);
+            assert_eq!(messages(of_pod(&range, &pod)), expect);
         };
         let min = r#""min":{"cpu":"100m"}"#;
         check(min, "{}", &["minimum cpu usage per Container is 100m.  No request is specified"]);
@@ -150,10 +174,14 @@ mod tests {
         check(max, r#"{"limits":{"memory":"1Gi"},"requests":{"memory":"2Gi"}}"#, &[high]);
         let ratio = r#""maxLimitRequestRatio":{"cpu":"2500m"}"#;
         let bound = "cpu max limit to request ratio per Container is 2500m, but";
-        check(ratio, "{}", &[&format!("{bound} no request is specified or request is 0")]);
-        check(ratio, r#"{"requests":{"cpu":"1"}}"#, &[&format!("{bound} no limit is specified or limit is 0")]);
+        check(ratio, "{}", &[&unset(name, format!("{bound} no request is specified or request is 0"))]);
+        check(
+            ratio,
+            r#"{"requests":{"cpu":"1"}}"#,
+            &[&unset(name, format!("{bound} no limit is specified or limit is 0"))],
+        );
         check(ratio, r#"{"requests":{"cpu":"2"},"limits":{"cpu":"5"}}"#, &[]);
-        let far = format!("{bound} provided ratio is 3.333333");
+        let far = outside(name, format!("{bound} provided ratio is 3.333333"));
         check(ratio, r#"{"requests":{"cpu":"300m"},"limits":{"cpu":"1"}}"#, &[&far]);
     }
 
@@ -161,7 +189,7 @@ mod tests {
     fn a_pod_counts_as_a_whole_and_by_what_it_says_itself() {
         let range = range(r#"[{"type":"Pod","max":{"cpu":"2"}}]"#);
         let check = |spec: &str, expect: &[&str]| {
-            assert_eq!(of_pod(&range, &value(&format!(r#"{{"spec":{spec}}}"#))), expect);
+            assert_eq!(messages(of_pod(&range, &value(&format!(r#"{{"spec":{spec}}}"#)))), expect);
         };
         let two = r#""containers":[{"resources":{"limits":{"cpu":"1500m"}}},{"resources":{"limits":{"cpu":"1"}}}]"#;
         check(&format!("{{{two}}}"), &["maximum cpu usage per Pod is 2, but limit is 2500m"]);
@@ -173,7 +201,7 @@ mod tests {
         let range = range(r#"[{"type":"PersistentVolumeClaim","min":{"storage":"1Gi"},"max":{"storage":"2Gi"}}]"#);
         let check = |requests: &str, expect: &[&str]| {
             let claim = value(&format!(r#"{{"spec":{{"resources":{{"requests":{requests}}}}}}}"#));
-            assert_eq!(of_claim(&range, &claim), expect);
+            assert_eq!(messages(of_claim(&range, &claim)), expect);
         };
         check(r#"{"storage":"2Gi"}"#, &[]);
         check(

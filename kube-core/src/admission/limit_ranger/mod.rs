@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    meta::{Meta, MetaMut, status::Status},
+    meta::{Meta, MetaMut, refusal::RefusalCause, status::Status},
 };
 use boxed::async_trait;
 use registry::{
@@ -93,7 +93,8 @@ impl Admission for LimitRanger {
             let found =
                 if a.is_of("", "pods") { bounds::of_pod(&range, object) } else { bounds::of_claim(&range, object) };
             if !found.is_empty() {
-                return Err(a.forbidden(object, aggregated(found)));
+                let (messages, violations) = found.into_iter().unzip();
+                return Err(a.forbidden(object, aggregated(messages)).because(|| RefusalCause::LimitRange(violations)));
             }
         }
         Ok(())

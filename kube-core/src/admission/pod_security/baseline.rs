@@ -48,7 +48,7 @@ const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/
 const APP_ARMOR_CONTAINER: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 fn found(reason: &'static str, detail: String) -> Option<Finding> {
-    Some(Finding { reason, detail })
+    Some(Finding { reason, detail, is_unset: false })
 }
 
 /// Returns a member of a pod spec's or container's security context.

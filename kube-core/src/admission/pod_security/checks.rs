@@ -54,6 +54,8 @@ impl<'a> Pod<'a> {
 pub(super) struct Finding {
     pub(super) reason: &'static str,
     pub(super) detail: String,
+    /// Whether the pod only leaves a setting out.
+    pub(super) is_unset: bool,
 }
 
 /// A check function, which returns `None` if the pod passes.

@@ -16,10 +16,15 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::{json, scan},
-    meta::{GroupKind, Meta, field_error, field_error::FieldError, status::Status},
+    meta::{
+        GroupKind, Meta, field_error,
+        field_error::FieldError,
+        refusal::{self, RefusalCause},
+        status::Status,
+    },
 };
 use boxed::async_trait;
-use checks::{Pod, findings, reasons, told};
+use checks::{Finding, Pod, findings, reasons, told};
 use generic_server::audit;
 pub use policy::PodSecuritySettings;
 use policy::{Demand, Labels, Level, MODES, Policy};
@@ -120,7 +125,8 @@ impl PodSecurity {
         note_violations(a, policy.audit, &pod_seen);
         if !found.is_empty() {
             let demand = policy.enforce.to_string();
-            return Err(a.forbidden(pod, format!("violates PodSecurity {demand:?}: {}", told(&found))));
+            let status = a.forbidden(pod, format!("violates PodSecurity {demand:?}: {}", told(&found)));
+            return Err(status.because(|| cause(policy.enforce, &found)));
         }
         warn(a, policy.warn, &pod_seen, warnings);
         Ok(())
@@ -294,8 +300,13 @@ fn note_violations(a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>) {
 fn warn(a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>, warnings: &mut Vec<String>) {
     if let Some(text) = violations(demand, pod) {
         metrics::evaluated(a, "warn", demand, false);
+        refusal::record(&text, || cause(demand, &findings(demand, pod)));
         warnings.push(text);
     }
+}
+
+fn cause(demand: Demand, found: &[Finding]) -> RefusalCause {
+    RefusalCause::PodSecurity { standard: demand.to_string(), is_unset: found.iter().all(|finding| finding.is_unset) }
 }
 
 fn violations(demand: Demand, pod: &Pod<'_>) -> Option<String> {

@@ -48,7 +48,7 @@ const OTHER_VOLUMES: [&str; 21] = [
 ];
 
 fn found(reason: &'static str, detail: String) -> Option<Finding> {
-    Some(Finding { reason, detail })
+    Some(Finding { reason, detail, is_unset: false })
 }
 
 fn flag(holder: &Value, member: &str) -> Option<bool> {
@@ -61,7 +61,8 @@ pub(super) fn escalation(pod: &Pod<'_>) -> Option<Finding> {
         return None;
     }
     let detail = format!("{} must set securityContext.allowPrivilegeEscalation=false", containers(&named));
-    found("allowPrivilegeEscalation != false", detail)
+    let is_unset = pod.containers.iter().all(|container| flag(container, "allowPrivilegeEscalation") != Some(true));
+    Some(Finding { reason: "allowPrivilegeEscalation != false", detail, is_unset })
 }
 
 pub(super) fn escalation_25(pod: &Pod<'_>) -> Option<Finding> {
@@ -74,8 +75,14 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Finding> {
     if !keeps.is_empty() {
         said.push(format!("{} must set securityContext.capabilities.drop=[\"ALL\"]", containers(&keeps)));
     }
-    said.extend(adds_beyond(pod, &["NET_BIND_SERVICE"]));
-    if said.is_empty() { None } else { found("unrestricted capabilities", said.join("; ")) }
+    let added = adds_beyond(pod, &["NET_BIND_SERVICE"]);
+    let is_unset = added.is_none();
+    said.extend(added);
+    if said.is_empty() {
+        None
+    } else {
+        Some(Finding { reason: "unrestricted capabilities", detail: said.join("; "), is_unset })
+    }
 }
 
 pub(super) fn capabilities_25(pod: &Pod<'_>) -> Option<Finding> {
@@ -109,7 +116,8 @@ pub(super) fn non_root(pod: &Pod<'_>) -> Option<Finding> {
     if open.is_empty() {
         return None;
     }
-    found(REASON, format!("pod or {} must set securityContext.runAsNonRoot=true", containers(&open)))
+    let detail = format!("pod or {} must set securityContext.runAsNonRoot=true", containers(&open));
+    Some(Finding { reason: REASON, detail, is_unset: true })
 }
 
 pub(super) fn non_root_35(pod: &Pod<'_>) -> Option<Finding> {
@@ -143,7 +151,7 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Finding> {
         "pod or {} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\"",
         containers(&open)
     );
-    found(REASON, detail)
+    Some(Finding { reason: REASON, detail, is_unset: true })
 }
 
 pub(super) fn seccomp_25(pod: &Pod<'_>) -> Option<Finding> {

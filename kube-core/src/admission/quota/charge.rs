@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use apimachinery::{
     Str, Value,
-    meta::{GroupResource, Meta, Quantity, status::Status},
+    meta::{
+        GroupResource, Meta, Quantity,
+        refusal::{QuotaExcess, RefusalCause},
+        status::Status,
+    },
 };
 use registry::admission::{Attributes, Operation};
 
@@ -115,9 +119,10 @@ impl Ask {
             if bounded.is_empty() || !self.is_in_scope(quota, &self.object) {
                 continue;
             }
-            self.evaluator
-                .check_named(&bounded, &self.object)
-                .map_err(|why| self.forbidden(format!("failed quota: {}: {why}", quota.name)))?;
+            self.evaluator.check_named(&bounded, &self.object).map_err(|why| {
+                self.forbidden(format!("failed quota: {}: {why}", quota.name))
+                    .because(|| RefusalCause::QuotaNeedsAmounts)
+            })?;
             if bounded.iter().any(|name| !quota.used.contains_key(*name)) {
                 let names: Vec<&str> = bounded.iter().map(|name| name.as_str()).collect();
                 let why = format!("status unknown for quota: {}, resources: {}", quota.name, names.join(","));
@@ -173,13 +178,23 @@ impl Ask {
             let amounts = exceeded.iter().filter_map(|name| Some(format!("{name}={}", amounts.get(*name)?)));
             amounts.collect::<Vec<_>>().join(",")
         };
-        Err(self.forbidden(format!(
+        let excess = |name: &&Str| {
+            let amount = |amounts: &Amounts| amounts.get(*name).cloned().unwrap_or_default();
+            QuotaExcess {
+                resource: Str::clone(name),
+                requested: amount(share),
+                used: amount(&quota.used),
+                hard: amount(&quota.hard),
+            }
+        };
+        let status = self.forbidden(format!(
             "exceeded quota: {}, requested: {}, used: {}, limited: {}",
             quota.name,
             shown(share),
             shown(&quota.used),
             shown(&quota.hard)
-        )))
+        ));
+        Err(status.because(|| RefusalCause::QuotaExceeded(quota.name.clone(), exceeded.iter().map(excess).collect())))
     }
 }
 

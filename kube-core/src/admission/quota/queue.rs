@@ -8,7 +8,7 @@ use std::{
 
 use apimachinery::{
     Str, Value,
-    meta::{MetaMut, Quantity, status::Status},
+    meta::{MetaMut, Quantity, refusal::CauseRecorder, status::Status},
 };
 use registry::Registry;
 use tokio::sync::oneshot;
@@ -25,6 +25,8 @@ const MAX_ATTEMPTS: usize = 8;
 /// A queued write and the channel for its decision.
 struct Waiter {
     ask: Ask,
+    /// The recorder of the request, which is decided in another task.
+    recorder: Option<CauseRecorder>,
     decision: oneshot::Sender<Result<(), Status>>,
 }
 
@@ -59,7 +61,7 @@ impl Queue {
     /// Waits for the decision. Charges are not rolled back if the request is canceled.
     pub(super) async fn decide(&self, namespace: &str, ask: Ask) -> Result<(), Status> {
         let (decision, decided) = oneshot::channel();
-        self.enter(namespace, Waiter { ask, decision });
+        self.enter(namespace, Waiter { ask, recorder: CauseRecorder::current(), decision });
         decided.await.unwrap_or_else(|_| Err(Status::internal_error("resource quota evaluation was given up")))
     }
 
@@ -172,7 +174,12 @@ impl Decider {
     fn charge(&self, waiters: &mut Vec<Waiter>, quotas: &mut [Quota]) -> Vec<(Waiter, Status)> {
         let mut refused = Vec::new();
         for waiter in std::mem::take(waiters) {
-            match waiter.ask.charge(quotas, &self.limited) {
+            let charge = || waiter.ask.charge(quotas, &self.limited);
+            let charged = match &waiter.recorder {
+                Some(recorder) => recorder.during(charge),
+                None => charge(),
+            };
+            match charged {
                 Err(refusal) => refused.push((waiter, refusal)),
                 Ok(changes) if changes.is_empty() || waiter.ask.dry_run => waiter.tell(Ok(())),
                 Ok(changes) => {

@@ -7,6 +7,7 @@ use crate::meta::{
     field_error::{FieldError, aggregate, shown},
     go_text::quote,
     gvk::{GroupKind, GroupResource},
+    refusal::{self, RefusalCause},
 };
 
 impl Status {
@@ -52,6 +53,9 @@ impl Status {
     /// 422 `Deployment.apps "a" is invalid: spec.x: Required value`; multiple errors are listed in brackets.
     pub fn invalid(kind: &GroupKind, name: &str, errors: Vec<FieldError>) -> Self {
         let errors = shown(&errors);
+        for error in errors {
+            refusal::record_error(error, || RefusalCause::Field(error.kind, error.value.clone()));
+        }
         let message = match aggregate(errors) {
             None => format!("{kind} {} is invalid", quote(name)),
             Some(text) => format!("{kind} {} is invalid: {text}", quote(name)),

@@ -6,7 +6,11 @@ mod errors;
 
 use std::fmt;
 
-use super::{field_error::FieldError, gvk::GroupResource};
+use super::{
+    field_error::FieldError,
+    gvk::GroupResource,
+    refusal::{self, RefusalCause},
+};
 use crate::{Map, Str, Value, object};
 
 /// The reasons of v1.36.
@@ -137,6 +141,14 @@ impl Status {
     /// Appends a cause.
     pub fn with_cause(mut self, cause: Cause) -> Self {
         self.details.get_or_insert_default().causes.push(cause);
+        self
+    }
+
+    /// Records the typed cause of a status that names no field. The status does not change.
+    #[doc(hidden)]
+    pub fn because(self, cause: impl FnOnce() -> RefusalCause) -> Self {
+        let last = self.details.as_ref().and_then(|details| details.causes.last());
+        refusal::record(last.map_or(&self.message, |last| &last.message), cause);
         self
     }
 

@@ -3,6 +3,7 @@
 use super::{Walk, result::Outcome};
 use crate::{
     Value,
+    meta::refusal::{self, RefusalCause},
     schema::{Schema, Validation},
     value::Path,
 };
@@ -12,10 +13,15 @@ impl Walk<'_> {
     pub(super) fn logic(&self, validation: &Validation, value: &Value, path: &Path<'_>) -> Outcome {
         let mut outcome = Outcome::default();
         let quoted = || crate::meta::go_text::quote(&path.to_string());
+        let failed = |message| {
+            let fault = self.plain(message);
+            refusal::record_error(&fault.error, || RefusalCause::Combinator(self.field(path)));
+            fault
+        };
         if !validation.any_of.is_empty() {
             let branches = self.branches(&validation.any_of, value, path, true);
             if branches.valid == 0 {
-                outcome.add(self.plain(format!("{} must validate at least one schema (anyOf)", quoted())));
+                outcome.add(failed(format!("{} must validate at least one schema (anyOf)", quoted())));
             }
             outcome.merge(branches.reported);
         }
@@ -27,7 +33,7 @@ impl Walk<'_> {
                 n => Some(format!("Found {n} valid alternatives")),
             };
             if let Some(found) = found {
-                outcome.add(self.plain(format!("{} must validate one and only one schema (oneOf). {found}", quoted())));
+                outcome.add(failed(format!("{} must validate one and only one schema (oneOf). {found}", quoted())));
             }
             if branches.valid <= 1 {
                 outcome.merge(branches.reported);
@@ -42,13 +48,13 @@ impl Walk<'_> {
             }
             if valid != validation.all_of.len() {
                 let none = if valid == 0 { ". None validated" } else { "" };
-                outcome.add(self.plain(format!("{} must validate all the schemas (allOf){none}", quoted())));
+                outcome.add(failed(format!("{} must validate all the schemas (allOf){none}", quoted())));
             }
         }
         if let Some(not) = &validation.not
             && self.value(not, value, None, path).is_valid()
         {
-            outcome.add(self.plain(format!("{} must not validate the schema (not)", quoted())));
+            outcome.add(failed(format!("{} must not validate the schema (not)", quoted())));
         }
         outcome.matched();
         outcome

@@ -12,6 +12,7 @@ use apimachinery::{
         FieldError, GroupKind, Status,
         ip::{Family, parse_sloppy},
         names,
+        refusal::{self, RefusalCause},
     },
 };
 use boxed::async_trait;
@@ -200,8 +201,11 @@ impl Taken {
                 self.certain(ip.to_canonical()).await.map_err(|error| {
                     let shown = ip_families::list(ips.iter().map(String::as_str));
                     let why = format!("failed to allocate IP {}: {error}", ips[i]);
-                    let refusal = || invalid(new, vec![FieldError::invalid("spec.clusterIPs", shown, why)]);
-                    error.retry_status().unwrap_or_else(refusal)
+                    let refused = FieldError::invalid("spec.clusterIPs", shown, why);
+                    if matches!(error, AddressError::Taken) {
+                        refusal::record_error(&refused, || RefusalCause::Allocated);
+                    }
+                    error.retry_status().unwrap_or_else(|| invalid(new, vec![refused]))
                 })?;
             }
         }
@@ -266,7 +270,11 @@ impl Taken {
 
 fn refused(service: &Value, index: usize, port: i64, error: &PortError) -> Status {
     let field = format!("spec.ports[{index}].nodePort");
-    invalid(service, vec![FieldError::invalid(field, port, error.to_string())])
+    let refused = FieldError::invalid(field, port, error.to_string());
+    if *error == PortError::Taken {
+        refusal::record_error(&refused, || RefusalCause::Allocated);
+    }
+    invalid(service, vec![refused])
 }
 
 fn any_port(ports: &mut PortChange) -> Result<i64, Status> {
@@ -328,7 +336,9 @@ fn take_health_check_port(service: &mut Value, ports: &mut PortChange) -> Result
     let asked = Service(service).health_check_port();
     if asked != 0 {
         return ports.take(asked).map_err(|error| {
-            Status::internal_error(format!("failed to allocate requested HealthCheck NodePort {asked}: {error}"))
+            let status =
+                Status::internal_error(format!("failed to allocate requested HealthCheck NodePort {asked}: {error}"));
+            if error == PortError::Taken { status.because(|| RefusalCause::Allocated) } else { status }
         });
     }
     let port = ports
