@@ -17,11 +17,11 @@ use crate::{
     boundary::Boundary,
     catalogue::Catalogue,
     document::{Deliveries, Delivery, Document},
-    engine::{self, Cluster, Inputs, Library, Options, Surroundings},
+    engine::{self, Cluster, Found, Inputs, Library, Options, Surroundings},
     error::CheckError,
     git,
     input::{InputError, Reader},
-    outcome::{Finding, Identity, Origin, Outcome, Severity, Verdict},
+    outcome::{Identity, Origin, Outcome, Severity, Verdict},
     output::{Progress, counted},
     render::{self, Bundle, Renderer, Request},
     revise::Reviser,
@@ -96,7 +96,7 @@ pub fn check<'a>(
     let (exceptions, knows_cluster) = (&plan.settings.exceptions, !plan.snapshot.is_empty());
     let reviser = Reviser { reader, deliveries: &deliveries, exceptions, knows_cluster, kubeconform: plan.kubeconform };
     let revise =
-        |origin: Origin, object: &Identity, findings: &mut Vec<Finding>| reviser.revise(origin, object, findings);
+        |origin: Origin, object: &Identity, findings: &mut Vec<Found>| reviser.revise(origin, object, findings);
     let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &revise };
     let (progress, finished, has_failed) = (Progress::new(), AtomicUsize::new(0), AtomicBool::new(false));
     let total = bundles.iter().map(|bundle| bundle.documents.len()).sum();
@@ -122,7 +122,9 @@ pub fn check<'a>(
     });
     let mut outcomes = Vec::new();
     for mut problem in problems.into_iter().chain(with.refused) {
-        revise(problem.origin, &problem.identity, &mut problem.findings);
+        let mut findings = engine::plain(problem.findings);
+        revise(problem.origin, &problem.identity, &mut findings);
+        problem.findings = engine::reported(findings);
         problem
             .findings
             .iter_mut()

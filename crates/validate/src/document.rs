@@ -46,6 +46,8 @@ pub(crate) struct Delivery {
     pub(crate) is_unused: bool,
     /// Whether it is a resource of a kustomization that was not built, whose patches may change any value.
     pub(crate) is_fragment: bool,
+    /// Whether its chart was rendered without values that only the cluster has.
+    pub(crate) lacks_values: bool,
     /// The variables for which it has stand-ins.
     pub(crate) unknown: BTreeSet<String>,
 }

@@ -2,9 +2,11 @@
 
 use std::{path::Path, sync::Arc};
 
+use apimachinery::{Value, meta::BadValue};
+
 use crate::{
     document::Deliveries,
-    engine::{BY_SCHEMA, doubt_references, drop_lone_sequel},
+    engine::{Doubt, Found, drop_lone_sequel},
     input::Reader,
     kustomization,
     outcome::{Finding, Identity, Origin, Rule, Severity},
@@ -22,12 +24,12 @@ pub(crate) struct Reviser<'a> {
 }
 
 impl Reviser<'_> {
-    pub(crate) fn revise(&self, origin: Origin, object: &Identity, findings: &mut Vec<Finding>) {
+    pub(crate) fn revise(&self, origin: Origin, object: &Identity, findings: &mut Vec<Found>) {
         if findings.is_empty() {
             return;
         }
         if !self.knows_cluster && self.reader.unit(origin).is_some() || self.kubeconform.is_some() {
-            doubt_references(findings);
+            Doubt::OtherObjects.apply(findings);
         }
         findings.retain_mut(|finding| match (finding.rule, finding.related) {
             (Rule::DuplicateObject, Some(first)) => self.keeps_duplicate(origin, first, finding),
@@ -39,35 +41,21 @@ impl Reviser<'_> {
             _ => true,
         });
         if let Some(minor) = self.kubeconform {
-            findings.iter_mut().for_each(|finding| as_kubeconform(finding, minor));
+            Doubt::Kubeconform(minor).apply(findings);
         }
-        let is_scaled_to_zero = |finding: &&mut Finding| {
-            finding.field == "spec.minReplicas" && finding.message.ends_with(" 0: must be greater than or equal to 1")
-        };
-        if let Some(finding) = findings.iter_mut().find(is_scaled_to_zero) {
-            finding.message.push_str("; 0 needs --feature-gates=HPAScaleToZero=true");
+        for found in findings.iter_mut() {
+            advise(object, found);
         }
-        let has_variable = |finding: &&mut Finding| {
-            finding.severity == Severity::Error && finding.rule == Rule::Validation && finding.message.contains("${")
-        };
-        for finding in findings.iter_mut().filter(has_variable) {
-            finding.message.push_str("; the variable was not replaced, which takes Flux's postBuild or --substitute");
-        }
-        if self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_fragment) {
-            for finding in findings
-                .iter_mut()
-                .filter(|finding| finding.severity == Severity::Error && finding.rule != Rule::UnknownField)
-            {
-                finding.severity = Severity::Unchecked;
-                finding.message.push_str("; its kustomization was not built, and may change that");
+        if let Some(delivery) = self.deliveries.get(&origin) {
+            if delivery.lacks_values {
+                Doubt::ChartValues.apply(findings);
             }
-        }
-        let is_unused = self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_unused);
-        // It may be a patch that is no longer used, or need one.
-        if is_unused && findings.iter().any(|finding| finding.message.contains("Required value")) {
-            for finding in findings.iter_mut().filter(|finding| finding.severity == Severity::Error) {
-                finding.severity = Severity::Unchecked;
-                finding.message.push_str("; no kustomization uses this, so it may be incomplete");
+            if delivery.is_fragment {
+                Doubt::Fragment.apply(findings);
+            }
+            // It may be a patch that is no longer used, or need one.
+            if delivery.is_unused && findings.iter().any(Found::is_required) {
+                Doubt::Unused.apply(findings);
             }
         }
         findings.retain(|finding| {
@@ -97,16 +85,13 @@ impl Reviser<'_> {
     }
 }
 
-fn as_kubeconform(finding: &mut Finding, minor: u32) {
-    let removed = finding
-        .message
-        .split_once("it was removed in v1.")
-        .and_then(|(_, rest)| rest.split(';').next()?.parse::<u32>().ok());
-    if removed.is_some_and(|removed| removed > minor) || finding.message.contains("already allocated") {
-        finding.severity = Severity::Unchecked;
+/// Adds to a message the flag that may cure its error.
+fn advise(object: &Identity, found: &mut Found) {
+    let is_minimum = object.kind == "HorizontalPodAutoscaler" && found.field == "spec.minReplicas";
+    if is_minimum && matches!(found.value(), Some(BadValue::Value(Value::Int(0)))) {
+        found.message.push_str("; 0 needs --feature-gates=HPAScaleToZero=true");
     }
-    // There a schema that forbids other fields does so without -strict.
-    if finding.message.ends_with(BY_SCHEMA) && finding.field.contains('.') && !finding.field.starts_with("metadata.") {
-        finding.severity = Severity::Error;
+    if found.severity == Severity::Error && found.rule == Rule::Validation && found.message.contains("${") {
+        found.message.push_str("; the variable was not replaced, which takes Flux's postBuild or --substitute");
     }
 }

@@ -1,5 +1,6 @@
 //! `kube-apiserver validate`. In the manifests here, a comment such as `# error: text` expects a finding on its line.
 
+mod causes;
 mod context;
 mod governance;
 mod pods;

@@ -14,16 +14,18 @@ use registry::{Registry, resource::Resource};
 
 use super::{
     Session,
+    cause::{Found, plain},
     cluster::{Answer, Sender, find, key},
     collector::Notes,
     context::LAST_APPLIED,
     decoding,
     definitions::without_webhook,
-    doubts,
+    doubts::{self, Doubt},
     findings::{self, error, unchecked, warning},
     merge,
     order::{RBAC, Stage, defined_kind},
-    owners, quotas,
+    owners::{self, Lifetime},
+    quotas,
 };
 use crate::{
     document::ApplyMode,
@@ -43,7 +45,7 @@ const SMALL: usize = 16 << 10;
 /// What has become of a document.
 #[derive(Default)]
 pub(super) struct Applied {
-    pub(super) findings: Vec<Finding>,
+    pub(super) findings: Vec<Found>,
     /// What it breaks in other objects, without being wrong itself.
     pub(super) breaks: Vec<Finding>,
     /// The object after defaults and mutations, if it could be decoded.
@@ -82,24 +84,28 @@ impl Session<'_> {
         (origin, stage): (Origin, Stage),
     ) -> Result<Applied, Status> {
         let row = &entry.row;
-        let mut findings = decoding::check(row, object);
+        let mut findings = plain(decoding::check(row, object));
         place(row, object, &self.options.namespace);
         let Some(registry) = &entry.registry else {
-            findings.push(unchecked(Rule::Kind, format!("a {} is not stored, and was only decoded", row.kind), None));
+            findings.push(
+                unchecked(Rule::Kind, format!("a {} is not stored, and was only decoded", row.kind), None).into(),
+            );
             return Ok(Applied { findings, ..Applied::default() });
         };
-        let duplicate = self.duplicate(key(registry, object), object, origin);
+        let key = key(registry, object);
+        let is_second = self.seen.contains_key(&key);
+        let duplicate = self.duplicate(key, object, origin);
         let mut sent = object.clone();
         // Such an object is judged as a new one, and not stored.
         let is_apart = !self.prepare(row, &mut sent, &mut findings).await? || self.services.replaces_stand_in(&sent);
         let old = find(registry, Meta::of(&sent).namespace(), Meta::of(&sent).name()).await?.filter(|_| !is_apart);
         let is_renewed = old.is_some() && self.is_renewed(&sent, origin, stage);
-        let is_repeat = is_renewed || duplicate.is_some();
+        let is_repeat = is_renewed || is_second;
         let (is_apart, old) = (is_apart || is_repeat, old.filter(|_| !is_repeat));
         let mode = self.mode(registry, &sent, Some(origin));
         // A server-side apply would find the object that exists, and stops at an unknown field.
         let sent_as = if is_apart || !findings.is_empty() { ApplyMode::ClientSide } else { mode };
-        findings.extend(duplicate);
+        findings.extend(plain(duplicate));
         let is_definition = Stage::of(&sent) == Stage::Definitions;
         let existing = if is_definition && old.is_some() { self.existing(&sent).await? } else { Vec::new() };
 
@@ -107,21 +113,20 @@ impl Session<'_> {
         let (answer, mut found) = self.submit(entry, &sent, old.as_ref(), sent_as, is_dry_run).await?;
         found.extend(self.review_invalid(&self.user, row, &answer.notes, old.as_ref()).await);
         found.retain(|finding| !decoding::is_consequence(finding, &findings));
-        for finding in found
-            .iter_mut()
-            .filter(|finding| matches!(sent_as, ApplyMode::ServerSide(_)) && finding.message.ends_with(": \"null\""))
+        for finding in
+            found.iter_mut().filter(|finding| matches!(sent_as, ApplyMode::ServerSide(_)) && finding.is_null())
         {
             finding.message.push_str("; a server-side apply, as by Flux or Helm 4, does not drop an empty field");
         }
         doubts::of_webhooks(&mut found);
         findings.extend(found);
-        findings.extend(self.limitations(row, registry, &sent, mode));
+        findings.extend(plain(self.limitations(row, registry, &sent, mode)));
         let (stored, admitted, mut breaks) = (answer.result.ok(), answer.notes.object, Vec::new());
         if let Some(admitted) = admitted.as_ref().filter(|_| stored.is_some() && !is_apart) {
             self.controllers.notice(admitted);
             if is_definition {
                 let change = old.as_ref().and_then(|old| self.change(old, admitted));
-                findings.extend(self.define(admitted).await?);
+                findings.extend(plain(self.define(admitted).await?));
                 if old.as_ref().is_some_and(|old| old.at(&["spec", "versions"]) != admitted.at(&["spec", "versions"])) {
                     self.changed.insert(defined_kind(admitted), origin);
                 }
@@ -157,27 +162,27 @@ impl Session<'_> {
         Ok(is_read || is_large || is_counted || self.options.keeps_objects)
     }
 
-    /// Notes the object that a document describes, and returns an error if an earlier one has.
+    /// Notes the object that a document describes, and returns an error if an earlier one has. Hooks may take turns.
     pub(super) fn duplicate(&mut self, key: String, object: &Value, origin: Origin) -> Option<Finding> {
         let name = Some(Meta::of(object).name()).filter(|name| !name.is_empty())?;
-        let first = *self.seen.entry(key).or_insert(origin);
+        let lifetime = Lifetime::of(object, self.delivery(Some(origin)).and_then(|delivery| delivery.mode));
+        let seen = self.seen.entry(key).or_insert((origin, lifetime));
+        let (first, earlier) = *seen;
+        if lifetime > earlier {
+            *seen = (origin, lifetime);
+        }
         let message = format!("duplicate object: another document describes the {} {name:?}", kind_of(object).kind);
-        (first != origin)
+        (first != origin && lifetime.overlaps(earlier))
             .then(|| Finding { related: Some(first), ..error(Rule::DuplicateObject, "metadata.name", message) })
     }
 
     /// Brings about what a cluster would have for an object, and names it if the server would. Returns `false` if its
     /// namespace cannot exist; it is then moved to another, where it must not be stored.
-    async fn prepare(
-        &mut self,
-        row: &Resource,
-        object: &mut Value,
-        findings: &mut Vec<Finding>,
-    ) -> Result<bool, Status> {
+    async fn prepare(&mut self, row: &Resource, object: &mut Value, findings: &mut Vec<Found>) -> Result<bool, Status> {
         let meta = Meta::of(object);
         if meta.name().is_empty() && !meta.generate_name().is_empty() {
             let message = "kubectl apply cannot use a generated name; this is checked as by kubectl create";
-            findings.push(warning(Rule::Warning, "metadata.generateName", message));
+            findings.push(warning(Rule::Warning, "metadata.generateName", message).into());
             self.generated += 1;
             let name = super::generated_name(meta.generate_name(), self.generated);
             object.set(&["metadata", "name"], name);
@@ -186,7 +191,7 @@ impl Session<'_> {
         if row.namespaced {
             if let Err(status) = self.controllers.assume(&self.cluster, Meta::of(object).namespace()).await {
                 let causes = findings::of_status(Rule::Validation, "", &status).into_iter();
-                findings.extend(causes.map(|cause| Finding { field: "metadata.namespace".to_owned(), ..cause }));
+                findings.extend(plain(causes.map(|cause| Finding { field: "metadata.namespace".to_owned(), ..cause })));
                 object.set(&["metadata", "namespace"], "default");
                 is_placed = false;
             }
@@ -209,14 +214,14 @@ impl Session<'_> {
         old: Option<&Value>,
         mode: ApplyMode,
         is_dry_run: bool,
-    ) -> Result<(Answer, Vec<Finding>), Status> {
+    ) -> Result<(Answer, Vec<Found>), Status> {
         let (row, mut findings) = (&entry.row, Vec::new());
         if self.options.user.is_some()
             && Meta::of(object).generate_name().is_empty()
             && !Meta::of(object).name().is_empty()
             && let Err(status) = self.cluster.may_get(&self.user, row, object).await
         {
-            findings.push(error(Rule::Authorization, "", status.message));
+            findings.push(Found::from(error(Rule::Authorization, "", status.message)));
         }
         let offline = without_webhook(object);
         let mut sender = Sender { user: &self.user, is_judged: true, is_dry_run: is_dry_run || offline.is_some() };
@@ -285,11 +290,10 @@ impl Session<'_> {
         row: &Resource,
         notes: &Notes,
         old: Option<&Value>,
-    ) -> Vec<Finding> {
+    ) -> Vec<Found> {
         let Some(object) = notes.object.as_ref().filter(|_| !notes.is_complete) else { return Vec::new() };
         let mut found = findings::of_notes(row, &self.cluster.collector.review(user, row, object, old).await);
-        // An expression may count on what validation guarantees.
-        found.retain(|finding| !finding.message.contains("resulted in error"));
+        Doubt::InvalidObject.apply(&mut found);
         found
     }
 

@@ -1,6 +1,6 @@
 //! The control plane in memory: requests through its pipeline, and direct access to its objects.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, pin::pin, sync::Arc};
 
 use admission::RestMapper;
 use apimachinery::{
@@ -155,9 +155,10 @@ impl Cluster {
             options: &options,
             warnings: &mut warnings,
         };
-        self.collector.begin(sender.user, sender.is_judged);
-        let refusal = registry.create(&mut write, decoded).await.err().filter(|status| !status.is(ADMITTED));
-        Answer { result: refusal.map_or(Ok(Bytes::new()), Err), warnings, notes: self.collector.end() }
+        let (result, notes) =
+            self.collector.observe(sender.user, sender.is_judged, pin!(registry.create(&mut write, decoded))).await;
+        let refusal = result.err().filter(|status| !status.is(ADMITTED));
+        Answer { result: refusal.map_or(Ok(Bytes::new()), Err), warnings, notes }
     }
 
     /// Sends a JSON merge patch for an object.
@@ -189,10 +190,10 @@ impl Cluster {
         let dry_run = if sender.is_dry_run { "&dryRun=All" } else { "" };
         let uri = format!("{path}?{query}&fieldValidation=Ignore{dry_run}");
         let request = http::Request::builder().method(method).uri(uri).header(CONTENT_TYPE, media);
-        self.collector.begin(sender.user, sender.is_judged);
-        let (result, warnings) = self.send(sender.user, request, json::encode(body).into()).await;
+        let sent = pin!(self.send(sender.user, request, json::encode(body).into()));
+        let ((result, warnings), notes) = self.collector.observe(sender.user, sender.is_judged, sent).await;
         let result = result.or_else(|status| if status.is(ADMITTED) { Ok(Bytes::new()) } else { Err(status) });
-        Answer { result, warnings, notes: self.collector.end() }
+        Answer { result, warnings, notes }
     }
 
     async fn send(

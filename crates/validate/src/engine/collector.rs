@@ -1,10 +1,14 @@
 //! Lets every admission plugin speak, where a server stops at the first that refuses.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    future::poll_fn,
+    pin::{Pin, pin},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use apimachinery::{
     Value,
-    meta::{Meta, Status},
+    meta::{Meta, Status, refusal::CauseRecorder},
 };
 use auth::User;
 use generic_server::{async_trait, audit};
@@ -50,6 +54,8 @@ struct State {
 pub(super) struct Notes {
     pub(super) refusals: Vec<(&'static str, Status)>,
     pub(super) warnings: Vec<(&'static str, String)>,
+    /// The causes of those, and of the response.
+    pub(super) recorder: CauseRecorder,
     /// The object as they last saw it.
     pub(super) object: Option<Value>,
     /// Whether it was valid, so that the validating plugins have seen it.
@@ -87,16 +93,22 @@ impl Collector {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Expects a write by this user. One that is not judged is mutated, but never refused.
-    pub(super) fn begin(&self, user: &Arc<User>, is_judged: bool) {
-        let mut state = self.state();
-        (state.user, state.is_judged) = (Some(user.clone()), is_judged);
-    }
-
-    pub(super) fn end(&self) -> Notes {
+    /// Runs a write by this user. One that is not judged is mutated, but never refused.
+    pub(super) async fn observe<T>(
+        &self,
+        user: &Arc<User>,
+        is_judged: bool,
+        mut write: Pin<&mut impl Future<Output = T>>,
+    ) -> (T, Notes) {
+        let recorder = {
+            let mut state = self.state();
+            (state.user, state.is_judged) = (Some(user.clone()), is_judged);
+            state.notes.recorder.clone()
+        };
+        let result = poll_fn(|context| recorder.during(|| write.as_mut().poll(context))).await;
         let mut state = self.state();
         state.user = None;
-        std::mem::take(&mut state.notes)
+        (result, std::mem::take(&mut state.notes))
     }
 
     /// Asks the plugins about a write that did not reach them, or that came before their configuration.
@@ -115,16 +127,17 @@ impl Collector {
             old,
             rounds: Default::default(),
         };
-        self.begin(user, true);
         let reviewers = self.state().reviewers.clone();
-        for (_, plugin) in reviewers {
-            // A wrapped plugin notes its refusal, and returns none.
-            let _ = match plugin.steps() {
-                Steps::Mutate => plugin.mutate(&attributes, &mut object.clone(), &mut Vec::new()).await,
-                _ => plugin.validate(&attributes, object, &mut Vec::new()).await,
-            };
-        }
-        self.end()
+        let review = async {
+            for (_, plugin) in reviewers {
+                // A wrapped plugin notes its refusal, and returns none.
+                let _ = match plugin.steps() {
+                    Steps::Mutate => plugin.mutate(&attributes, &mut object.clone(), &mut Vec::new()).await,
+                    _ => plugin.validate(&attributes, object, &mut Vec::new()).await,
+                };
+            }
+        };
+        self.observe(user, true, pin!(review)).await.1
     }
 
     /// Returns whether a write is judged, or `None` if it is the server's own.

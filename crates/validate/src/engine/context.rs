@@ -13,6 +13,7 @@ use registry::{Registry, fields::holds};
 use super::{
     Session,
     apply::place,
+    cause::{Found, plain},
     cluster::{Sender, find, key},
     decoding,
     definitions::without_webhook,
@@ -24,7 +25,7 @@ use super::{
 };
 use crate::{
     document::ApplyMode,
-    outcome::{Finding, Origin, Rule},
+    outcome::{Origin, Rule},
 };
 
 /// The annotation in which kubectl keeps what it has applied.
@@ -133,7 +134,7 @@ impl Session<'_> {
         entry: &TableEntry,
         registry: &Registry,
         context: &Context,
-    ) -> Result<(bool, Vec<Finding>), Status> {
+    ) -> Result<(bool, Vec<Found>), Status> {
         let mut object = without_webhook(&context.value).unwrap_or_else(|| context.value.clone());
         // Only a request allocates a Service's ports, and establishes a CRD.
         let needs_request = match Stage::of(&object) {
@@ -143,7 +144,7 @@ impl Session<'_> {
         let mut findings = Vec::new();
         if kind_of(&object).version == entry.row.version && (needs_request || !is_exported(&object)) {
             if governs(&object) {
-                findings = decoding::check(&entry.row, &mut object);
+                findings = plain(decoding::check(&entry.row, &mut object));
             }
             let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run: false };
             let live = find(registry, Meta::of(&object).namespace(), Meta::of(&object).name()).await?;
@@ -160,7 +161,7 @@ impl Session<'_> {
         }
         Ok(match self.cluster.put(registry, object).await {
             Ok(()) => (true, Vec::new()),
-            Err(status) => (false, findings::of_status(Rule::Validation, "", &status)),
+            Err(status) => (false, plain(findings::of_status(Rule::Validation, "", &status))),
         })
     }
 
@@ -177,7 +178,7 @@ impl Session<'_> {
     }
 
     /// Deals with an invalid object that would govern others. If it is of an earlier release, the cluster refused it too.
-    async fn not_loaded(&mut self, context: &Context, findings: Vec<Finding>) -> Result<(), Status> {
+    async fn not_loaded(&mut self, context: &Context, findings: Vec<Found>) -> Result<(), Status> {
         if context.source == Source::Against {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use registry::{
     resource::Resource,
 };
 
-use super::{findings::error, merge::without_nulls, unknown::NUMBER};
+use super::{cause::Found, findings::error, merge::without_nulls, unknown::NUMBER};
 use crate::{
     document::UNKNOWN,
     outcome::{Finding, Rule, Severity},
@@ -155,7 +155,7 @@ fn stand_in(schema: &Schema, value: &Value) -> Value {
 }
 
 /// Returns whether a finding is within a value that has been reported as invalid, such as one that `check` replaced.
-pub(super) fn is_consequence(finding: &Finding, reported: &[Finding]) -> bool {
+pub(super) fn is_consequence(finding: &Finding, reported: &[Found]) -> bool {
     let is_within = |field: &str| {
         finding.field.strip_prefix(field).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     };

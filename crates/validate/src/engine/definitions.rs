@@ -4,7 +4,7 @@ use apiextensions::impact::{CrdChange, Effect, EffectKind, lost_fields};
 use apimachinery::{
     Value,
     go_text::quote,
-    meta::{FieldError, GroupKind, Meta, Status, kind_of},
+    meta::{FieldError, GroupKind, Meta, Status, kind_of, refusal::CauseRecorder},
     object,
 };
 use registry::{
@@ -15,8 +15,9 @@ use registry::{
 
 use super::{
     Session,
+    cause::Found,
     cluster::{key, list},
-    findings::{error, unchecked, warning},
+    findings::{error, of_refusal, unchecked, warning},
     order::{Stage, defined_kind},
 };
 use crate::outcome::{Finding, Origin, Rule};
@@ -129,13 +130,19 @@ impl Session<'_> {
 
     /// Returns what an updated object gets away with only because the value is older than its CRD, and what the
     /// changed CRD does not store of it.
-    pub(super) fn ratcheted(&self, row: &Resource, object: &Value) -> Vec<Finding> {
+    pub(super) fn ratcheted(&self, row: &Resource, object: &Value) -> Vec<Found> {
         let Some(definition) = self.changed.get(&kind_of(object).group_kind()) else { return Vec::new() };
-        let finding = |found: FieldError| {
-            let message = format!("{}; the changed CustomResourceDefinition no longer accepts this", found.body());
-            Finding { related: Some(*definition), ..error(Rule::Validation, found.field.replace("<nil>", ""), message) }
-        };
-        let mut findings: Vec<_> = self.errors_as_new(row, object).into_iter().map(finding).collect();
+        let recorder = CauseRecorder::default();
+        let errors = recorder.during(|| self.errors_as_new(row, object));
+        let mut findings = Vec::new();
+        if !errors.is_empty() {
+            let status = recorder.during(|| Status::invalid(&GroupKind::default(), "", errors));
+            findings = of_refusal(Rule::Validation, "", &status, &recorder);
+        }
+        for found in &mut findings {
+            found.message.push_str("; the changed CustomResourceDefinition no longer accepts this");
+            found.related = Some(*definition);
+        }
         if let Some(Converter::Rule(rule)) = &row.conversion
             && !self.converted.contains(&kind_of(object).group_kind())
         {
@@ -144,7 +151,7 @@ impl Session<'_> {
             {
                 let message = format!("{field} is lost: the storage version {storage} does not have it");
                 let at = field.split("[*]").next().unwrap_or_default();
-                findings.push(Finding { related: Some(*definition), ..error(Rule::Validation, at, message) });
+                findings.push(Finding { related: Some(*definition), ..error(Rule::Validation, at, message) }.into());
             }
         }
         findings

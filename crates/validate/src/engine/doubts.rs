@@ -1,134 +1,162 @@
-//! Errors that are not certain, because the real cluster has more than is known here.
+//! The table from a finding's cause, and from what is not known about the real cluster, to its severity.
 
-use std::collections::{HashMap, HashSet};
-
-use apimachinery::{
-    Str, Value,
-    meta::{Meta, Quantity},
+use apimachinery::meta::refusal::RefusalCause::{
+    self, Allocated, Combinator, Denied, ExpressionFailed, LimitRange, MissingParameter, MissingReference, PodSecurity,
+    QuotaExceeded, QuotaNeedsAmounts, RulesSkipped,
 };
 
 use super::{
-    context::{Context, Source},
-    order::Stage,
+    cause::{
+        Cause::{NotInSchema, Removed, Server},
+        Found,
+    },
+    partial_export::PartialExport,
+    unknown::Unknown,
 };
-use crate::outcome::{Finding, Rule, Severity};
+use crate::{
+    document::UNKNOWN,
+    outcome::{Rule, Severity},
+};
 
-fn errors(findings: &mut [Finding]) -> impl Iterator<Item = &mut Finding> {
-    findings.iter_mut().filter(|finding| finding.severity == Severity::Error)
+/// A way in which the real cluster may differ from what was judged.
+#[derive(Clone, Copy)]
+pub(crate) enum Doubt<'a> {
+    /// Variables or encrypted values have stand-ins.
+    StandIns(&'a Unknown),
+    /// A mutating webhook would see the object first.
+    Webhook,
+    /// The chart was rendered without some of its values.
+    ChartValues,
+    /// The cluster may have objects that were not given.
+    OtherObjects,
+    /// An export may lack the parameters of its policies.
+    Parameters(&'a PartialExport),
+    /// The exported usage of this namespace's quotas may include the object.
+    Usage(&'a PartialExport, &'a str),
+    /// The object was judged as new beside the one that it replaces.
+    Repeat,
+    /// Admission has seen an invalid object, as it never does on a server.
+    InvalidObject,
+    /// The document's kustomization was not built.
+    Fragment,
+    /// The document lacks a required field, and no kustomization uses it.
+    Unused,
+    /// The command stands in for kubeconform, which judges documents one by one for this minor version.
+    Kubeconform(u32),
 }
 
-fn doubt(finding: &mut Finding, unless: &str) {
-    finding.severity = Severity::Unchecked;
-    finding.message.extend([", unless ", unless]);
+/// What becomes of a finding.
+enum Effect {
+    Stands,
+    Dropped,
+    /// An error is only not checked, and these words are added to its message.
+    Unchecked(&'static str),
+    Error,
+}
+
+/// The table. The first row that matches decides.
+fn effect(doubt: Doubt<'_>, found: &Found) -> Effect {
+    use Doubt::*;
+    use Effect::*;
+    match (doubt, &found.cause) {
+        (StandIns(_), _) if found.severity == Severity::Unchecked => Stands,
+        (StandIns(_), Server(Denied | ExpressionFailed | MissingParameter(_))) => {
+            Unchecked(", unless that is for a value that is not known here")
+        }
+        (StandIns(unknown), _) if is_due_to(unknown, found) => Dropped,
+        (Webhook, Server(cause)) if may_be_omission(found, cause) => {
+            Unchecked(", unless the mutating webhook sees to that")
+        }
+        (ChartValues, Server(cause))
+            if may_be_omission(found, cause) || found.is_null() || found.text() == Some("") =>
+        {
+            Unchecked(", unless the values that are not known here see to that")
+        }
+        (OtherObjects, Server(MissingReference(_))) => Unchecked(", unless the cluster has it; give it with --with"),
+        (Parameters(export), Server(MissingParameter(policy))) if export.has_policy(policy) => {
+            Unchecked(", unless the cluster has the parameter; give it with --with")
+        }
+        (Usage(export, namespace), Server(QuotaExceeded(quota, excesses)))
+            if export.fits_without_usage(namespace, quota, excesses) =>
+        {
+            Unchecked(", unless that usage is its own; give what runs with --against")
+        }
+        (Repeat, Server(Allocated | QuotaExceeded(..))) => Dropped,
+        // An expression may count on what validation guarantees.
+        (InvalidObject, Server(ExpressionFailed)) => Dropped,
+        (Fragment, _) if found.rule != Rule::UnknownField => {
+            Unchecked("; its kustomization was not built, and may change that")
+        }
+        (Unused, _) => Unchecked("; no kustomization uses this, so it may be incomplete"),
+        (Kubeconform(minor), Removed(since)) if *since > minor => Unchecked(""),
+        (Kubeconform(_), Server(Allocated)) => Unchecked(""),
+        // There a schema that forbids other fields does so without -strict.
+        (Kubeconform(_), NotInSchema) if found.field.contains('.') && !found.field.starts_with("metadata.") => Error,
+        _ => Stands,
+    }
+}
+
+/// Returns whether more fields might cure a finding.
+fn may_be_omission(found: &Found, cause: &RefusalCause) -> bool {
+    match cause {
+        RefusalCause::Rule { kind: None, .. } | QuotaNeedsAmounts => true,
+        // Mutating policies run before webhooks.
+        Denied | ExpressionFailed => found.plugin == "ValidatingAdmissionPolicy",
+        LimitRange(violations) => violations.iter().all(|violation| violation.is_unset),
+        PodSecurity { is_unset, .. } => *is_unset,
+        _ => found.is_required(),
+    }
+}
+
+/// Returns whether a finding is about a stand-in.
+fn is_due_to(unknown: &Unknown, found: &Found) -> bool {
+    match (&found.cause, found.rule) {
+        (_, Rule::UnknownField | Rule::DuplicateField) => found.field.contains(UNKNOWN),
+        (Server(RefusalCause::Rule { scope, expression, .. }), _) => {
+            unknown.is_near(scope) || unknown.is_near(&found.field) || unknown.is_named_by(scope, expression)
+        }
+        (Server(Combinator(scope)), _) => unknown.is_near(scope),
+        (Server(MissingReference(name)), _) => name.contains(UNKNOWN),
+        (Server(QuotaExceeded(_, excesses)), _) => excesses.iter().all(|excess| unknown.has_amount(&excess.resource)),
+        (Server(LimitRange(violations)), _) => {
+            violations.iter().all(|violation| unknown.has_amount(&violation.resource))
+        }
+        (_, Rule::Admission) => found.plugin == "Priority" && unknown.has_field("priority"),
+        _ => unknown.covers(&found.field) || Unknown::is_quoted_by(found),
+    }
+}
+
+impl Doubt<'_> {
+    /// Changes findings as the table says.
+    pub(crate) fn apply(self, findings: &mut Vec<Found>) {
+        findings.retain_mut(|found| {
+            match effect(self, found) {
+                Effect::Dropped => return false,
+                Effect::Unchecked(words) if found.severity == Severity::Error => {
+                    found.severity = Severity::Unchecked;
+                    found.message.push_str(words);
+                }
+                Effect::Error => found.severity = Severity::Error,
+                Effect::Stands | Effect::Unchecked(_) => {}
+            }
+            true
+        });
+        drop_lone_sequel(findings);
+    }
+}
+
+/// Applies [`Doubt::Webhook`] to the findings of one request, if a mutating webhook matches it.
+pub(super) fn of_webhooks(findings: &mut Vec<Found>) {
+    if findings.iter().any(|found| found.rule == Rule::Webhook && found.plugin == "MutatingAdmissionWebhook") {
+        Doubt::Webhook.apply(findings);
+    }
 }
 
 /// Removes the server's remark that it has skipped the CEL rules of an invalid object, if no other error is left.
-pub(crate) fn drop_lone_sequel(findings: &mut Vec<Finding>) {
-    let is_sequel = |finding: &Finding| finding.message.contains("some validation rules were not checked");
-    if errors(findings).all(|finding| is_sequel(finding) || finding.rule != Rule::Validation) {
-        findings.retain(|finding| !is_sequel(finding));
-    }
-}
-
-/// Doubts the errors about what is missing in a request, if a mutating webhook would see it first.
-pub(super) fn of_webhooks(findings: &mut Vec<Finding>) {
-    if !findings.iter().any(|finding| finding.rule == Rule::Webhook && finding.message.starts_with("the mutating")) {
-        return;
-    }
-    for finding in errors(findings) {
-        let says = |words| finding.message.contains(words);
-        let is_curable = match finding.rule {
-            Rule::Validation => says("Required value") || says("no such key"),
-            Rule::Admission => {
-                says("ValidatingAdmissionPolicy")
-                    || says("must specify")
-                    || says("is specified")
-                    || says("must set") && !says("must not")
-            }
-            _ => false,
-        };
-        if is_curable {
-            doubt(finding, "the mutating webhook sees to that");
-        }
-    }
-    drop_lone_sequel(findings);
-}
-
-/// Doubts that a pod's service account, priority class or runtime class is missing.
-pub(crate) fn of_references(findings: &mut [Finding]) {
-    for finding in errors(findings).filter(|finding| super::pods::REFERENCES.contains(&&*finding.field)) {
-        if finding.message.ends_with("found") {
-            doubt(finding, "the cluster has it; give it with --with");
-        }
-    }
-}
-
-/// What `--with` shows of a cluster, without all that belongs to it.
-#[derive(Default)]
-pub(super) struct PartialExport {
-    /// The policies and bindings with parameters.
-    policies: HashSet<Str>,
-    /// The usage that quotas came with, by namespace and name.
-    usage: HashMap<(Str, Str), Value>,
-    /// The namespaces whose workloads are known.
-    with_workloads: HashSet<Str>,
-}
-
-impl PartialExport {
-    pub(super) fn of(context: &[Context], default: &str) -> Self {
-        let mut export = PartialExport::default();
-        for Context { value, source, .. } in context {
-            let meta = Meta::of(value);
-            let namespace = Str::from(if meta.namespace().is_empty() { default } else { meta.namespace() });
-            match (Stage::of(value), source) {
-                (Stage::BindingsWithParameters, Source::With) => {
-                    export.policies.extend(value.str_at(&["spec", "policyName"]).map(Str::from))
-                }
-                (Stage::Limits, Source::With) => export
-                    .usage
-                    .extend(value.at(&["status", "used"]).map(|used| ((namespace, meta.name().into()), used.clone()))),
-                (Stage::Pods, _) => drop(export.with_workloads.insert(namespace)),
-                _ => {}
-            }
-        }
-        export
-    }
-
-    /// Doubts missing parameters, and quotas whose usage may be that of an object which only seems new.
-    pub(super) fn doubt(&self, object: &Value, is_new: bool, findings: &mut [Finding]) {
-        let namespace = Meta::of(object).namespace();
-        for finding in errors(findings).filter(|finding| finding.rule == Rule::Admission) {
-            let message = &finding.message;
-            let lacks_parameter = message.contains("no params found") || message.contains("referenced by paramKind");
-            let may_exist = is_new && !(Stage::of(object) == Stage::Pods && self.with_workloads.contains(namespace));
-            if lacks_parameter && message.split(['\'', '"']).any(|name| self.policies.contains(name)) {
-                doubt(finding, "the cluster has the parameter; give it with --with");
-            } else if may_exist && self.fits_without_usage(namespace, message) == Some(true) {
-                doubt(finding, "that usage is its own; give what runs with --against");
-            }
-        }
-    }
-
-    /// Reads a quota's refusal, and returns whether the request fits once the exported usage is taken away.
-    fn fits_without_usage(&self, namespace: &str, message: &str) -> Option<bool> {
-        let (name, rest) = message.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
-        let (requested, rest) = rest.split_once(", used: ")?;
-        let (used, limited) = rest.split_once(", limited: ")?;
-        let exported = self.usage.get(&(namespace.into(), name.into()))?;
-        let copies = match message.splitn(5, ' ').collect::<Vec<_>>()[..] {
-            ["only", created, "of", wanted, _] => wanted.parse::<i64>().ok()? - created.parse::<i64>().ok()?,
-            _ => 1,
-        };
-        let amount = |pair: &str| Quantity::from_value(&pair.split_once('=')?.1.into()).ok();
-        for ((requested, used), limited) in requested.split(',').zip(used.split(',')).zip(limited.split(',')) {
-            let (mut needed, mut room) = (amount(requested)?, amount(limited)?);
-            needed.mul(copies);
-            needed.add(&amount(used)?);
-            room.add(&Quantity::from_value(exported.get(requested.split_once('=')?.0)?).ok()?);
-            if needed > room {
-                return Some(false);
-            }
-        }
-        Some(true)
+pub(crate) fn drop_lone_sequel(findings: &mut Vec<Found>) {
+    let is_sequel = |found: &Found| matches!(found.cause, Server(RulesSkipped));
+    let is_invalid = |found: &Found| found.severity == Severity::Error && found.rule == Rule::Validation;
+    if findings.iter().all(|found| is_sequel(found) || !is_invalid(found)) {
+        findings.retain(|found| !is_sequel(found));
     }
 }

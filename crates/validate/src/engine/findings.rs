@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
-use apimachinery::meta::Status;
+use apimachinery::meta::{Status, refusal::CauseRecorder};
 use registry::resource::Resource;
 
 use super::{
+    cause::{Cause, Found, reported},
     cluster::Answer,
     collector::{Notes, REFUSED},
 };
@@ -27,48 +28,54 @@ pub(super) fn unchecked(rule: Rule, message: impl Into<String>, related: Option<
     Finding { severity: Severity::Unchecked, related, ..error(rule, "", message) }
 }
 
-pub(super) fn has_error(findings: &[Finding]) -> bool {
+pub(super) fn has_error(findings: &[Found]) -> bool {
     findings.iter().any(|finding| finding.severity == Severity::Error)
 }
 
 /// Returns all that an answer holds.
-pub(super) fn of_answer(row: &Resource, answer: &Answer) -> Vec<Finding> {
+pub(super) fn of_answer(row: &Resource, answer: &Answer) -> Vec<Found> {
     let mut findings = of_result(answer);
     findings.extend(of_notes(row, &answer.notes));
     for text in &answer.warnings {
         let is_deprecation = row.deprecation.as_ref().is_some_and(|deprecation| deprecation.warning == *text);
-        findings.push(if is_deprecation { warning(Rule::Deprecation, "apiVersion", text) } else { of_warning(text) });
+        let finding = if is_deprecation { warning(Rule::Deprecation, "apiVersion", text) } else { of_warning(text) };
+        findings.push(finding.into());
     }
     findings
 }
 
 /// Returns the reasons for a refusal that are not from admission.
-pub(super) fn of_result(answer: &Answer) -> Vec<Finding> {
+pub(super) fn of_result(answer: &Answer) -> Vec<Found> {
+    let recorder = &answer.notes.recorder;
     match &answer.result {
         Err(status) if status.is(REFUSED) => Vec::new(),
-        Err(status) if status.code == 403 => of_status(Rule::Authorization, "", status),
+        Err(status) if status.code == 403 => of_refusal(Rule::Authorization, "", status, recorder),
         Err(status) => {
             // A server-side apply that cannot be merged has the field in its message.
             let rest =
                 status.message.strip_prefix("failed to create typed patch").and_then(|rest| rest.split_once(" ."));
-            of_status(Rule::Validation, rest.and_then(|(_, rest)| rest.split(": ").next()).unwrap_or(""), status)
+            let field = rest.and_then(|(_, rest)| rest.split(": ").next()).unwrap_or("");
+            of_refusal(Rule::Validation, field, status, recorder)
         }
         Ok(_) => Vec::new(),
     }
 }
 
 /// Returns what the admission plugins have said.
-pub(super) fn of_notes(row: &Resource, notes: &Notes) -> Vec<Finding> {
+pub(super) fn of_notes(row: &Resource, notes: &Notes) -> Vec<Found> {
     let mut findings = Vec::new();
     for (plugin, status) in &notes.refusals {
         let rule = if *plugin == "NoEscalation" { Rule::Authorization } else { Rule::Admission };
-        findings.extend(of_status(rule, field_of(plugin, &row.kind), status));
+        let found = of_refusal(rule, field_of(plugin, &row.kind), status, &notes.recorder);
+        findings.extend(found.into_iter().map(|found| Found { plugin, ..found }));
     }
     for (plugin, text) in &notes.warnings {
-        findings.push(match plugin.ends_with("Webhook") {
-            true => unchecked(Rule::Webhook, text, None),
-            false => warning(Rule::Admission, field_of(plugin, &row.kind), text),
-        });
+        let finding = if plugin.ends_with("Webhook") {
+            unchecked(Rule::Webhook, text, None)
+        } else {
+            warning(Rule::Admission, field_of(plugin, &row.kind), text)
+        };
+        findings.extend(with_causes(finding, "", &notes.recorder).into_iter().map(|found| Found { plugin, ..found }));
     }
     findings
 }
@@ -91,10 +98,28 @@ fn field_of(plugin: &str, kind: &str) -> &'static str {
 
 /// Returns an error for each cause of a status, or else one for its message at `field`.
 pub(super) fn of_status(rule: Rule, field: &str, status: &Status) -> Vec<Finding> {
-    let causes = status.details.iter().flat_map(|details| &details.causes);
-    let own = |field: &str| if matches!(field, "<nil>" | "[]") { String::new() } else { field.to_owned() };
-    let findings: Vec<_> = causes.map(|cause| error(rule, own(&cause.field), &cause.message)).collect();
-    if findings.is_empty() { vec![error(rule, field, &status.message)] } else { findings }
+    reported(of_refusal(rule, field, status, &CauseRecorder::default()))
+}
+
+/// Like [`of_status`], with the typed causes that were recorded.
+pub(super) fn of_refusal(rule: Rule, field: &str, status: &Status, recorder: &CauseRecorder) -> Vec<Found> {
+    let (mut findings, mut seen) = (Vec::new(), HashSet::new());
+    for cause in status.details.iter().flat_map(|details| &details.causes) {
+        if seen.insert((&cause.field, &cause.message)) {
+            let own = if matches!(cause.field.as_str(), "<nil>" | "[]") { "" } else { &cause.field };
+            findings.extend(with_causes(error(rule, own, &cause.message), &cause.field, recorder));
+        }
+    }
+    if findings.is_empty() { with_causes(error(rule, field, &status.message), "", recorder) } else { findings }
+}
+
+/// Returns a finding once for each of its causes. `field` is the one that the server gave.
+fn with_causes(finding: Finding, field: &str, recorder: &CauseRecorder) -> Vec<Found> {
+    let causes = recorder.causes(field, &finding.message);
+    if causes.is_empty() {
+        return vec![finding.into()];
+    }
+    causes.into_iter().map(|cause| Found { cause: Cause::Server(cause), ..finding.clone().into() }).collect()
 }
 
 /// Reads a warning, which may begin with its field.

@@ -11,6 +11,7 @@ use registry::fields::items;
 
 use super::{
     Session,
+    cause::{Cause, Found, plain, reported},
     cluster::Sender,
     context::{Context, Source},
     findings::{self, unchecked},
@@ -22,9 +23,6 @@ use crate::{
     document::Document,
     outcome::{Finding, Rule, Severity},
 };
-
-/// Ends the message about a field that a JSON schema lacks.
-pub(crate) const BY_SCHEMA: &str = ", by its JSON schema";
 
 /// What defines the kinds for which a cluster has no CRD.
 #[derive(Default)]
@@ -109,12 +107,13 @@ fn is_foreign(name: &str, schema: &Value) -> bool {
 
 impl Session<'_> {
     /// Marks the findings that rest on a JSON schema, which may be of another release or fork than the cluster's CRD.
-    pub(super) fn qualify_by_schema(&self, document: &Document, findings: &mut Vec<Finding>) {
+    pub(super) fn qualify_by_schema(&self, document: &Document, findings: &mut Vec<Found>) {
         let kind = kind_of(&document.value);
         let Some(gap) = self.from_schemas.get(&kind.group_kind()) else { return };
         let Library { schemas, shared, .. } = self.surroundings.library;
         for finding in findings.iter_mut().filter(|finding| finding.rule == Rule::UnknownField) {
-            finding.message.push_str(BY_SCHEMA);
+            finding.cause = Cause::NotInSchema;
+            finding.message.push_str(", by its JSON schema");
             let name = finding.field.rsplit('.').next().unwrap_or_default();
             if finding.field.starts_with("spec.")
                 && shared.contains(&(kind.group.clone(), name.into()))
@@ -124,7 +123,7 @@ impl Session<'_> {
                 finding.message.push_str("; other files have it too, so give the cluster's own CRD with --with");
             }
         }
-        findings.extend(gap.clone());
+        findings.extend(plain(gap.clone()));
     }
 
     /// Serves the kinds of the documents for which neither they nor the context have a CRD.
@@ -166,21 +165,29 @@ impl Session<'_> {
             let (definition, lost) = catalogue::definition(kind, schemas, is_namespaced, &omitted);
             let Some(entry) = self.cluster.entry(&kind_of(&definition)) else { return Ok(None) };
             let sender = Sender { user: &self.administrator, is_judged: false, is_dry_run: false };
-            let errors = findings::of_result(&self.cluster.create(sender, &entry.row, &definition).await);
-            let Some(Finding { field, message, .. }) = errors.first() else {
+            let errors = reported(findings::of_result(&self.cluster.create(sender, &entry.row, &definition).await));
+            let Some(first @ Finding { field, message, .. }) = errors.first() else {
                 self.define(&definition).await?;
                 let lost = Vec::from_iter(lost).join(", ");
                 return Ok((!lost.is_empty()).then(|| format!("the JSON schema of {kind} was used without its {lost}")));
             };
-            let is_blamed = |keyword: &&str| {
-                errors.iter().any(|error| {
-                    error.field.contains(&format!(".{keyword}"))
-                        || error.message.contains(&format!(".{keyword}"))
-                        || keyword.starts_with("x-") && error.message.contains(keyword)
-                })
-            };
-            let left = || OPTIONAL_KEYWORDS.into_iter().filter(|keyword| !omitted.contains(keyword));
-            let next: Vec<_> = left().find(is_blamed).map_or_else(|| left().collect(), |blamed| vec![blamed]);
+            let left: Vec<_> = OPTIONAL_KEYWORDS.into_iter().filter(|keyword| !omitted.contains(keyword)).collect();
+            let is_in_path = |keyword: &&str| errors.iter().any(|error| error.field.contains(&format!(".{keyword}")));
+            let mut blamed = left.iter().copied().find(is_in_path);
+            // Otherwise it is the keyword without which the first error goes away.
+            let mut untried = left.iter().copied();
+            while blamed.is_none()
+                && let Some(keyword) = untried.next()
+            {
+                let mut without = omitted.clone();
+                without.insert(keyword);
+                let (trial, _) = catalogue::definition(kind, schemas, is_namespaced, &without);
+                let answer = self.cluster.create(Sender { is_dry_run: true, ..sender }, &entry.row, &trial).await;
+                if !reported(findings::of_result(&answer)).contains(first) {
+                    blamed = Some(keyword);
+                }
+            }
+            let next = blamed.map_or(left, |blamed| vec![blamed]);
             if next.is_empty() {
                 return Ok(Some(format!("the JSON schema of {kind} cannot be used: {field}: {message}")));
             }

@@ -1,6 +1,7 @@
 //! Applies documents to a control plane, one at a time, and judges each by the answers.
 
 mod apply;
+mod cause;
 mod cluster;
 mod collector;
 mod context;
@@ -14,6 +15,7 @@ mod library;
 mod merge;
 mod order;
 mod owners;
+mod partial_export;
 mod pods;
 mod printed;
 mod quotas;
@@ -27,16 +29,17 @@ use apimachinery::{Str, Value};
 use auth::User;
 
 use self::session::Session;
-pub use self::{cluster::Cluster, collector::Collector, session::run};
 pub(crate) use self::{
-    doubts::{drop_lone_sequel, of_references as doubt_references},
-    library::{BY_SCHEMA, Library},
+    cause::{Found, plain, reported},
+    doubts::{Doubt, drop_lone_sequel},
+    library::Library,
     order::Parameters,
     session::{is_listed, run_within},
 };
+pub use self::{cluster::Cluster, collector::Collector, session::run};
 use crate::{
     document::{ApplyMode, Deliveries, Document},
-    outcome::{Finding, Identity, Origin},
+    outcome::{Identity, Origin},
 };
 
 /// Stands for the UID of an object that a controller would create.
@@ -62,7 +65,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) library: &'a Library,
     pub(crate) deliveries: &'a Deliveries,
     /// Has the last word on a document's findings.
-    pub(crate) revise: &'a (dyn Fn(Origin, &Identity, &mut Vec<Finding>) + Sync),
+    pub(crate) revise: &'a (dyn Fn(Origin, &Identity, &mut Vec<Found>) + Sync),
 }
 
 /// How documents are judged.

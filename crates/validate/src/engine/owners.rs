@@ -13,23 +13,59 @@ fn has_sync_option(object: &Value, option: &str) -> bool {
     options.is_some_and(|options| options.split(',').any(|listed| listed.trim() == option))
 }
 
+/// How long a tool leaves an object in the cluster, from the shortest to the longest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lifetime {
+    /// It is a hook that runs, and is deleted, before the other objects are applied.
+    UntilSuccess,
+    /// It is a hook that is gone before the next of its name is created.
+    UntilNextHook,
+    Permanent,
+}
+
+impl Lifetime {
+    pub(super) fn of(object: &Value, mode: Option<ApplyMode>) -> Lifetime {
+        // Flux does not read the marks of other tools.
+        if mode == Some(ApplyMode::FLUX) {
+            return Lifetime::Permanent;
+        }
+        let meta = Meta::of(object);
+        let of_hook = |hook: &str, policy: &str, succeeded: &str, failed: &str| {
+            let policy = meta.annotation(policy).unwrap_or_default();
+            let mut phases = meta.annotation(hook).unwrap_or_default().split(',').map(str::trim);
+            let is_early = phases.all(|phase| phase.starts_with("pre-") || phase == "PreSync");
+            // A hook that is deleted only after a failure is still there.
+            if meta.annotation(hook).is_none() || policy.trim() == failed {
+                Lifetime::Permanent
+            } else if is_early && policy.split(',').any(|listed| listed.trim() == succeeded) {
+                Lifetime::UntilSuccess
+            } else {
+                Lifetime::UntilNextHook
+            }
+        };
+        let helm = of_hook("helm.sh/hook", "helm.sh/hook-delete-policy", "hook-succeeded", "hook-failed");
+        let argo =
+            of_hook("argocd.argoproj.io/hook", "argocd.argoproj.io/hook-delete-policy", "HookSucceeded", "HookFailed");
+        helm.min(argo)
+    }
+
+    /// Returns whether two documents of one name would be in the cluster together.
+    pub(super) fn overlaps(self, other: Lifetime) -> bool {
+        self.max(other) == Lifetime::Permanent && self.min(other) != Lifetime::UntilSuccess
+    }
+}
+
 /// Returns whether an object's tool deletes the earlier one, always or when it cannot update it.
 pub(super) fn is_recreated(object: &Value, mode: Option<ApplyMode>) -> bool {
-    let meta = Meta::of(object);
-    // A hook that is deleted only after a failure is still there.
-    let is_hook = |(hook, policy, kept): (&str, &str, &str)| {
-        meta.annotation(hook).is_some() && meta.annotation(policy).is_none_or(|policy| policy.trim() != kept)
-    };
     let is_forced = |map| {
         object
             .str_at(&["metadata", map, "kustomize.toolkit.fluxcd.io/force"])
             .is_some_and(|mark| mark.eq_ignore_ascii_case("enabled"))
     };
-    let is_marked = is_hook(("helm.sh/hook", "helm.sh/hook-delete-policy", "hook-failed"))
-        || is_hook(("argocd.argoproj.io/hook", "argocd.argoproj.io/hook-delete-policy", "HookFailed"))
-        || has_sync_option(object, "Force=true");
-    // Flux does not read the marks of other tools.
-    is_marked && mode != Some(ApplyMode::FLUX) || is_forced("annotations") || is_forced("labels")
+    Lifetime::of(object, mode) != Lifetime::Permanent
+        || has_sync_option(object, "Force=true") && mode != Some(ApplyMode::FLUX)
+        || is_forced("annotations")
+        || is_forced("labels")
 }
 
 /// Returns whether Flux creates an object, but never updates it.

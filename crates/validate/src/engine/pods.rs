@@ -4,21 +4,20 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Value,
-    meta::{Meta, Status, kind_of},
+    meta::{Meta, Status, kind_of, refusal::RefusalCause},
 };
 use auth::User;
 
 use super::{
     Session,
+    cause::{Cause, Found, plain},
     cluster::{Sender, find},
     decoding::is_consequence,
-    doubts, findings, quotas,
+    doubts::{self, Doubt},
+    findings, quotas,
     workloads::Workload,
 };
-use crate::outcome::{Finding, Rule, Severity};
-
-/// The fields of a pod that name an object which the real cluster may have, although the input does not.
-pub(super) const REFERENCES: [&str; 3] = ["spec.serviceAccountName", "spec.priorityClassName", "spec.runtimeClassName"];
+use crate::outcome::{Rule, Severity};
 
 impl Session<'_> {
     /// Adds to a workload's findings. `old` is the object that it replaces. A repeat is not charged again.
@@ -27,7 +26,7 @@ impl Session<'_> {
         object: &Value,
         old: Option<&Value>,
         is_repeat: bool,
-        findings: &mut Vec<Finding>,
+        findings: &mut Vec<Found>,
     ) -> Result<(), Status> {
         let Some(workload) = Workload::of(object) else { return Ok(()) };
         let Some(pod) = workload.pod() else { return Ok(()) };
@@ -47,10 +46,11 @@ impl Session<'_> {
         let mut found = Vec::new();
         let mut of_pod = self.create_copies(&user, &pod, replicas).await?;
         if !self.knows_cluster {
-            doubts::of_references(&mut of_pod);
+            Doubt::OtherObjects.apply(&mut of_pod);
         }
-        for finding in of_pod {
-            found.push(Finding { field: workload.source_of(&finding.field, &finding.message), ..finding });
+        for mut finding in of_pod {
+            finding.field = workload.source_of(&finding.field, finding.text());
+            found.push(finding);
         }
         for (index, claim) in workload.claims().iter().enumerate() {
             let claims = self.cluster.listers.of("", "persistentvolumeclaims");
@@ -58,10 +58,10 @@ impl Session<'_> {
             if is_new || (1..replicas).contains(&running) {
                 let template = format!("spec.volumeClaimTemplates[{index}]");
                 let of_claim = self.create_copies(&user, claim, (replicas - running).max(0)).await?;
-                found.extend(of_claim.into_iter().map(|finding| Finding {
-                    field: format!("{template}.{}", finding.field).trim_end_matches('.').into(),
-                    ..finding
-                }));
+                for mut finding in of_claim {
+                    finding.field = format!("{template}.{}", finding.field).trim_end_matches('.').into();
+                    found.push(finding);
+                }
             }
         }
         for finding in found.iter_mut().filter(|finding| workload.is_idle() && finding.severity == Severity::Error) {
@@ -82,7 +82,7 @@ impl Session<'_> {
     }
 
     /// Tries to create an object, and charges quotas for so many copies. The work does not depend on their number.
-    async fn create_copies(&self, user: &Arc<User>, object: &Value, copies: i64) -> Result<Vec<Finding>, Status> {
+    async fn create_copies(&self, user: &Arc<User>, object: &Value, copies: i64) -> Result<Vec<Found>, Status> {
         let Some(entry) = self.cluster.entry(&kind_of(object)) else { return Ok(Vec::new()) };
         let (row, sender) = (&entry.row, Sender { user, is_judged: true, is_dry_run: true });
         let answer = self.cluster.create_as_controller(sender, &entry, object).await;
@@ -90,9 +90,9 @@ impl Session<'_> {
         let mut found = findings::of_notes(row, &answer.notes);
         found.extend(findings::of_result(&answer));
         found.extend(self.review_invalid(user, row, &answer.notes, None).await);
-        found.extend(self.gaps.of(row, Meta::of(object).namespace()));
-        let is_refused =
-            found.iter().any(|found| found.severity == Severity::Error && !REFERENCES.contains(&&*found.field));
+        found.extend(plain(self.gaps.of(row, Meta::of(object).namespace())));
+        let is_reference = |found: &Found| matches!(found.cause, Cause::Server(RefusalCause::MissingReference(_)));
+        let is_refused = found.iter().any(|found| found.severity == Severity::Error && !is_reference(found));
         if let Some(admitted) = answer.notes.object.filter(|_| copies > 0 && !is_refused) {
             let created = quotas::charge(&self.cluster, &row.plural, &admitted, copies).await?;
             if created < copies {
@@ -100,6 +100,11 @@ impl Session<'_> {
                 notes.refusals.retain(|(plugin, _)| *plugin == "ResourceQuota");
                 for mut finding in findings::of_notes(row, &notes).into_iter().filter(|f| f.severity == Severity::Error)
                 {
+                    if let Cause::Server(RefusalCause::QuotaExceeded(_, excesses)) = &mut finding.cause {
+                        for excess in excesses {
+                            excess.requested.mul(copies - created);
+                        }
+                    }
                     finding.message.insert_str(0, &format!("only {created} of {copies} would be created: "));
                     found.push(finding);
                 }
@@ -111,17 +116,20 @@ impl Session<'_> {
 }
 
 /// Adds the findings about a workload's pods to its own, so that each cause appears once.
-fn merge(own: &mut Vec<Finding>, mut of_pods: Vec<Finding>, is_invalid: bool) {
+fn merge(own: &mut Vec<Found>, mut of_pods: Vec<Found>, is_invalid: bool) {
     let messages: HashSet<&str> = own.iter().map(|finding| finding.message.as_str()).collect();
     of_pods.retain(|finding| {
         let is_repeated = || !finding.field.contains("template.spec.") || is_consequence(finding, own);
         !(messages.contains(&*finding.message) || is_invalid && finding.rule == Rule::Validation && is_repeated())
     });
     // Pod Security warns of a template, and refuses its pods.
-    let violation = |finding: &Finding| finding.message.split_once(" PodSecurity \"").map(|(_, rest)| rest.to_owned());
-    let refused: HashSet<String> = of_pods.iter().filter_map(violation).collect();
-    own.retain(|finding| {
-        finding.severity == Severity::Error || violation(finding).is_none_or(|rest| !refused.contains(&rest))
+    let standard = |found: &Found| match &found.cause {
+        Cause::Server(RefusalCause::PodSecurity { standard, .. }) => Some(standard.clone()),
+        _ => None,
+    };
+    let refused: HashSet<String> = of_pods.iter().filter_map(standard).collect();
+    own.retain(|found| {
+        found.severity == Severity::Error || standard(found).is_none_or(|standard| !refused.contains(&standard))
     });
     own.extend(of_pods);
 }

@@ -15,15 +15,18 @@ use auth::User;
 use super::{
     Cluster, Inputs, Options, Surroundings,
     apply::Applied,
+    cause::{Found, plain, reported},
     cluster,
     context::{Context, Earlier, Source},
     controllers::Controllers,
-    doubts::PartialExport,
+    doubts::Doubt,
     findings::{self, error, has_error},
     gaps::Gaps,
     library::{self, Library},
     order::{ADMISSION, Parameters, Stage, configures_admission},
-    owners, printed,
+    owners::{self, Lifetime},
+    partial_export::PartialExport,
+    printed,
     services::Services,
     unknown::Unknown,
     unserved::{self, Unserved},
@@ -132,8 +135,8 @@ pub(super) struct Session<'a> {
     pub(super) earlier: HashMap<String, Earlier>,
     /// The objects to load once their CRD is there.
     pub(super) waiting: HashMap<GroupKind, Vec<Context>>,
-    /// The first document for each object.
-    pub(super) seen: HashMap<String, Origin>,
+    /// For each object, the first of its documents that last longest.
+    pub(super) seen: HashMap<String, (Origin, Lifetime)>,
     /// The kinds whose schemas the input changes, with their CRDs.
     pub(super) changed: HashMap<GroupKind, Origin>,
     /// The kinds that have a conversion webhook.
@@ -220,7 +223,7 @@ impl<'a> Session<'a> {
             }
             let rejection = error(Rule::Kind, "kind", format!("prohibited resource kind {}", kind.kind));
             if is_rejected {
-                self.conclude(document, vec![rejection], None)
+                self.conclude(document, vec![rejection.into()], None)
             } else {
                 self.skip(&document, Vec::new())
             }
@@ -228,7 +231,13 @@ impl<'a> Session<'a> {
         }
         let Some(entry) = self.cluster.entry(&kind) else { return self.judge_unserved(document, &kind).await };
         let mut applied = self.apply(&entry, &mut document.value, (origin, stage)).await?;
-        applied.findings.splice(0..0, std::mem::take(&mut document.findings));
+        // A repeated key may be only a warning, and must then leave no gap.
+        let mut of_text = plain(std::mem::take(&mut document.findings));
+        if !of_text.is_empty() {
+            self.relax(&mut of_text);
+            (self.surroundings.revise)(origin, &identity(&document.value), &mut of_text);
+        }
+        applied.findings.splice(0..0, of_text);
         self.relax(&mut applied.findings);
         self.excuse(origin, &mut applied.findings);
         // Neither of these keeps the object from governing others.
@@ -249,22 +258,23 @@ impl<'a> Session<'a> {
         let namespace = if meta.namespace().is_empty() { &self.options.namespace } else { meta.namespace() };
         let key = format!("{} {namespace}/{}", kind.group_kind(), meta.name());
         let duplicate = self.duplicate(key, &document.value, document.origin);
-        document.findings.extend(duplicate);
-        self.relax(&mut document.findings);
+        let mut findings = plain(document.findings.drain(..).chain(duplicate));
+        self.relax(&mut findings);
         let why = match self.from_schemas.get(&kind.group_kind()) {
             // The schema of one version does not tell which others there are.
             Some(gap) => {
-                document.findings.extend(gap.clone());
-                Unserved::WithoutDefinition(Finding { severity: Severity::Error, ..unserved::without_definition(kind) })
+                findings.extend(plain(gap.clone()));
+                Unserved::WithoutDefinition(
+                    Finding { severity: Severity::Error, ..unserved::without_definition(kind) }.into(),
+                )
             }
             None => unserved::explain(&self.cluster, &self.gaps, kind).await?,
         };
         let finding = match why {
             Unserved::WithoutDefinition(_) if self.options.ignores_missing_schemas => {
-                let note = unserved::without_definition(kind);
-                if !has_error(&document.findings) {
-                    let gaps =
-                        document.findings.iter().filter(|finding| matches!(finding.rule, Rule::Kind | Rule::Render));
+                let note = Found::from(unserved::without_definition(kind));
+                if !has_error(&findings) {
+                    let gaps = findings.iter().filter(|finding| matches!(finding.rule, Rule::Kind | Rule::Render));
                     self.skip(&document, gaps.cloned().chain([note]).collect());
                     return Ok(());
                 }
@@ -273,7 +283,8 @@ impl<'a> Session<'a> {
             Unserved::WithoutDefinition(finding) | Unserved::Other(finding) => finding,
         };
         self.add_gap(&document.value, Some(document.origin)).await?;
-        self.conclude(document, vec![finding], None);
+        findings.push(finding);
+        self.conclude(document, findings, None);
         Ok(())
     }
 
@@ -291,20 +302,21 @@ impl<'a> Session<'a> {
         let stored = stored.filter(|_| {
             self.options.keeps_objects && !has_error(&findings) && !self.unknown.contains_key(&document.origin)
         });
-        findings.extend(breaks);
+        findings.extend(plain(breaks));
         if let Some(entry) = self.cluster.entry(&kind_of(&document.value)) {
             let gaps = self.gaps.of(&entry.row, Meta::of(&document.value).namespace());
-            findings.extend(gaps.into_iter().filter(|gap| gap.related != Some(document.origin)));
+            findings.extend(plain(gaps.into_iter().filter(|gap| gap.related != Some(document.origin))));
         }
         if let Some(admitted) = &admitted {
             self.check_pods(admitted, old.as_ref(), is_repeat, &mut findings).await?;
         }
         if is_repeat {
-            findings.retain(|found| {
-                !["already allocated", "exceeded quota"].iter().any(|words| found.message.contains(words))
-            });
+            Doubt::Repeat.apply(&mut findings);
         }
-        self.export.doubt(&document.value, old.is_none(), &mut findings);
+        Doubt::Parameters(&self.export).apply(&mut findings);
+        if old.is_none() && self.export.may_lack(&document.value) {
+            Doubt::Usage(&self.export, Meta::of(&document.value).namespace()).apply(&mut findings);
+        }
         self.qualify_by_schema(&document, &mut findings);
         // A CRD with a conversion webhook was judged by a dry run, which has no response.
         let stored = stored
@@ -328,7 +340,7 @@ impl<'a> Session<'a> {
     }
 
     /// Makes warnings of unknown and duplicate fields, if they are allowed.
-    pub(super) fn relax(&self, findings: &mut [Finding]) {
+    pub(super) fn relax(&self, findings: &mut [Found]) {
         for finding in findings.iter_mut().filter(|_| self.options.allows_unknown_fields) {
             if matches!(finding.rule, Rule::UnknownField | Rule::DuplicateField) {
                 finding.severity = Severity::Warning;
@@ -336,38 +348,42 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn excuse(&self, origin: Origin, findings: &mut Vec<Finding>) {
+    fn excuse(&self, origin: Origin, findings: &mut Vec<Found>) {
         if let Some(unknown) = self.unknown.get(&origin) {
             unknown.excuse(findings);
         }
     }
 
-    fn skip(&mut self, document: &Document, mut findings: Vec<Finding>) {
+    fn skip(&mut self, document: &Document, mut findings: Vec<Found>) {
         let outcome = self.outcome(document.origin, &document.value, Vec::new());
         (self.surroundings.revise)(document.origin, &outcome.identity, &mut findings);
-        self.outcomes.push(Outcome { verdict: Verdict::Skipped, findings, ..outcome });
+        self.outcomes.push(Outcome { verdict: Verdict::Skipped, findings: reported(findings), ..outcome });
     }
 
-    fn conclude(&mut self, mut document: Document, findings: Vec<Finding>, stored: Option<Value>) {
-        document.findings.extend(findings);
-        self.excuse(document.origin, &mut document.findings);
-        let outcome = self.outcome(document.origin, &document.value, document.findings);
+    fn conclude(&mut self, document: Document, mut findings: Vec<Found>, stored: Option<Value>) {
+        findings.splice(0..0, plain(document.findings));
+        self.excuse(document.origin, &mut findings);
+        let outcome = self.outcome(document.origin, &document.value, findings);
         self.has_failed |= outcome.verdict == Verdict::Invalid;
         self.outcomes.push(Outcome { stored: stored.map(|stored| json::encode(&stored).into()), ..outcome });
     }
 
-    pub(super) fn outcome(&self, origin: Origin, object: &Value, mut findings: Vec<Finding>) -> Outcome {
-        let (meta, text) = (Meta::of(object), |field| object.str_at(&[field]).unwrap_or_default().to_owned());
-        let name = if meta.name().is_empty() { meta.generate_name() } else { meta.name() }.to_owned();
-        let identity =
-            Identity { api_version: text("apiVersion"), kind: text("kind"), namespace: meta.namespace().into(), name };
-        findings::deduplicate(&mut findings);
+    pub(super) fn outcome(&self, origin: Origin, object: &Value, mut findings: Vec<Found>) -> Outcome {
+        let identity = identity(object);
         (self.surroundings.revise)(origin, &identity, &mut findings);
+        let mut findings = reported(findings);
+        findings::deduplicate(&mut findings);
         if self.options.treats_warnings_as_errors {
             findings.iter_mut().for_each(|finding| finding.severity = Severity::Error);
         }
         Outcome { origin, identity, verdict: Verdict::of(&findings), findings, stored: None }
     }
+}
+
+fn identity(object: &Value) -> Identity {
+    let (meta, text) = (Meta::of(object), |field| object.str_at(&[field]).unwrap_or_default().to_owned());
+    let name = if meta.name().is_empty() { meta.generate_name() } else { meta.name() }.to_owned();
+    Identity { api_version: text("apiVersion"), kind: text("kind"), namespace: meta.namespace().into(), name }
 }
 
 /// Returns whether a list has a kind, as `Kind` or `apiVersion/Kind`.

@@ -5,10 +5,14 @@ use std::collections::{BTreeSet, HashSet};
 
 use apimachinery::Value;
 
-use super::{doubts::drop_lone_sequel, findings::unchecked};
+use super::{
+    cause::{Found, plain},
+    doubts::Doubt,
+    findings::unchecked,
+};
 use crate::{
     document::UNKNOWN,
-    outcome::{Finding, Rule, Severity},
+    outcome::{Finding, Rule},
 };
 
 /// Stands for an unknown number. It is a valid port and node port, and can be recognized in a message.
@@ -16,10 +20,14 @@ pub(super) const NUMBER: i64 = 31_397;
 
 /// The unknown values of a document. Paths have dots between all their steps.
 #[derive(Default)]
-pub(super) struct Unknown {
-    paths: HashSet<String>,
+pub(crate) struct Unknown {
+    paths: BTreeSet<String>,
     /// The fields around a value of which nothing is known. Their rules may read it.
     parents: HashSet<String>,
+    /// The names of the fields that hold them, directly or in a list.
+    fields: HashSet<String>,
+    /// The resources whose request or limit is among them, such as `cpu`.
+    amounts: HashSet<String>,
     notes: Vec<Finding>,
 }
 
@@ -33,10 +41,8 @@ impl Unknown {
     pub(super) fn take(object: &mut Value, variables: Option<&BTreeSet<String>>) -> Option<Unknown> {
         let encrypted = remove_sops(object).then(|| "the values that SOPS has encrypted were not checked".to_owned());
         let variables = variables.filter(|names| !names.is_empty()).map(|names| {
-            format!(
-                "the values with {} were not checked; see --substitute",
-                Vec::from_iter(names.iter().cloned()).join(", ")
-            )
+            let hint = if names.iter().any(|name| name.starts_with("${")) { "; see --substitute" } else { "" };
+            format!("the values with {} were not checked{hint}", Vec::from_iter(names.iter().cloned()).join(", "))
         });
         let notes: Vec<_> =
             encrypted.into_iter().chain(variables).map(|note| unchecked(Rule::Validation, note, None)).collect();
@@ -55,6 +61,12 @@ impl Unknown {
         }
         if let Some(text) = value.as_str().filter(|text| text.contains(UNKNOWN)) {
             self.paths.extend([path.clone(), path.replacen(".stringData.", ".data.", 1)]);
+            self.fields.extend(path.rsplit('.').find(|step| step.parse::<usize>().is_err()).map(str::to_owned));
+            if let Some((_, resource)) =
+                path.split_once(".resources.requests.").or(path.split_once(".resources.limits."))
+            {
+                self.amounts.insert(resource.to_owned());
+            }
             if text.starts_with(UNKNOWN) && !text.contains('.') {
                 self.parents.extend(path.rmatch_indices('.').take(2).map(|(at, _)| path[..at].to_owned()));
             }
@@ -73,42 +85,50 @@ impl Unknown {
     }
 
     /// Replaces the findings that depend on unknown values by a note.
-    pub(super) fn excuse(&self, findings: &mut Vec<Finding>) {
-        findings.retain(|finding| finding.severity == Severity::Unchecked || !self.explains(finding));
-        // A policy's message does not tell which values it has read.
-        for finding in findings.iter_mut().filter(|finding| finding.severity == Severity::Error) {
-            if finding.rule == Rule::Admission && finding.message.contains("AdmissionPolicy") {
-                finding.severity = Severity::Unchecked;
-                finding.message.push_str(", unless that is for a value that is not known here");
-            }
-        }
-        drop_lone_sequel(findings);
-        findings.extend(self.notes.iter().cloned());
+    pub(super) fn excuse(&self, findings: &mut Vec<Found>) {
+        Doubt::StandIns(self).apply(findings);
+        findings.extend(plain(self.notes.iter().cloned()));
     }
 
-    fn explains(&self, Finding { rule, field, message, .. }: &Finding) -> bool {
-        let has_number = message.contains(&NUMBER.to_string());
-        match rule {
-            Rule::UnknownField | Rule::DuplicateField => return field.contains(UNKNOWN),
-            // These messages name the object, whatever they are about.
-            Rule::Admission => return has_number || message.contains(UNKNOWN) && message.ends_with("found"),
-            _ => {}
-        }
-        let path = format!(".{}", field.replace('[', ".").replace(']', ""));
-        let mut ends = path.match_indices('.').map(|(at, _)| at).chain([path.len()]);
-        // A failed `oneOf` has its field only in the message.
-        let quoted = message
-            .split('"')
-            .nth(3)
-            .filter(|_| field.is_empty())
-            .map(|field| format!(".{}", field.replace('[', ".").replace(']', "")));
-        let is_of_rule =
-            ["Invalid value: \"object\"", "Invalid value: \"array\""].iter().any(|start| message.starts_with(start))
-                || message.strip_prefix("Invalid value: ").is_some_and(|rest| rest.starts_with(char::is_alphabetic));
-        has_number
-            || message.contains(UNKNOWN)
-            || ends.any(|end| self.paths.contains(&path[..end]))
-            || is_of_rule && self.parents.contains(&path)
-            || quoted.is_some_and(|path| self.paths.contains(&path) || self.parents.contains(&path))
+    /// Returns whether a field is an unknown value, or lies within one.
+    pub(super) fn covers(&self, field: &str) -> bool {
+        let path = dotted(field);
+        path.match_indices('.').map(|(at, _)| at).chain([path.len()]).any(|end| self.paths.contains(&path[..end]))
     }
+
+    /// Returns whether a field is covered, or is one of the two around a value of which nothing is known.
+    pub(super) fn is_near(&self, field: &str) -> bool {
+        self.covers(field) || !field.is_empty() && self.parents.contains(&dotted(field))
+    }
+
+    /// Returns whether a CEL rule has an unknown value below it, and names the field of one.
+    pub(super) fn is_named_by(&self, scope: &str, expression: &str) -> bool {
+        let prefix = dotted(scope) + ".";
+        let is_below = self.paths.range(prefix.clone()..).next().is_some_and(|path| path.starts_with(&prefix));
+        is_below && expression.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| self.has_field(word))
+    }
+
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        self.fields.contains(name)
+    }
+
+    /// Returns whether an amount of a resource is unknown. A quota's name for it may have a prefix.
+    pub(super) fn has_amount(&self, resource: &str) -> bool {
+        let prefixed = resource.split_once("requests.").or(resource.split_once("limits."));
+        self.amounts.contains(prefixed.map_or(resource, |(_, name)| name))
+    }
+
+    /// Returns whether a message that the server has worded shows a stand-in. Nothing else tells that a request is
+    /// refused for the sake of an unknown limit, say.
+    pub(super) fn is_quoted_by(finding: &Finding) -> bool {
+        // The digits may also be part of a name.
+        let mut words = finding.message.split(|c: char| !c.is_alphanumeric() && !"-_./".contains(c));
+        let shows_values = matches!(finding.rule, Rule::Validation | Rule::Warning);
+        finding.message.contains(UNKNOWN) || shows_values && words.any(|word| word.parse() == Ok(NUMBER))
+    }
+}
+
+/// Returns the path of a field as the server writes it.
+fn dotted(field: &str) -> String {
+    if field.is_empty() { String::new() } else { format!(".{}", field.replace('[', ".").replace(']', "")) }
 }

@@ -15,6 +15,7 @@ use registry::{
 };
 
 use super::{
+    cause::{Cause, Found},
     cluster::{Cluster, find},
     findings::{error, unchecked},
     gaps::Gaps,
@@ -35,8 +36,8 @@ fn current_rows() -> impl Iterator<Item = &'static Resource> {
 /// Why a kind is not served.
 pub(super) enum Unserved {
     /// A cluster might have a CRD for it.
-    WithoutDefinition(Finding),
-    Other(Finding),
+    WithoutDefinition(Found),
+    Other(Found),
 }
 
 pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionKind) -> Result<Unserved, Status> {
@@ -49,10 +50,13 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
     let emulated = cluster.listers.of("", "pods").settings().versions.emulated;
     let row = ROWS.iter().find(|row| row.gvk() == kind.as_ref()).filter(|row| !is_custom(&row.group));
     let gone = row.filter(|row| row.availability.is_gone(emulated));
-    let gone = gone.map(|row| format!("it was removed in v{}{instead}", Minor(row.availability.removed)));
-    Ok(Unserved::Other(if let Some(why) = gone.or_else(|| removed(&api_version, &kind.kind)) {
-        Finding { rule: Rule::Deprecation, ..at("apiVersion", &why) }
-    } else if let Some(row) = row {
+    let gone = gone.map(|row| (row.availability.removed, instead.clone()));
+    if let Some((since, instead)) = gone.or_else(|| removed(&api_version, &kind.kind)) {
+        let why = format!("it was removed in v{}{instead}", Minor(since));
+        let finding = Finding { rule: Rule::Deprecation, ..at("apiVersion", &why) };
+        return Ok(Unserved::Other(Found { cause: Cause::Removed(since), ..finding.into() }));
+    }
+    let finding = if let Some(row) = row {
         at("apiVersion", &format!("{}{instead}", disabled(row, emulated)))
     } else if let Some(gap) = gaps.of_kind(&kind.group_kind()) {
         Finding { related: gap.related, ..at("kind", "its CustomResourceDefinition is invalid") }
@@ -69,8 +73,9 @@ pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionK
         at("kind", &meant.map_or("there is no such kind".to_owned(), |meant| format!("did you mean {meant}?")))
     } else {
         let why = "give its CustomResourceDefinition with --with, or use --schema-location or --ignore-missing-schemas";
-        return Ok(Unserved::WithoutDefinition(at("kind", why)));
-    }))
+        return Ok(Unserved::WithoutDefinition(at("kind", why).into()));
+    };
+    Ok(Unserved::Other(finding.into()))
 }
 
 /// Returns the note for a document that is skipped because its kind has no CRD.
@@ -98,11 +103,13 @@ async fn is_aggregated(cluster: &Cluster, kind: &GroupVersionKind) -> Result<boo
     Ok(service.is_some_and(|service| service.str_at(&["spec", "service", "name"]).is_some()))
 }
 
-fn removed(api_version: &str, kind: &str) -> Option<String> {
+/// Returns the minor version that removed a kind, and the advice on what to use.
+fn removed(api_version: &str, kind: &str) -> Option<(u32, String)> {
     REMOVED.lines().find_map(|line| {
         let [version, kinds, since, instead] = line.split('\t').collect::<Vec<_>>()[..] else { return None };
         let is_listed = version == api_version && kinds.split(' ').any(|listed| listed == kind || listed == "*");
-        is_listed.then(|| format!("it was removed in v{since}; use {instead}"))
+        let since = since.strip_prefix("1.")?.parse().ok()?;
+        is_listed.then(|| (since, format!("; use {instead}")))
     })
 }
 

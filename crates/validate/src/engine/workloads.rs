@@ -114,10 +114,10 @@ impl<'a> Workload<'a> {
         self.claim_templates().iter().map(|template| pods::claim(self.object, template, &pod)).collect()
     }
 
-    /// Returns the workload's field that a field of its pod comes from.
-    pub(super) fn source_of(&self, field: &str, message: &str) -> String {
+    /// Returns the workload's field that a field of its pod comes from. `value` is the one that was refused.
+    pub(super) fn source_of(&self, field: &str, value: Option<&str>) -> String {
         let (template, is_set) = (self.template_path().join("."), self.kind == "StatefulSet");
-        let is_of_name = message.contains(&format!("\"{}-", Meta::of(self.object).name()));
+        let is_of_name = value.is_some_and(|value| value.starts_with(&format!("{}-", Meta::of(self.object).name())));
         match field {
             "" => template,
             "metadata.name" | "metadata.generateName" => "metadata.name".to_owned(),

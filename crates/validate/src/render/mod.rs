@@ -377,6 +377,7 @@ impl Walk<'_> {
                         is_forced,
                         is_unused: cluster.is_unused && unit.owner.is_null(),
                         is_fragment: unit.is_fragment,
+                        lacks_values: false,
                         unknown: unknown.unwrap_or_default(),
                     },
                 );
