@@ -7,7 +7,7 @@ use apimachinery::meta::refusal::RefusalCause::{
 
 use super::{
     cause::{
-        Cause::{NotInSchema, Removed, Server},
+        Cause::{NotInSchema, Other, Removed, Server},
         Found,
     },
     partial_export::PartialExport,
@@ -122,6 +122,8 @@ fn is_due_to(unknown: &Unknown, found: &Found) -> bool {
             violations.iter().all(|violation| unknown.has_amount(&violation.resource))
         }
         (_, Rule::Admission) => found.plugin == "Priority" && unknown.has_field("priority"),
+        // What a changed CRD breaks in another object may quote a rule.
+        (Other, Rule::Validation) if found.related.is_some() => false,
         _ => unknown.covers(&found.field) || Unknown::is_quoted_by(found),
     }
 }
