@@ -48,6 +48,8 @@ pub(crate) struct Delivery {
     pub(crate) is_fragment: bool,
     /// Whether its chart was rendered without values that only the cluster has.
     pub(crate) lacks_values: bool,
+    /// Whether no cluster receives it, although the repository has deployers.
+    pub(crate) is_leftover: bool,
     /// The variables for which it has stand-ins.
     pub(crate) unknown: BTreeSet<String>,
 }

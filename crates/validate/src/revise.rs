@@ -62,6 +62,9 @@ impl Reviser<'_> {
             self.exceptions.iter().filter(|exception| exception.accepts(origin, object, finding)).count() == 0
         });
         drop_lone_sequel(findings);
+        if self.deliveries.get(&origin).is_some_and(|delivery| delivery.is_leftover) {
+            Doubt::Leftover.apply(findings);
+        }
     }
 
     fn keeps_duplicate(&self, origin: Origin, first: Origin, finding: &mut Finding) -> bool {

@@ -2,6 +2,7 @@
 
 mod causes;
 mod context;
+mod deployers;
 mod governance;
 mod pods;
 mod programs;

@@ -41,6 +41,8 @@ pub(crate) enum Doubt<'a> {
     Fragment,
     /// The document lacks a required field, and no kustomization uses it.
     Unused,
+    /// No cluster receives the document.
+    Leftover,
     /// The command stands in for kubeconform, which judges documents one by one for this minor version.
     Kubeconform(u32),
 }
@@ -51,6 +53,8 @@ enum Effect {
     Dropped,
     /// An error is only not checked, and these words are added to its message.
     Unchecked(&'static str),
+    /// The same, but it becomes a warning.
+    Warning(&'static str),
     Error,
 }
 
@@ -88,6 +92,7 @@ fn effect(doubt: Doubt<'_>, found: &Found) -> Effect {
             Unchecked("; its kustomization was not built, and may change that")
         }
         (Unused, _) => Unchecked("; no kustomization uses this, so it may be incomplete"),
+        (Leftover, _) => Warning("; no cluster receives this"),
         (Kubeconform(minor), Removed(since)) if *since > minor => Unchecked(""),
         (Kubeconform(_), Server(Allocated)) => Unchecked(""),
         // There a schema that forbids other fields does so without -strict.
@@ -138,8 +143,12 @@ impl Doubt<'_> {
                     found.severity = Severity::Unchecked;
                     found.message.push_str(words);
                 }
+                Effect::Warning(words) if found.severity == Severity::Error => {
+                    found.severity = Severity::Warning;
+                    found.message.push_str(words);
+                }
                 Effect::Error => found.severity = Severity::Error,
-                Effect::Stands | Effect::Unchecked(_) => {}
+                Effect::Stands | Effect::Unchecked(_) | Effect::Warning(_) => {}
             }
             true
         });
