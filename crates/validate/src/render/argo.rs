@@ -9,9 +9,11 @@ use apimachinery::{Value, config::redact_urls, meta::Meta, object, patch::merge}
 use registry::fields::items;
 
 use super::{
+    Request,
     argo_options::Source,
     build::finding,
     helm::is_chart,
+    remote_charts::RemoteChart,
     tree::Tree,
     unit::{Method, Unit, Unrendered, is_zero, picked, text},
 };
@@ -59,13 +61,18 @@ pub(super) fn is_this_tree(tree: &Tree, source: &Value) -> bool {
 }
 
 /// Returns the directory of a source.
-pub(super) fn directory(tree: &Tree, object: &Value, source: &Value) -> Result<PathBuf, Unrendered> {
+pub(super) fn directory(
+    request: &Request<'_>,
+    tree: &Tree,
+    object: &Value,
+    source: &Value,
+) -> Result<PathBuf, Unrendered> {
     let (url, path) = (text(source, &["repoURL"]), text(source, &["path"]));
-    if let Some(chart) = source.str_at(&["chart"]).filter(|chart| !chart.is_empty()) {
+    if let Some(chart) = RemoteChart::of_source(source) {
         // The values that this repository lacks are a mistake whether or not the chart is at hand.
         Source { application: object, source, directory: &tree.root }
             .value_files(tree, &|file| file.starts_with('$'))?;
-        return Err(Unrendered::Unknown(format!("the chart {chart} is remote")));
+        return request.charts.get(request.renderer, &chart).map_err(|why| Unrendered::Unknown(why.to_string()));
     }
     if path.starts_with('/') {
         return Err(Unrendered::Mistake(format!("the path {path:?} is absolute, which Argo CD refuses")));

@@ -44,8 +44,8 @@ fn source_of(object: &Value) -> [&str; 2] {
     ["kind", "name"].map(|field| text(object, &["spec", "sourceRef", field]))
 }
 
-/// Returns whether the source of a Kustomization is certain to be this tree, and no more.
-fn is_this_tree(tree: &Tree, object: &Value) -> bool {
+/// Returns whether the source of a Kustomization or a HelmChart is certain to be this tree, and no more.
+pub(super) fn is_this_tree(tree: &Tree, object: &Value) -> bool {
     let [kind, name] = source_of(object);
     let is_this = |source: &Value| {
         let url = text(source, &["spec", "url"]);
@@ -210,16 +210,13 @@ fn stray(tree: &Tree, file: &Path) -> Option<(Severity, &'static str)> {
     }
 }
 
-/// Returns whether a tree has a webhook, a policy or an operator that changes Kustomizations. Of a chart, only the
-/// name is known.
+/// Returns whether a tree has a webhook, a policy or an operator that changes Kustomizations.
 pub(super) fn has_mutator(tree: &Tree) -> bool {
     let mentions = |kind: &str, word: &str| tree.of_kind(kind).any(|object| json::encode_text(object).contains(word));
-    let is_webhook = |name: &str| name.contains("kustomiz") && (name.contains("mutat") || name.contains("webhook"));
     mentions("MutatingWebhookConfiguration", "kustomize.toolkit.fluxcd.io")
         || ["MutatingAdmissionPolicy", "MutatingPolicy", "ClusterPolicy", "Policy", "Assign", "FluxInstance"]
             .iter()
             .any(|kind| mentions(kind, "postBuild"))
-        || tree.of_kind("HelmRelease").any(|release| is_webhook(Meta::of(release).name()))
 }
 
 /// Returns whether a Kustomization patches the `postBuild` of those that it applies.

@@ -7,13 +7,19 @@ mod application_set;
 mod argo;
 mod argo_options;
 mod build;
+mod capabilities;
 mod chart_copy;
 mod cluster;
 mod discover;
 mod flux;
 mod glob;
 mod helm;
+mod helm_release;
 mod kustomize;
+mod post_render;
+mod release_values;
+mod releases;
+mod remote_charts;
 mod renderer;
 mod source_ignore;
 mod standing;
@@ -22,7 +28,7 @@ mod unit;
 mod values;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -33,16 +39,18 @@ use registry::fields::flag;
 use self::{
     build::Builder,
     cluster::{Address, Cluster},
+    releases::Waiting,
     standing::{Entry, Standing, possible_paths},
     tree::{Tree, below, parts},
     unit::{Method, Release, Unit, Unrendered, relative, text},
 };
-pub(crate) use self::{flux::is_kustomization, renderer::Renderer};
+pub(crate) use self::{flux::is_kustomization, remote_charts::RemoteCharts, renderer::Renderer};
 use crate::{
     document::{Deliveries, Delivery, Document},
     input::{InputError, Reader},
     kustomization::{self, Role},
-    outcome::Outcome,
+    outcome::{Origin, Outcome},
+    output::Membership,
     settings::ListedUnit,
     variables::{self, Variables},
 };
@@ -64,6 +72,11 @@ pub(crate) struct Request<'a> {
     /// Whether what no cluster receives is judged as if one did.
     pub(crate) has_strict_leftovers: bool,
     pub(crate) renderer: Renderer<'a>,
+    pub(crate) charts: &'a RemoteCharts,
+    /// What every cluster has.
+    pub(crate) context: &'a [Value],
+    /// Whether something outside the tree gives every Kustomization a `postBuild`.
+    pub(crate) assumes_post_build: bool,
 }
 
 /// The documents that go to one cluster.
@@ -79,6 +92,17 @@ pub(crate) struct Bundle {
     pub(crate) destination: Option<String>,
     pub(crate) namespace: Option<String>,
     pub(crate) documents: Vec<Document>,
+    /// The number of its units.
+    pub(crate) units: usize,
+    /// What could not be rendered or read for it.
+    pub(crate) problems: BTreeSet<Origin>,
+}
+
+impl Bundle {
+    pub(crate) fn membership(&self) -> Membership {
+        let origins = self.documents.iter().map(|document| document.origin).chain(self.problems.clone()).collect();
+        Membership { name: self.name.clone(), is_deployed: self.is_deployed, units: self.units, origins }
+    }
 }
 
 /// Returns the bundles of a directory, and the outcomes of what could not be rendered.
@@ -90,8 +114,10 @@ pub(crate) fn render(
     let mut tree = Tree::new(request.directory, request.origin, request.renderer.boundary.clone());
     tree.list(reader, request.directory)?;
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
-    let (has_mutator, may_inherit) =
-        (flux::has_mutator(&tree), flux::patches_post_build(&tree) || request.directory != tree.root);
+    let (has_mutator, may_inherit) = (
+        request.assumes_post_build || flux::has_mutator(&tree),
+        flux::patches_post_build(&tree) || request.directory != tree.root,
+    );
     let (entries, clusters, addresses, used, begun) = Default::default();
     let mut walk = Walk {
         builder: Builder::new(reader, tree, request),
@@ -104,6 +130,7 @@ pub(crate) fn render(
         addresses,
         used,
         begun,
+        waiting: Vec::new(),
     };
     if request.units.is_empty() {
         walk.discover()?;
@@ -142,6 +169,7 @@ struct Walk<'a> {
     used: HashSet<PathBuf>,
     /// The owners and recipes of the entries.
     begun: HashSet<(String, String)>,
+    waiting: Vec<Waiting>,
 }
 
 impl Walk<'_> {
@@ -150,14 +178,16 @@ impl Walk<'_> {
         let Builder { tree, reader, .. } = &mut self.builder;
         let mut directories: Vec<_> = argo::sources(object)
             .into_iter()
-            .map(|source| (Some(source), argo::directory(tree, object, source)))
+            .map(|source| (Some(source), argo::directory(self.request, tree, object, source)))
             .collect();
         if is_kustomization(object) {
             directories.push((None, flux::directory(tree, object, file)));
         }
-        let mut units = Vec::new();
+        let (mut units, remote) = (Vec::new(), self.request.charts.directory());
         for (source, directory) in directories {
-            if let Ok(directory) = &directory {
+            if let Ok(directory) = &directory
+                && !directory.starts_with(remote)
+            {
                 tree.list(reader, directory)?;
             }
             units.push(match (source, directory) {
@@ -165,6 +195,11 @@ impl Walk<'_> {
                 (Some(source), Ok(directory)) => argo::unit((tree, reader), object, source, &directory)?,
                 (None, Ok(directory)) => Ok(flux::unit((tree, reader), object, &directory)?),
             });
+        }
+        for unit in units.iter_mut().flatten().filter(|unit| unit.directory.starts_with(remote)) {
+            if let Method::Helm(release) = &mut unit.method {
+                release.declared_in = Some(file.to_owned());
+            }
         }
         for generated in application_set::applications(&self.builder.tree, object) {
             match generated {
@@ -188,6 +223,9 @@ impl Walk<'_> {
             }
             for (cluster, unit) in std::mem::take(&mut due) {
                 due.extend(self.join(cluster, unit, depth < MAX_CHAIN)?);
+            }
+            if due.is_empty() {
+                due = self.render_releases(depth)?;
             }
         }
         Ok(())
@@ -261,6 +299,14 @@ impl Walk<'_> {
                     }
                     Err(why) => document.findings.push(why.finding()),
                 }
+            }
+            if helm_release::is_release(&object) && !unit.skips(&object) {
+                self.waiting.push(Waiting {
+                    cluster,
+                    unit: self.clusters[cluster].units.len(),
+                    document: documents.len(),
+                    file,
+                });
             }
             documents.push(document);
         }
@@ -352,6 +398,7 @@ impl Walk<'_> {
         }
         let directory = relative(self.request.directory, &unit.directory);
         let has_deployer = is_deployed && cluster.units.iter().any(|(unit, _)| is_deployer(&unit.owner));
+        let problems = cluster.units.iter().filter_map(|(unit, _)| self.builder.blamed.get(&unit.recipe()));
         Bundle {
             key: format!("{directory} {variant} {root} {destination} {has_deployer} {:?}", unit.namespace),
             name,
@@ -359,6 +406,8 @@ impl Walk<'_> {
             destination: has_deployer.then(|| destination.clone()),
             namespace: unit.namespace.clone(),
             documents: Vec::new(),
+            units: cluster.units.len(),
+            problems: problems.flatten().copied().collect(),
         }
     }
 
@@ -380,18 +429,17 @@ impl Walk<'_> {
                 let unknown = variables.as_ref().map(|variables| variables::substitute(&mut document.value, variables));
                 flux::add_common_metadata(&unit.owner, &mut document.value);
                 unit.place(&mut document.value);
-                deliveries.insert(
-                    document.origin,
-                    Delivery {
-                        mode,
-                        is_forced,
-                        is_unused: self.is_unused(unit),
-                        is_fragment: unit.is_fragment,
-                        lacks_values: false,
-                        is_leftover: !cluster.is_deployed || unit.skips(&document.value),
-                        unknown: unknown.unwrap_or_default(),
-                    },
-                );
+                let mut delivery = Delivery {
+                    mode,
+                    is_forced,
+                    is_unused: self.is_unused(unit),
+                    is_fragment: unit.is_fragment,
+                    is_leftover: !cluster.is_deployed || unit.skips(&document.value),
+                    lacks_values: unit.release().is_some_and(|release| release.lacks_values),
+                    unknown: unknown.unwrap_or_default(),
+                };
+                helm_release::deliver(unit, &mut document.value, &mut delivery);
+                deliveries.insert(document.origin, delivery);
             }
         }
         for sources in units.chunk_by_mut(|(one, _), (other, _)| one.owner == other.owner) {

@@ -17,6 +17,7 @@ use apimachinery::{Value, array, config::redact_urls, json, object};
 use registry::fields::items;
 
 use super::{
+    Request,
     chart_copy::Copier,
     unit::{Job, picked, relative, utf8},
 };
@@ -33,16 +34,17 @@ pub(super) fn program() -> Option<(&'static str, &'static str)> {
 
 /// Prepares the build of `resources` in an empty directory. The paths of `edits` are relative to `directory`.
 pub(super) fn job(
-    boundary: &Boundary,
+    request: &Request<'_>,
     directory: &Path,
     resources: &[PathBuf],
     edits: &Value,
     scratch: &Path,
 ) -> io::Result<Job> {
     let (program, subcommand) = program().ok_or_else(|| io::Error::other("kustomize is missing"))?;
+    let boundary = request.renderer.boundary;
     let copier = Copier::new(boundary);
     let mut stage =
-        Stage { boundary, scratch, copier, copies: 0, charts: 0, usable: HashMap::new(), omitted: Vec::new() };
+        Stage { request, boundary, scratch, copier, copies: 0, charts: 0, usable: HashMap::new(), omitted: Vec::new() };
     let own = kustomization::file_in(directory);
     // Flux and Argo CD edit the file itself. An overlay would patch what its replacements and its prefix have made.
     let is_edited = resources == [directory] && edits.as_object().is_some_and(|edits| !edits.is_empty());
@@ -102,6 +104,7 @@ pub(super) fn lacks_target(said: &str) -> bool {
 }
 
 struct Stage<'a> {
+    request: &'a Request<'a>,
     boundary: &'a Boundary,
     scratch: &'a Path,
     copier: Copier<'a>,
