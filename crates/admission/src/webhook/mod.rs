@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    meta::{GroupResource, status::Status},
+    meta::{GroupResource, refusal::RefusalCause, status::Status},
 };
 pub use inventory::{WebhookInventory, WebhookState};
 pub(crate) use metrics::Metrics;
@@ -148,7 +148,7 @@ impl Webhooks {
             Verdict::Fails(why) => {
                 let row = subject.a.row;
                 let resource = GroupResource::new(row.group.clone(), row.plural.clone());
-                Err(Status::forbidden(&resource, subject.a.name, why))
+                Err(Status::forbidden(&resource, subject.a.name, why).because(|| RefusalCause::ExpressionFailed))
             }
         }
     }
