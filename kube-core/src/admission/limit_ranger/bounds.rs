@@ -174,14 +174,10 @@ mod tests {
         check(max, r#"{"limits":{"memory":"1Gi"},"requests":{"memory":"2Gi"}}"#, &[high]);
         let ratio = r#""maxLimitRequestRatio":{"cpu":"2500m"}"#;
         let bound = "cpu max limit to request ratio per Container is 2500m, but";
-        check(ratio, "{}", &[&unset(name, format!("{bound} no request is specified or request is 0"))]);
-        check(
-            ratio,
-            r#"{"requests":{"cpu":"1"}}"#,
-            &[&unset(name, format!("{bound} no limit is specified or limit is 0"))],
-        );
+        check(ratio, "{}", &[&format!("{bound} no request is specified or request is 0")]);
+        check(ratio, r#"{"requests":{"cpu":"1"}}"#, &[&format!("{bound} no limit is specified or limit is 0")]);
         check(ratio, r#"{"requests":{"cpu":"2"},"limits":{"cpu":"5"}}"#, &[]);
-        let far = outside(name, format!("{bound} provided ratio is 3.333333"));
+        let far = format!("{bound} provided ratio is 3.333333");
         check(ratio, r#"{"requests":{"cpu":"300m"},"limits":{"cpu":"1"}}"#, &[&far]);
     }
 
