@@ -9,11 +9,12 @@ use apimachinery::{Value, config::redact_urls, json, meta::Meta, object};
 use registry::fields::{flag, items};
 
 use super::{
+    application_set::MAX_FILLED,
     argo::is_this_tree,
     glob::{IN_NAME, IN_PATH, glob},
     kustomize::cleaned,
     tree::Tree,
-    unit::{Method, Release, Unit, Unrendered, picked, relative, text},
+    unit::{Method, Release, Unit, Unrendered, has_no_objects, picked, relative, text},
     values::is_yaml,
 };
 use crate::{
@@ -62,9 +63,7 @@ impl Source<'_> {
     /// Replaces `$NAME` and `${NAME}` from the build environment, and `$$` by `$`.
     fn expanded(&self, mut rest: &str) -> String {
         let mut out = String::new();
-        while let Some((before, after)) =
-            rest.split_once('$').filter(|_| out.len() < super::application_set::MAX_FILLED)
-        {
+        while let Some((before, after)) = rest.split_once('$').filter(|_| out.len() < MAX_FILLED) {
             let inside = after.strip_prefix('{').unwrap_or(after);
             let end = inside.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(inside.len());
             let (name, tail) = inside.split_at(end);
@@ -243,9 +242,12 @@ impl Source<'_> {
             }
             if !input.documents.is_empty() || !input.refused.is_empty() && (has_keys || is_json || content.is_empty()) {
                 files.push(file);
-            } else if has_keys || kustomization::is_named(&file) && content.contains("kind: Kustomization") {
+            } else if (has_keys || kustomization::is_named(&file) && content.contains("kind: Kustomization"))
+                && !kustomization::read(&tree.boundary, &file).is_ok_and(|value| has_no_objects(&value))
+            {
+                let severity = if is_this_tree(tree, self.source) { Severity::Error } else { Severity::Unchecked };
                 let why = "Argo CD takes this file for a manifest, but it is a template or a tool's configuration";
-                flaws.push((file, Severity::Error, why.to_owned()));
+                flaws.push((file, severity, why.to_owned()));
             }
         }
         if files.is_empty() && flaws.is_empty() {

@@ -46,6 +46,7 @@ impl Walk<'_> {
         // What is left of the resources is in unused components, or in units that need a remote source.
         let fragments = self.loose(&|path| named.get(path) == Some(&Role::Resource));
         self.follow(fragments.into_iter().map(|unit| Unit { is_fragment: true, ..unit }).collect())?;
+        self.find_disabled();
         for file in
             below(&self.builder.tree.manifests, self.request.directory).filter(|file| !self.used.contains(*file))
         {

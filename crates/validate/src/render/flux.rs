@@ -7,7 +7,7 @@ use registry::fields::{flag, items};
 
 use super::{
     tree::{Tree, parts},
-    unit::{Method, Unit, Unrendered, is_zero, picked, text},
+    unit::{Method, Unit, Unrendered, has_no_objects, is_zero, picked, text},
     values::is_yaml,
 };
 use crate::{
@@ -201,8 +201,7 @@ fn resources(tree: &Tree, directory: &Path, is_left_out: &dyn Fn(&Path) -> bool)
 /// Returns what to say of a YAML file without manifests that Flux takes.
 fn stray(tree: &Tree, file: &Path) -> Option<(Severity, &'static str)> {
     match kustomization::read(&tree.boundary, file) {
-        Ok(value) if value.is_null() || value == Value::object() || skips(&value) => None,
-        Ok(value) if text(&value, &["kind"]).ends_with("List") => None,
+        Ok(value) if has_no_objects(&value) || skips(&value) => None,
         Ok(value) if text(&value, &["kind"]).starts_with("ENC[") => {
             Some((Severity::Unchecked, "it is encrypted as a whole"))
         }

@@ -75,6 +75,16 @@ impl Entry {
 }
 
 impl Walk<'_> {
+    /// Marks the files that a kustomization of other deployers leaves out, if that was found only after them.
+    pub(super) fn find_disabled(&mut self) {
+        let lists = self.entries.iter().filter(|entry| entry.has_deployers() && !entry.unit.is_loose());
+        let lists: HashSet<_> = lists.map(|entry| entry.unit.directory.clone()).collect();
+        for entry in self.entries.iter_mut().filter(|entry| entry.unit.is_loose() && !entry.unit.is_fragment) {
+            let above = self.builder.tree.kustomization_above(&entry.unit.directory);
+            entry.is_disabled |= above.is_some_and(|above| lists.contains(above) && !entry.received.contains(above));
+        }
+    }
+
     /// Returns the standing of each entry.
     pub(super) fn standings(&self) -> Vec<Standing> {
         let (entries, tree) = (&self.entries, &self.builder.tree);

@@ -202,3 +202,8 @@ pub(super) fn is_zero(value: &Value) -> bool {
         _ => value.is_null() || value.as_bool() == Some(false) || value.as_str() == Some(""),
     }
 }
+
+/// Returns whether a file without manifests has only comments or an empty list, given its first document.
+pub(super) fn has_no_objects(first: &Value) -> bool {
+    first.is_null() || *first == Value::object() || text(first, &["kind"]).ends_with("List")
+}

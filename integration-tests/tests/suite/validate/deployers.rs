@@ -184,6 +184,7 @@ fn argo_selects_files() {
     tree.write("web/b.yaml", &web("-2", ""));
     tree.write("web/c.yaml", &(web("-3", "") + " # +argocd:skip-file-rendering"));
     tree.write("web/old/a.yaml", &web("-4", ""));
+    tree.write("web/off.yaml", &format!("---\n# {}", job("a", "")));
     tree.write("web/d.jsonnet", "{}");
     tree.write("web/notes.yaml", "a: [");
     tree.write("web/test.yaml", &job("''", "helm.sh/hook: test"));
@@ -259,6 +260,20 @@ fn applications_may_apply_each_other() {
     tree.write("apps/web.yaml", &argo("web", "path: web"));
     tree.write("web/a.yaml", &web("-1", ""));
     tree.finds(RENDER, &["web/a.yaml:5 error: -1"]);
+}
+
+#[test]
+fn unlisted_applications_are_leftovers() {
+    let tree = repository();
+    tree.write("root/a.yaml", &argo("root", "path: apps"));
+    tree.write("apps/kustomization.yaml", "resources: [web.yaml]");
+    tree.write("apps/web.yaml", &argo("web", "path: web"));
+    tree.write("apps/old.yaml", &argo("old", "path: old"));
+    tree.write("web/a.yaml", &web("-1", ""));
+    let found = ["web/a.yaml:5 error: -1", "apps/old.yaml:1 warning: old", "root/kustomization.yaml:null error: gone"];
+    tree.finds(RENDER, &found[..2]);
+    tree.write("root/kustomization.yaml", "resources: [a.yaml, gone.yaml]");
+    tree.finds(RENDER, &found);
 }
 
 #[test]
