@@ -1,6 +1,9 @@
 //! The values with which a chart is rendered if no deployer names any.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::HashSet,
+    path::{Path, PathBuf},
+};
 
 use super::{
     tree::Tree,
@@ -40,7 +43,10 @@ pub(super) fn units(tree: &Tree, chart: &Path) -> Vec<Unit> {
         return Vec::new();
     }
     let tests = tree.scan(&chart.join("ci"), &|_| false).into_iter().filter(|file| is_yaml(file));
-    let all = [Vec::new()].into_iter().chain(tests.chain(environments(tree, chart)).map(|file| vec![file]));
+    // A test's file is often a link to an environment's.
+    let mut seen = HashSet::new();
+    let files = tests.chain(environments(tree, chart)).filter(|file| seen.insert(tree.real(file.clone())));
+    let all = [Vec::new()].into_iter().chain(files.map(|file| vec![file]));
     all.map(|files| Unit::new(chart, Method::Helm(Release { files, ..Release::default() }))).collect()
 }
 

@@ -102,6 +102,8 @@ fn environments_are_rendered() {
     tree.finds(RENDER, &[live, secret, "web/templates/a.yaml:5 error: -2"]);
     tree.write("a.yaml", &argo("a", "path: web, helm: {valueFiles: [values-live.yaml]}"));
     tree.finds(RENDER, &[live, secret, "web/templates/a.yaml:5 warning: -2"]);
+    shell(&tree, "mkdir web/ci; ln -s ../values/test.yaml web/ci");
+    tree.finds(RENDER, &[live, secret, "web/templates/a.yaml:5 error: -2"]);
 }
 
 #[test]
