@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use apimachinery::Value;
+use apimachinery::{
+    Value,
+    meta::{GroupKind, Meta, kind_of},
+};
 
 use crate::outcome::{Finding, Origin};
 
@@ -15,6 +18,12 @@ pub struct Document {
     pub origin: Origin,
     /// What only its text shows, such as duplicate keys.
     pub findings: Vec<Finding>,
+}
+
+/// Returns the group, kind, namespace and name of a document's object.
+pub(crate) fn identity(Document { value, .. }: &Document) -> (GroupKind, String, String) {
+    let meta = Meta::of(value);
+    (kind_of(value).group_kind(), meta.namespace().to_owned(), meta.name().to_owned())
 }
 
 /// Begins the stand-in for a value that is not known. It is valid in names, labels and hosts.

@@ -2,15 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use apimachinery::meta::{GroupKind, Meta, kind_of};
-
-use crate::{document::Document, render::Bundle};
-
-/// Returns the group, kind, namespace and name of a document's object.
-pub(crate) fn identity(Document { value, .. }: &Document) -> (GroupKind, String, String) {
-    let meta = Meta::of(value);
-    (kind_of(value).group_kind(), meta.namespace().to_owned(), meta.name().to_owned())
-}
+use crate::{
+    document::{Document, identity},
+    render::Bundle,
+};
 
 /// Of several documents for one object, keeps the first, since only the first is judged as an update.
 pub(crate) fn keep_first(bundles: &mut [Bundle]) {

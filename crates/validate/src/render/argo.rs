@@ -18,8 +18,7 @@ use super::{
     unit::{Method, Unit, Unrendered, is_zero, picked, text},
 };
 use crate::{
-    document::{ApplyMode, Document},
-    earlier::identity,
+    document::{ApplyMode, Document, identity},
     input::{InputError, Reader},
     kustomization,
     outcome::{Finding, Rule, Severity},
