@@ -162,3 +162,11 @@ impl Totals {
         }
     }
 }
+
+/// The outcomes that belong to a cluster.
+pub(crate) struct Membership {
+    pub(crate) name: String,
+    pub(crate) is_deployed: bool,
+    pub(crate) units: usize,
+    pub(crate) origins: Vec<Origin>,
+}

@@ -45,8 +45,7 @@ use self::{
 use crate::{
     boundary::{Boundary, LEADS_OUTSIDE},
     document::Document,
-    outcome::{Identity, Origin, Outcome, Verdict},
-    output::Membership,
+    outcome::{Identity, Membership, Origin, Outcome, Verdict},
 };
 
 /// The most text that one reader takes, with what aliases repeat.

@@ -11,19 +11,11 @@ use serde::Serialize;
 use super::{Report, counted, visible};
 use crate::{
     input::{Reader, SkipReason},
-    outcome::{Origin, Outcome, Rule, Severity, Verdict},
+    outcome::{Membership, Outcome, Rule, Severity, Verdict},
 };
 
 /// The most clusters that have a row of their own, unless the report is verbose.
 const MAX_ROWS: usize = 20;
-
-/// The outcomes that belong to a cluster.
-pub(crate) struct Membership {
-    pub(crate) name: String,
-    pub(crate) is_deployed: bool,
-    pub(crate) units: usize,
-    pub(crate) origins: Vec<Origin>,
-}
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -23,7 +23,6 @@ use std::{
 
 use apimachinery::codec::yaml;
 
-pub(crate) use self::coverage::Membership;
 pub use self::{coverage::count_unchecked, kubeconform::KubeconformReport, progress::Progress};
 use crate::{
     input::{Located, Locator, Position, Reader, SkipReason},

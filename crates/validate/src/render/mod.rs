@@ -49,8 +49,7 @@ use crate::{
     document::{Deliveries, Delivery, Document},
     input::{InputError, Reader},
     kustomization::{self, Role},
-    outcome::{Origin, Outcome},
-    output::Membership,
+    outcome::{Membership, Origin, Outcome},
     settings::ListedUnit,
     variables::{self, Variables},
 };
