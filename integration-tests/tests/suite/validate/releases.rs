@@ -107,6 +107,7 @@ fn secret_values_never_reach_helm() {
         tree.write(".web/templates/a.yaml", template);
         let (status, said) = tree.run(&format!("validate {RENDER} --verbose"));
         assert!(status == 0 && said.contains("not fully checked"), "{said}");
+        assert!(said.contains("UNKNOWN--VALUE"), "Helm did not get a stand-in: {said}");
         assert!(!said.to_lowercase().contains("hunter") && !said.contains("86420"), "{said}");
     }
 }
