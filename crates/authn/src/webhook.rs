@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value, codec::json, go_text::quote, object, value::Seen};
-use auth::User;
+use auth::{User, undecided::AuthError};
 use boxed::async_trait;
 use outbound::{Backoff, CallError, KnownKinds, KubeconfigWebhook, ReviewKind};
 
@@ -86,7 +86,13 @@ impl TokenAuthenticator for WebhookTokens {
                 "authentication webhook request failed; check the webhook and its kubeconfig"
             )
         });
-        let answer = answer.map_err(|error| TokenError::Unavailable(error.to_string()))?;
+        let answer = answer.map_err(|error| {
+            if error.is_not_ready() {
+                TokenError::undecided(error)
+            } else {
+                TokenError::Unavailable(AuthError::Failed(&error.to_string()).encode())
+            }
+        })?;
         let review = read(&answer, self.version).map_err(TokenError::Unavailable)?;
         owner(&review, wanted, &self.audiences)
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use apimachinery::{Str, Value, codec::json, schema::DecodeError};
-use auth::{Attributes, Authorizer, Decision, ExpiringCache, User, UserRules, Verdict};
+use auth::{Attributes, Authorizer, Decision, ExpiringCache, User, UserRules, Verdict, undecided::AuthError};
 use boxed::async_trait;
 use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 
@@ -93,6 +93,10 @@ impl WebhookAuthorizer {
         answer
     }
 
+    fn failed(&self, error: AuthError<'_>) -> Decision {
+        Decision::failed(self.settings.on_failure, error.encode())
+    }
+
     async fn attempt(&self, document: &[u8]) -> Result<Answer, CallError> {
         let mut attempt = Attempt { metrics: &self.metrics, begun: Instant::now(), result: "canceled" };
         let call = Call { timeout: self.settings.timeout, limit: MAX_ANSWER };
@@ -150,7 +154,7 @@ impl Authorizer for WebhookAuthorizer {
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
         let spec = spec(attributes);
         match self.matches(&spec) {
-            Err(why) => return Decision::failed(self.settings.on_failure, why),
+            Err(why) => return self.failed(AuthError::Failed(&why)),
             Ok(false) => return Decision::no_opinion(""),
             Ok(true) => {}
         }
@@ -160,7 +164,8 @@ impl Authorizer for WebhookAuthorizer {
         }
         let answer = match self.ask(spec).await {
             Ok(answer) => answer,
-            Err(error) => return Decision::failed(self.settings.on_failure, error.to_string()),
+            Err(error) if error.is_not_ready() => return self.failed(AuthError::Undecided(&error.to_string())),
+            Err(error) => return self.failed(AuthError::Failed(&error.to_string())),
         };
         if is_kept(attributes) {
             let ttl = if answer.allowed { self.settings.authorized_ttl } else { self.settings.unauthorized_ttl };

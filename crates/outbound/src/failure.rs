@@ -92,6 +92,11 @@ impl CallError {
         self.code
     }
 
+    /// Returns whether the peer answered 503 with `Retry-After`, as a server does that is not ready to decide.
+    pub fn is_not_ready(&self) -> bool {
+        self.code == Some(503) && self.retry_after.is_some()
+    }
+
     /// Returns whether the call timed out, locally or remotely.
     pub fn is_timeout(&self) -> bool {
         self.kind == ErrorKind::Timeout
