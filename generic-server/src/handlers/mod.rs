@@ -38,7 +38,11 @@ use apimachinery::{
     Str,
     codec::scan,
     go_text::quote,
-    meta::{gvk::GroupResource, names, status::Status},
+    meta::{
+        gvk::GroupResource,
+        names,
+        status::{Status, reason},
+    },
     request::{Route, Verb},
 };
 pub use body::{read_body, read_object};
@@ -75,7 +79,9 @@ impl Target {
     fn in_own_group(&self, mut status: Status) -> Status {
         let (own, known) = (&self.entry.row.group, &self.registry.row.group);
         // For a conflict of generated names, upstream names the group of its internal type.
-        if own == known || status.message.ends_with("generate a unique name for the object") {
+        let is_generated = status.is(reason::ALREADY_EXISTS)
+            && status.details.as_ref().is_some_and(|details| details.retry_after_seconds > 0);
+        if own == known || is_generated {
             return status;
         }
         let resource = |group: &Str| GroupResource::new(group.clone(), self.entry.row.plural.clone()).to_string();

@@ -33,8 +33,6 @@ use crate::{memory::Covered, request::Request, response::Response};
 
 /// Where upstream registers the kinds that a custom resource's Scale may have.
 const SCALE_SCHEME: &str = "k8s.io/client-go/scale/util.go:146";
-/// The error for a patch that is not JSON, in the releases that check this before they look for the object.
-const NOT_JSON: &str = "invalid JSON patch";
 
 /// The kinds of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +112,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     } else {
         let document = match Document::read(kind, &bytes, options.field_validation) {
             Ok(document) => document,
-            Err(malformed) => return Err(unless_missing(&target.registry, info, malformed).await),
+            Err(malformed) => return Err(unless_missing(&target.registry, info, &bytes, malformed).await),
         };
         let versions = target.registry.versions();
         let change = Patch {
@@ -134,9 +132,16 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
 }
 
 /// Returns the error for a malformed patch, or 404: upstream reads a patch only once it has the object.
-pub(super) async fn unless_missing(registry: &Registry, info: &RequestInfo, malformed: Status) -> Status {
-    if malformed.message == NOT_JSON {
-        return malformed;
+pub(super) async fn unless_missing(
+    registry: &Registry,
+    info: &RequestInfo,
+    patch: &Bytes,
+    malformed: Status,
+) -> Status {
+    if has_change("PatchSyntaxCheckedFirst")
+        && json::decode_strict(patch).is_err_and(|error| !matches!(error, json::JsonError::NumberRange(_)))
+    {
+        return Status::bad_request("invalid JSON patch");
     }
     let found = registry.get(&info.namespace, &info.name, ReadAt::Latest).await;
     found.err().filter(Status::is_not_found).unwrap_or(malformed)
@@ -161,10 +166,7 @@ impl Document {
         // A strategic merge patch reports the decoder's message without a prefix.
         let prefix = if kind == PatchType::Strategic { "" } else { "error decoding patch: " };
         let (patch, mut oddities) =
-            json::decode_strict(bytes).map_err(|e| match has_change("PatchSyntaxCheckedFirst") {
-                true if !matches!(e, apimachinery::json::JsonError::NumberRange(_)) => Status::bad_request(NOT_JSON),
-                _ => Status::bad_request(format!("{prefix}{e}")),
-            })?;
+            json::decode_strict(bytes).map_err(|e| Status::bad_request(format!("{prefix}{e}")))?;
         Size::of(&patch).map_err(Status::request_entity_too_large)?; // applying it copies it
         let repeats_key = !oddities.is_empty();
         match kind {

@@ -224,7 +224,7 @@ async fn read_patch(target: &mut Target, kind: PatchType, validation: FieldValid
     let Some(media) = kind.applied() else {
         return match Document::read(kind, &bytes, validation) {
             Ok(document) => Ok(NewScale::Patched(document)),
-            Err(malformed) => Err(unless_missing(&target.registry, &target.request.info, malformed).await),
+            Err(malformed) => Err(unless_missing(&target.registry, &target.request.info, &bytes, malformed).await),
         };
     };
     Configuration::read(&bytes, media).map(NewScale::Applied)

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use apimachinery::{
     codec::json,
-    go_text::quote,
     meta::{GrRef, Meta, status::Status},
     object,
     request::Verb,
@@ -88,7 +87,9 @@ pub(super) async fn rewrite(
     let body: Bytes = json::encode(&config).into();
     let types = ("application/json", patch_type);
     // A 404 that names no object says that the version is no longer served.
-    let is_gone = |status: &Status| status.is_not_found() && status.message.contains(&quote(object.name()));
+    let is_gone = |status: &Status| {
+        status.is_not_found() && status.details.as_ref().is_some_and(|details| details.name == object.name())
+    };
     match client.send(Method::PATCH, &path, types, body).await {
         Err(status) if !status.is_conflict() && !is_gone(&status) => Err(status),
         _ => Ok(()),

@@ -12,7 +12,7 @@ use super::{
     Lister,
     backing::check_size,
     external::External,
-    guaranteed_update::{Attempt, Current},
+    guaranteed_update::{Attempt, Current, Failure},
 };
 
 /// The object that a call is about.
@@ -100,13 +100,16 @@ impl Subject<'_> {
         lister.store_error(error, self.verb, self.name)
     }
 
-    fn attempt<T>(self, lister: &Lister, written: Result<T, StoreError>) -> Result<Attempt<T>, Status> {
+    pub(super) fn attempt<T>(self, lister: &Lister, written: Result<T, StoreError>) -> Result<Attempt<T>, Status> {
         match written {
             Ok(done) => Ok(Attempt::Done(done)),
             Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|found| *found))),
             // etcd can apply the very write for which it reports its quota as exhausted.
             Err(error @ (StoreError::Timeout(_) | StoreError::NoSpace(_))) => {
-                Ok(Attempt::Unconfirmed(Box::new(self.failed(lister, error))))
+                Ok(Attempt::Failed(Failure::Unconfirmed, Box::new(self.failed(lister, error))))
+            }
+            Err(error @ StoreError::TooLarge { .. }) => {
+                Ok(Attempt::Failed(Failure::TooLarge, Box::new(self.failed(lister, error))))
             }
             Err(error) => Err(self.failed(lister, error)),
         }

@@ -20,8 +20,8 @@ use traces::Span;
 use super::{
     Change, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
-    guaranteed_update::Attempt,
-    is_too_large, metadata,
+    guaranteed_update::{Attempt, is_too_large},
+    metadata,
     reserve::HeldReservation,
     validate,
 };
@@ -64,7 +64,7 @@ impl Registry {
     ) -> Result<Written, Status> {
         match self.create_with(write, object, None, notation).await? {
             Attempt::Done(written) => Ok(written),
-            Attempt::Unconfirmed(status) => Err(*status),
+            Attempt::Failed(_, status) => Err(*status),
             Attempt::Conflict(_) => unreachable!("only an update is told of a conflict"),
         }
     }
@@ -133,7 +133,7 @@ impl Registry {
                 Ok(Attempt::Conflict(taken)) if creation.change.is_none() => {
                     return Err(self.exists(name.as_str().unwrap_or_default(), &object, taken));
                 }
-                Err(status) if is_too_large(&status) && may_forget && metadata::forget_managers(&mut object) => {}
+                failed if is_too_large(&failed) && may_forget && metadata::forget_managers(&mut object) => {}
                 done => return done,
             }
         }

@@ -277,7 +277,7 @@ impl Registry {
             return Ok(match self.write_mark((key, name), &marked, revision).await? {
                 Attempt::Done(revision) => Attempt::Done(Deleted::Marked(self.state_after(&marked, revision)?)),
                 Attempt::Conflict(found) => Attempt::Conflict(found),
-                Attempt::Unconfirmed(status) => Attempt::Unconfirmed(status),
+                Attempt::Failed(why, status) => Attempt::Failed(why, status),
             });
         }
         // Kinds with a grace period are marked even if it is zero, so watchers see the mark before the removal.
@@ -327,7 +327,7 @@ impl Registry {
             match self.write_mark((key, name), object, revision).await? {
                 Attempt::Done(marked) => revision = marked,
                 Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
-                Attempt::Unconfirmed(status) => return Ok(Attempt::Unconfirmed(status)),
+                Attempt::Failed(why, status) => return Ok(Attempt::Failed(why, status)),
             }
         }
         match self.backend.delete(self, Subject { key, name, verb: "delete" }, revision).await? {
@@ -338,7 +338,7 @@ impl Registry {
             // Once the object is marked, the component responsible for it may remove it first.
             Attempt::Conflict(None) if !is_marked => {}
             Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
-            Attempt::Unconfirmed(status) => return Ok(Attempt::Unconfirmed(status)),
+            Attempt::Failed(why, status) => return Ok(Attempt::Failed(why, status)),
         }
         self.state_after(object, revision).map(Deleted::Gone).map(Attempt::Done)
     }

@@ -24,8 +24,23 @@ pub(super) enum Attempt<T> {
     Done(T),
     /// Another write intervened. Holds the resulting value, if any.
     Conflict(Option<KeyValue>),
-    /// The write failed, but may have been applied or may be applied later. It must be neither repeated nor undone.
-    Unconfirmed(Box<Status>),
+    /// The store did not confirm the write.
+    Failed(Failure, Box<Status>),
+}
+
+/// The failures of the store that a write handles in a way of their own.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Failure {
+    /// The write may have been applied, or may be applied later. It must be neither repeated nor undone.
+    Unconfirmed,
+    /// The value is too large, and nothing was written.
+    TooLarge,
+}
+
+/// Returns whether an object was rejected as too large. It may fit without managedFields, which for objects with very
+/// many fields are as large as the fields themselves, and which only apply needs.
+pub(super) fn is_too_large<T>(attempt: &Result<Attempt<T>, Status>) -> bool {
+    matches!(attempt, Ok(Attempt::Failed(Failure::TooLarge, _)) | Err(Status { code: 413, .. }))
 }
 
 impl<T> Attempt<T> {
@@ -33,7 +48,7 @@ impl<T> Attempt<T> {
         match self {
             Attempt::Done(result) => done(result).map(Attempt::Done),
             Attempt::Conflict(found) => Ok(Attempt::Conflict(found)),
-            Attempt::Unconfirmed(status) => Ok(Attempt::Unconfirmed(status)),
+            Attempt::Failed(why, status) => Ok(Attempt::Failed(why, status)),
         }
     }
 }
@@ -102,20 +117,25 @@ impl<'a> GuaranteedUpdate<'a> {
         &mut self,
         attempt: Result<Attempt<T>, Status>,
     ) -> Result<Option<T>, Status> {
-        match attempt {
+        let refusal = match attempt {
             Ok(Attempt::Done(done)) => return Ok(Some(done)),
-            Ok(Attempt::Conflict(found)) => self.state = self.latest(found),
-            Ok(Attempt::Unconfirmed(status)) => return Err(*status),
-            // A timeout does not come from a stale state, and another read would wait as long.
-            Err(status) if self.state.is_latest || status.is(reason::TIMEOUT) => return Err(status),
-            Err(status) => {
-                let stored = self.stored().await?;
-                if stored.entry == self.state.entry {
-                    return Err(status);
-                }
-                self.state = stored;
+            Ok(Attempt::Conflict(found)) => {
+                self.state = self.latest(found);
+                return Ok(None);
             }
+            Ok(Attempt::Failed(Failure::Unconfirmed, status)) => return Err(*status),
+            Ok(Attempt::Failed(Failure::TooLarge, status)) => *status,
+            Err(status) => status,
+        };
+        // A timeout does not come from a stale state, and another read would wait as long.
+        if self.state.is_latest || refusal.is(reason::TIMEOUT) {
+            return Err(refusal);
         }
+        let stored = self.stored().await?;
+        if stored.entry == self.state.entry {
+            return Err(refusal);
+        }
+        self.state = stored;
         Ok(None)
     }
 

@@ -240,12 +240,6 @@ impl Lister {
     }
 }
 
-/// Returns whether the store rejected an object as too large. It may fit without managedFields, which for objects with
-/// very many fields are as large as the fields themselves, and which only apply needs.
-fn is_too_large(status: &Status) -> bool {
-    status.code == 413 || status.message == ETCD_TOO_LARGE || status.message.starts_with(GRPC_TOO_LARGE)
-}
-
 /// Returns whether a write that failed with this status may have been applied, or may be applied later. It must then
 /// neither be repeated blindly nor be undone. etcd can apply the very write for which it reports its quota as exhausted.
 #[deprecated(note = "it reads the message; take any failure with a code of 500 or above as possibly written")]

@@ -7,7 +7,10 @@ use apimachinery::{Value, meta::status::Status};
 use boxed::async_trait;
 use storage::Revision;
 
-use super::{Registry, Write, guaranteed_update::Attempt, is_too_large};
+use super::{
+    Registry, Write,
+    guaranteed_update::{Attempt, is_too_large},
+};
 
 /// The pools that a kind's objects allocate from.
 #[async_trait]
@@ -83,7 +86,7 @@ impl HeldReservation {
 
     /// Records the answer to the write. Only a conflict or its size proves that it was not applied.
     pub(super) fn answered<T>(&mut self, answer: &Result<Attempt<T>, Status>) {
-        if answer.as_ref().map_or_else(is_too_large, |attempt| matches!(attempt, Attempt::Conflict(_))) {
+        if is_too_large(answer) || matches!(answer, Ok(Attempt::Conflict(_))) {
             self.in_doubt = false;
         }
     }

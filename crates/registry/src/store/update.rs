@@ -19,8 +19,7 @@ use traces::Span;
 use super::{
     Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
-    guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
-    is_too_large,
+    guaranteed_update::{Attempt, Current, GuaranteedUpdate, State, is_too_large},
     lossy::LossyVersion,
     metadata,
     reserve::HeldReservation,
@@ -111,7 +110,7 @@ impl Registry {
             write.warnings.truncate(warned); // keep only the last attempt's warnings
             let attempt = self.attempt(write, update, guaranteed.state()).await;
             let may_forget = !update.forgets_managers && !update.change.tracks_fields();
-            if attempt.as_ref().is_err_and(is_too_large) && may_forget {
+            if is_too_large(&attempt) && may_forget {
                 update.forgets_managers = true;
             } else if let Some(written) = guaranteed.finish_or_refresh(attempt).await? {
                 return Ok(written);
@@ -272,8 +271,10 @@ impl Registry {
         if spared {
             return self.unwritten(&stored, current).map(Attempt::Done);
         }
-        if !metadata::is_deleting(&current.value) {
-            self.backend.check_headroom(self, &stored).map_err(|error| self.store_error(error, "update", name))?;
+        if !metadata::is_deleting(&current.value)
+            && let Err(error) = self.backend.check_headroom(self, &stored)
+        {
+            return subject.attempt(self, Err(error));
         }
         held.writing();
         traces::event("Transaction prepared", |_| {});
@@ -470,7 +471,7 @@ impl Registry {
             // A concurrent update removed the last finalizer first.
             Attempt::Conflict(None) if current.is_latest => {}
             Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
-            Attempt::Unconfirmed(status) => return Ok(Attempt::Unconfirmed(status)),
+            Attempt::Failed(why, status) => return Ok(Attempt::Failed(why, status)),
         }
         Ok(Attempt::Done(written))
     }
