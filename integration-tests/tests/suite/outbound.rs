@@ -1,6 +1,10 @@
 //! The outbound client: proxies from the environment, webhook kubeconfigs, and the trace exporter's variables.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Answer, Authority, Collector, Etcd, Proxy, Server, Webhook};
@@ -38,6 +42,29 @@ fn authenticated() -> Answer {
 fn is_authenticated(server: &Server) -> bool {
     static SENT: AtomicUsize = AtomicUsize::new(0);
     server.ask(&format!("remote-{}", SENT.fetch_add(1, Ordering::Relaxed)), "GET", "/version", None).status == 200
+}
+
+#[test]
+fn webhook_status_decides_retry() {
+    for (head, message, expected) in [("503 X\r\nretry-after: 0", "later", 503), ("400 X", "cannot decide yet: a", 401)]
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let body = json!({"apiVersion": "v1", "kind": "Status", "status": "Failure", "message": message}).to_string();
+        let answer = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+                    if line.is_empty() {
+                        (&stream).write_all(answer.as_bytes()).expect("sent");
+                    }
+                }
+            }
+        });
+        let mut server = Server::prepare();
+        run_with_kubeconfig(&mut server, &json!({"server": url}), &json!({}));
+        assert_eq!(server.ask("remote", "GET", "/version", None).status, expected, "{message}");
+    }
 }
 
 #[test]
