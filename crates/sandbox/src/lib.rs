@@ -20,6 +20,12 @@ pub struct Sandbox {
     pub readable: Vec<PathBuf>,
     /// What it may read and change.
     pub writable: Vec<PathBuf>,
+    /// Whether it may use the network.
+    pub has_network: bool,
+    /// The most bytes of its address space.
+    pub max_memory: Option<u64>,
+    /// The most bytes of a file that it writes.
+    pub max_file_size: Option<u64>,
 }
 
 impl Sandbox {
@@ -31,8 +37,19 @@ impl Sandbox {
         false
     }
 
+    /// On Linux, limits the memory and the files of a process that has just started, and of its later children.
+    ///
+    /// # Errors
+    /// The process belongs to another user.
+    #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux has prlimit"))]
+    pub fn limit(&self, process: u32) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        linux::limit(self, process)?;
+        Ok(())
+    }
+
     /// Calls `spawn` on a thread of its own. As far as the kernel can enforce it, that thread and the programs that it
-    /// starts have no other files and no network.
+    /// starts have no other files, and the network only if that is allowed.
     ///
     /// # Errors
     /// The thread cannot be started or confined, or `spawn` fails.

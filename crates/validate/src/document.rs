@@ -62,6 +62,8 @@ pub(crate) struct Delivery {
     pub(crate) is_leftover: bool,
     /// Whether its chart was rendered without values that only the cluster has.
     pub(crate) lacks_values: bool,
+    /// Whether its tool has no default namespace.
+    pub(crate) needs_namespace: bool,
     /// The variables for which it has stand-ins.
     pub(crate) unknown: BTreeSet<String>,
 }

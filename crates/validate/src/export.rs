@@ -1,12 +1,13 @@
 //! Reads from a cluster what governs manifests. kubectl makes the requests, so every kind of kubeconfig works.
 
-use std::{collections::BTreeSet, process::Command};
+use std::{collections::BTreeSet, fs, process::Command};
 
 use apimachinery::{
     Value,
     codec::yaml,
     json,
     meta::{Meta, kind_of},
+    object,
 };
 use registry::fields::items;
 
@@ -42,15 +43,15 @@ const CHARGED: [&str; 8] = [
     "persistentvolumeclaims",
 ];
 
-/// Returns the objects of the current kubeconfig's cluster that `--with` needs, as YAML, and what was left out. It only
-/// lists, and never asks for a Secret.
+/// Returns the objects of the current kubeconfig's cluster that `--with` needs, as YAML, and what was left out. It changes
+/// nothing, and never asks for a Secret.
 ///
 /// # Errors
 /// kubectl is missing, or has failed other than for lack of a permission or a resource.
 pub fn export() -> Result<(Vec<u8>, Vec<String>), CheckError> {
     let (mut objects, mut omitted) = (Vec::new(), Vec::new());
     for resource in GOVERNING {
-        objects.extend(list(resource, &mut omitted)?);
+        objects.extend(list(Listed::of(resource), &mut omitted)?);
     }
     if objects.is_empty() {
         return Err(CheckError(format!("nothing could be read: {}", omitted.first().map_or("", String::as_str))));
@@ -65,12 +66,14 @@ pub fn export() -> Result<(Vec<u8>, Vec<String>), CheckError> {
             omitted.push("the Secrets that are parameters of policies".to_owned());
             continue;
         }
-        let all = list(&format!("{}.{}.{}", kind.kind, kind.version, kind.group), &mut omitted)?;
+        let all = list(Listed { name: &kind.kind, version: Some(&kind.version), group: &kind.group }, &mut omitted)?;
         objects.extend(all.into_iter().filter(|object| parameters.has(&kind_of(object), object)));
     }
     for resource in CHARGED.into_iter().filter(|_| !limited.is_empty()) {
         objects.extend(
-            list(resource, &mut omitted)?.into_iter().filter(|object| limited.contains(Meta::of(object).namespace())),
+            list(Listed::of(resource), &mut omitted)?
+                .into_iter()
+                .filter(|object| limited.contains(Meta::of(object).namespace())),
         );
     }
     let mut text = Vec::new();
@@ -82,16 +85,73 @@ pub fn export() -> Result<(Vec<u8>, Vec<String>), CheckError> {
     Ok((text, omitted))
 }
 
-fn list(resource: &str, omitted: &mut Vec<String>) -> Result<Vec<Value>, CheckError> {
-    let mut command = Command::new("kubectl");
-    command.args(["get", "--all-namespaces", "--output=json", "--show-managed-fields", "--", resource]);
-    match program::output(command) {
-        Ok(list) => Ok(items(&json::decode(&list).map_err(CheckError::new)?, &["items"]).to_vec()),
-        Err(why) if why.contains("doesn't have a resource type") => Ok(Vec::new()),
-        Err(why) if why.contains("(Forbidden)") => {
-            omitted.push(format!("{resource}, which the user may not list"));
-            Ok(Vec::new())
-        }
-        Err(why) => Err(CheckError(format!("cannot list {resource}: {}", why.lines().last().unwrap_or_default()))),
+/// A resource, by its plural or its kind.
+#[derive(Clone, Copy)]
+struct Listed<'a> {
+    name: &'a str,
+    version: Option<&'a str>,
+    group: &'a str,
+}
+
+impl<'a> Listed<'a> {
+    fn of(resource: &'a str) -> Self {
+        let (name, group) = resource.split_once('.').unwrap_or((resource, ""));
+        Listed { name, version: None, group }
     }
+}
+
+fn list(listed: Listed<'_>, omitted: &mut Vec<String>) -> Result<Vec<Value>, CheckError> {
+    let resource = match listed {
+        Listed { name, version: Some(version), group } => format!("{name}.{version}.{group}"),
+        Listed { name, group: "", .. } => name.to_owned(),
+        Listed { name, group, .. } => format!("{name}.{group}"),
+    };
+    let why = match kubectl(&["get", "--all-namespaces", "--output=json", "--show-managed-fields", "--", &resource]) {
+        Ok(list) => return Ok(items(&list, &["items"]).to_vec()),
+        Err(why) => why,
+    };
+    // kubectl has one status for all failures, so the server is asked for the cause.
+    match served_plural(listed) {
+        Ok(None) => {}
+        Ok(Some(plural)) if is_forbidden(listed.group, &plural).unwrap_or(false) => {
+            omitted.push(format!("{resource}, which the user may not list"))
+        }
+        _ => return Err(CheckError(format!("cannot list {resource}: {why}"))),
+    }
+    Ok(Vec::new())
+}
+
+/// Looks a resource up in discovery.
+fn served_plural(Listed { name, version, group }: Listed<'_>) -> Result<Option<String>, CheckError> {
+    let all = kubectl(&["get", "--raw=/apis"])?;
+    let groups = items(&all, &["groups"]).iter().filter(|served| served.str_at(&["name"]) == Some(group));
+    let versions =
+        groups.flat_map(|group| items(group, &["versions"])).filter_map(|served| served.str_at(&["version"]));
+    let (prefix, versions) =
+        if group.is_empty() { ("/api".to_owned(), vec!["v1"]) } else { (format!("/apis/{group}"), versions.collect()) };
+    for served in versions.into_iter().filter(|served| version.is_none_or(|wanted| wanted == *served)) {
+        for resource in items(&kubectl(&["get", &format!("--raw={prefix}/{served}")])?, &["resources"]) {
+            let [plural, kind] = ["name", "kind"].map(|field| resource.str_at(&[field]).unwrap_or_default());
+            if !plural.contains('/') && [plural, kind].contains(&name) {
+                return Ok(Some(plural.to_owned()));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn is_forbidden(group: &str, plural: &str) -> Result<bool, CheckError> {
+    let mut review = object! { "apiVersion" => "authorization.k8s.io/v1", "kind" => "SelfSubjectAccessReview" };
+    review.set(&["spec", "resourceAttributes"], object! { "verb" => "list", "group" => group, "resource" => plural });
+    let file = tempfile::NamedTempFile::new().map_err(CheckError::new)?;
+    fs::write(&file, json::encode_text(&review)).map_err(CheckError::new)?;
+    let answer = kubectl(&["create", "--validate=false", "--output=json", "-f", &file.path().to_string_lossy()])?;
+    Ok(answer.at(&["status", "allowed"]) == Some(&Value::Bool(false)))
+}
+
+fn kubectl(arguments: &[&str]) -> Result<Value, CheckError> {
+    let mut command = Command::new("kubectl");
+    command.args(arguments);
+    let printed = program::output(command).map_err(|why| CheckError::new(why.lines().last().unwrap_or_default()))?;
+    json::decode(&printed).map_err(CheckError::new)
 }

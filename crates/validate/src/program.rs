@@ -16,6 +16,15 @@ use tokio::{
 const MAX_TIME: Duration = Duration::from_secs(300);
 const MAX_OUTPUT: u64 = 128 << 20;
 
+/// Why a program has given no output.
+#[derive(Debug, thiserror::Error)]
+#[error("{said}")]
+pub(crate) struct Failure {
+    pub(crate) said: String,
+    /// Whether it has ended with status 1, and so has neither crashed nor passed a limit.
+    pub(crate) is_refusal: bool,
+}
+
 /// Finds a program on `PATH`.
 pub(crate) fn find(name: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH").unwrap_or_default())
@@ -25,16 +34,16 @@ pub(crate) fn find(name: &str) -> Option<PathBuf> {
 
 /// Returns what a program prints, or why it has failed. It may use the terminal, as kubectl does for a login.
 pub(crate) fn output(command: Command) -> Result<Vec<u8>, String> {
-    run(command, None, None)
+    run(command, None, None).map_err(|failure| failure.said)
 }
 
 /// Like [`output`], and ends the program's children with it.
-pub(crate) fn output_in_group(mut command: Command, sandbox: Option<&Sandbox>) -> Result<Vec<u8>, String> {
+pub(crate) fn output_in_group(mut command: Command, sandbox: Option<&Sandbox>) -> Result<Vec<u8>, Failure> {
     let group = ProcessGroup::around(&mut command);
     run(command, Some(group), sandbox)
 }
 
-fn run(mut command: Command, group: Option<ProcessGroup>, sandbox: Option<&Sandbox>) -> Result<Vec<u8>, String> {
+fn run(mut command: Command, group: Option<ProcessGroup>, sandbox: Option<&Sandbox>) -> Result<Vec<u8>, Failure> {
     let name = command.get_program().display().to_string();
     // Whoever calls git, it fetches nothing.
     command.env("GIT_ALLOW_PROTOCOL", "none").env("GIT_LFS_SKIP_SMUDGE", "1");
@@ -50,6 +59,9 @@ fn run(mut command: Command, group: Option<ProcessGroup>, sandbox: Option<&Sandb
             None => spawn()?,
         };
         let group = group.map(|group| group.joined_by(child.id()));
+        if let Some((sandbox, process)) = sandbox.zip(child.id()) {
+            sandbox.limit(process)?;
+        }
         let (out, errors) = (child.stdout.take(), child.stderr.take());
         let wait = async {
             let status = child.wait().await;
@@ -63,9 +75,14 @@ fn run(mut command: Command, group: Option<ProcessGroup>, sandbox: Option<&Sandb
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.and_then(|runtime| runtime.block_on(run)) {
         Ok((out, _, status)) if status.success() => Ok(out),
-        Ok((_, errors, status)) if errors.is_empty() => Err(format!("{name} ended with {status}")),
-        Ok((_, errors, _)) => Err(String::from_utf8_lossy(&errors).trim().to_owned()),
-        Err(error) => Err(format!("cannot run {name}: {error}")),
+        Ok((_, errors, status)) => {
+            let errors = String::from_utf8_lossy(&errors);
+            // A Go program that crashes lists its stacks after the cause.
+            let said = errors.split("\n\nruntime stack:").next().unwrap_or_default().trim();
+            let said = if said.is_empty() { format!("{name} ended with {status}") } else { said.to_owned() };
+            Err(Failure { said, is_refusal: status.code() == Some(1) })
+        }
+        Err(error) => Err(Failure { said: format!("cannot run {name}: {error}"), is_refusal: false }),
     }
 }
 

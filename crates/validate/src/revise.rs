@@ -54,7 +54,7 @@ impl Reviser<'_> {
                 Doubt::Fragment.apply(findings);
             }
             // It may be a patch that is no longer used, or need one.
-            if delivery.is_unused && findings.iter().any(Found::is_required) {
+            if delivery.is_unused && findings.iter().any(Found::may_be_incomplete) {
                 Doubt::Unused.apply(findings);
             }
         }
@@ -94,7 +94,7 @@ fn advise(object: &Identity, found: &mut Found) {
     if is_minimum && matches!(found.value(), Some(BadValue::Value(Value::Int(0)))) {
         found.message.push_str("; 0 needs --feature-gates=HPAScaleToZero=true");
     }
-    if found.severity == Severity::Error && found.rule == Rule::Validation && found.message.contains("${") {
+    if found.severity == Severity::Error && found.encoded_value().contains("${") {
         found.message.push_str("; the variable was not replaced, which takes Flux's postBuild or --substitute");
     }
 }

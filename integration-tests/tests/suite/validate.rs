@@ -3,6 +3,7 @@
 mod causes;
 mod context;
 mod deployers;
+mod excuses;
 mod governance;
 mod pods;
 mod programs;

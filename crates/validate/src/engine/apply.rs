@@ -85,6 +85,7 @@ impl Session<'_> {
     ) -> Result<Applied, Status> {
         let row = &entry.row;
         let mut findings = plain(decoding::check(row, object));
+        let unplaced = self.check_namespace(row, object, origin);
         place(row, object, &self.options.namespace);
         let Some(registry) = &entry.registry else {
             findings.push(
@@ -105,7 +106,7 @@ impl Session<'_> {
         let mode = self.mode(registry, &sent, Some(origin));
         // A server-side apply would find the object that exists, and stops at an unknown field.
         let sent_as = if is_apart || !findings.is_empty() { ApplyMode::ClientSide } else { mode };
-        findings.extend(plain(duplicate));
+        findings.extend(plain(duplicate.into_iter().chain(unplaced)));
         let is_definition = Stage::of(&sent) == Stage::Definitions;
         let existing = if is_definition && old.is_some() { self.existing(&sent).await? } else { Vec::new() };
 
@@ -136,6 +137,16 @@ impl Session<'_> {
             }
         }
         Ok(Applied { findings, breaks, admitted, old, stored, is_repeat })
+    }
+
+    /// Returns an error if an object needs a namespace that its tool does not give it.
+    fn check_namespace(&self, row: &Resource, object: &Value, origin: Origin) -> Option<Finding> {
+        let is_missing =
+            self.delivery(Some(origin))?.needs_namespace && row.namespaced && Meta::of(object).namespace().is_empty();
+        // The scope of a kind from a JSON schema is a guess.
+        let is_certain = is_missing && !self.from_schemas.contains_key(&kind_of(object).group_kind());
+        let message = "Flux has no default namespace; set one here, in a kustomization or as targetNamespace";
+        is_certain.then(|| error(Rule::Render, "metadata.namespace", message))
     }
 
     /// Returns whether a document is judged as a new object although there is one. What governs others is always updated.

@@ -2,7 +2,10 @@
 
 use std::ops::{Deref, DerefMut};
 
-use apimachinery::meta::{BadValue, FieldErrorKind, refusal::RefusalCause};
+use apimachinery::{
+    json,
+    meta::{BadValue, FieldErrorKind, refusal::RefusalCause},
+};
 
 use crate::outcome::Finding;
 
@@ -24,6 +27,8 @@ pub(crate) enum Cause {
     Removed(u32),
     /// The JSON schema that stands in for a CRD lacks the field.
     NotInSchema,
+    /// An internal error, as when a server-side apply cannot be merged. The field is only a guess, for the report.
+    Internal,
     /// Nothing more is known than the finding's rule.
     Other,
 }
@@ -43,6 +48,20 @@ impl Found {
             BadValue::Value(value) => value.as_str(),
             _ => None,
         }
+    }
+
+    /// Returns that value as JSON, or in the format of its type. It is empty if there is none.
+    pub(crate) fn encoded_value(&self) -> String {
+        match self.value() {
+            Some(BadValue::Value(value)) => json::encode_text(value),
+            Some(BadValue::Verbatim(text)) => text.to_string(),
+            _ => String::new(),
+        }
+    }
+
+    /// Returns whether it shows that a document is incomplete, or keeps that from being found out.
+    pub(crate) fn may_be_incomplete(&self) -> bool {
+        self.is_required() || matches!(self.cause, Cause::Removed(_))
     }
 
     /// Returns the kind of a field error, or the kind that a CEL rule asks for.

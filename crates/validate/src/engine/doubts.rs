@@ -7,7 +7,7 @@ use apimachinery::meta::refusal::RefusalCause::{
 
 use super::{
     cause::{
-        Cause::{NotInSchema, Other, Removed, Server},
+        Cause::{Internal, NotInSchema, Other, Removed, Server},
         Found,
     },
     partial_export::PartialExport,
@@ -39,7 +39,7 @@ pub(crate) enum Doubt<'a> {
     InvalidObject,
     /// The document's kustomization was not built.
     Fragment,
-    /// The document lacks a required field, and no kustomization uses it.
+    /// The document may lack a required field, and no kustomization uses it.
     Unused,
     /// No cluster receives the document.
     Leftover,
@@ -129,7 +129,13 @@ fn is_due_to(unknown: &Unknown, found: &Found) -> bool {
         (_, Rule::Admission) => found.plugin == "Priority" && unknown.has_field("priority"),
         // What a changed CRD breaks in another object may quote a rule.
         (Other, Rule::Validation) if found.related.is_some() => false,
-        _ => unknown.covers(&found.field) || Unknown::is_quoted_by(found),
+        // The items of a list may have the same stand-in as their key.
+        (Internal, _) => unknown.repeats_number(),
+        (_, Rule::Kind) => unknown.covers("apiVersion") || unknown.covers("kind"),
+        (_, Rule::Authorization) => {
+            ["metadata.name", "metadata.namespace", &found.field].iter().any(|field| unknown.covers(field))
+        }
+        _ => unknown.covers(&found.field) || Unknown::is_refused_by(found) || unknown.bounds(&found.field),
     }
 }
 

@@ -50,13 +50,12 @@ pub(super) fn of_result(answer: &Answer) -> Vec<Found> {
     match &answer.result {
         Err(status) if status.is(REFUSED) => Vec::new(),
         Err(status) if status.code == 403 => of_refusal(Rule::Authorization, "", status, recorder),
-        Err(status) => {
-            // A server-side apply that cannot be merged has the field in its message.
-            let rest =
-                status.message.strip_prefix("failed to create typed patch").and_then(|rest| rest.split_once(" ."));
-            let field = rest.and_then(|(_, rest)| rest.split(": ").next()).unwrap_or("");
-            of_refusal(Rule::Validation, field, status, recorder)
+        Err(status) if status.code == 500 => {
+            let field = status.message.split_once(" .").and_then(|(_, rest)| rest.split(": ").next()).unwrap_or("");
+            let found = of_refusal(Rule::Validation, field, status, recorder);
+            found.into_iter().map(|found| Found { cause: Cause::Internal, ..found }).collect()
         }
+        Err(status) => of_refusal(Rule::Validation, "", status, recorder),
         Ok(_) => Vec::new(),
     }
 }

@@ -15,8 +15,17 @@ use crate::{
     outcome::{Finding, Rule},
 };
 
-/// Stands for an unknown number. It is a valid port and node port, and can be recognized in a message.
+/// Stands for an unknown number. It is a valid port and node port, and can be recognized in a refused value.
 pub(super) const NUMBER: i64 = crate::document::UNKNOWN_NUMBER;
+
+/// The fields that validation compares with others beside them. The error is at the first.
+const BOUNDS: [(&str, &[&str]); 5] = [
+    (".default", &["min", "max", "defaultRequest"]),
+    (".defaultRequest", &["min", "max", "default"]),
+    (".maxLimitRequestRatio", &["min", "max"]),
+    (".maxReplicas", &["minReplicas"]),
+    (".min", &["max"]),
+];
 
 /// The unknown values of a document. Paths have dots between all their steps.
 #[derive(Default)]
@@ -28,6 +37,8 @@ pub(crate) struct Unknown {
     fields: HashSet<String>,
     /// The resources whose request or limit is among them, such as `cpu`.
     amounts: HashSet<String>,
+    /// How often the document has [`NUMBER`].
+    numbers: usize,
     notes: Vec<Finding>,
 }
 
@@ -71,6 +82,7 @@ impl Unknown {
                 self.parents.extend(path.rmatch_indices('.').take(2).map(|(at, _)| path[..at].to_owned()));
             }
         }
+        self.numbers += usize::from(*value == Value::Int(NUMBER));
         let mut enter = |step: &str, inner: &mut Value| {
             let length = path.len();
             path.extend([".", step]);
@@ -81,6 +93,9 @@ impl Unknown {
             members.iter_mut().for_each(|(key, member)| enter(key, member));
         } else if let Some(items) = value.as_array_mut() {
             items.iter_mut().enumerate().for_each(|(index, item)| enter(&index.to_string(), item));
+        }
+        if path.ends_with(".resources") {
+            fit_limits(value);
         }
     }
 
@@ -118,13 +133,38 @@ impl Unknown {
         self.amounts.contains(prefixed.map_or(resource, |(_, name)| name))
     }
 
-    /// Returns whether a message that the server has worded shows a stand-in. Nothing else tells that a request is
-    /// refused for the sake of an unknown limit, say.
-    pub(super) fn is_quoted_by(finding: &Finding) -> bool {
+    pub(super) fn repeats_number(&self) -> bool {
+        self.numbers > 1
+    }
+
+    /// Returns whether a field is compared with an unknown value.
+    pub(super) fn bounds(&self, field: &str) -> bool {
+        let path = dotted(field);
+        BOUNDS.iter().any(|(name, others)| {
+            path.rsplit_once(name).is_some_and(|(parent, key)| {
+                others.iter().any(|other| self.paths.contains(&format!("{parent}.{other}{key}")))
+            })
+        })
+    }
+
+    /// Returns whether the key or the value that a finding refuses has a stand-in.
+    pub(super) fn is_refused_by(found: &Found) -> bool {
+        let value = found.encoded_value();
         // The digits may also be part of a name.
-        let mut words = finding.message.split(|c: char| !c.is_alphanumeric() && !"-_./".contains(c));
-        let shows_values = matches!(finding.rule, Rule::Validation | Rule::Warning);
-        finding.message.contains(UNKNOWN) || shows_values && words.any(|word| word.parse() == Ok(NUMBER))
+        let mut words = value.split(|c: char| !c.is_alphanumeric() && !"-_./".contains(c));
+        found.field.contains(UNKNOWN) || value.contains(UNKNOWN) || words.any(|word| word.parse() == Ok(NUMBER))
+    }
+}
+
+/// Gives each unknown limit the amount of its request, which any other stand-in might contradict.
+fn fit_limits(resources: &mut Value) {
+    let requests = resources.get("requests").cloned().unwrap_or_default();
+    let is_unknown =
+        |limit: &Value| *limit == Value::Int(NUMBER) || limit.as_str().is_some_and(|text| text.contains(UNKNOWN));
+    for (name, request) in requests.as_object().into_iter().flatten() {
+        if resources.at(&["limits", name]).is_some_and(is_unknown) {
+            resources.set(&["limits", name], request.clone());
+        }
     }
 }
 

@@ -116,14 +116,16 @@ impl<'a> KubeconformReport<'a> {
     fn resource(&self, outcome: &'a Outcome, mut findings: Vec<Located<'_>>) -> Resource<'a> {
         let Identity { api_version, kind, namespace, name } = &outcome.identity;
         let is_generated = findings.iter().any(|located| located.field == "metadata.generateName");
-        let is_unserved = findings.iter().any(|located| located.message.starts_with("no matches for kind"));
+        let is_removed = findings.iter().any(|located| {
+            located.finding.rule == Rule::Deprecation && located.finding.severity == Severity::Unchecked
+        });
         findings.retain(|located| located.finding.severity == Severity::Error);
         let (status, msg) = match (outcome.verdict, findings.iter().rev().find_map(|located| failure(located, kind))) {
             (Verdict::Invalid, Some(why)) => (Status::Error, why),
             (Verdict::Invalid, None) => {
                 (Status::Invalid, findings.iter().map(headline).collect::<Vec<_>>().join(" - "))
             }
-            (verdict, _) if verdict == Verdict::Skipped || is_unserved => (Status::Skipped, String::new()),
+            (verdict, _) if verdict == Verdict::Skipped || is_removed => (Status::Skipped, String::new()),
             _ => (Status::Valid, String::new()),
         };
         let cause = |located: Located<'_>| Cause { path: pointer(&located.field), msg: located.message };

@@ -13,6 +13,7 @@ use super::{
     argo_options::Source,
     build::finding,
     helm::is_chart,
+    links,
     remote_charts::RemoteChart,
     tree::Tree,
     unit::{Method, Unit, Unrendered, is_zero, picked, text},
@@ -46,14 +47,6 @@ pub(super) fn sources(object: &Value) -> Vec<&Value> {
     }
 }
 
-/// Returns the cluster of an Application, unless that is the one that it is in.
-pub(super) fn destination(object: &Value) -> Option<String> {
-    let [name, server] = ["name", "server"].map(|field| text(object, &["spec", "destination", field]));
-    let named = if name.is_empty() { server.trim_end_matches('/') } else { name };
-    let is_local = ["", "in-cluster"].contains(&named) || named.starts_with("https://kubernetes.default.svc");
-    (!is_local).then(|| redact_urls(named).to_string())
-}
-
 /// Returns whether a source is certain to be this tree.
 pub(super) fn is_this_tree(tree: &Tree, source: &Value) -> bool {
     tree.is_remote(text(source, &["repoURL"])) && tree.is_current(text(source, &["targetRevision"]))
@@ -78,7 +71,8 @@ pub(super) fn directory(
     }
     tree.locate(path, &tree.root, tree.is_own(url)).ok_or_else(|| {
         let is_certain = is_this_tree(tree, source) && tree.would_have(&tree.root.join(path));
-        Unrendered::new(is_certain, format!("the path {path:?} of {} is not in this repository", redact_urls(url)))
+        let source = if url.is_empty() { "a source without a repoURL".to_owned() } else { redact_urls(url) };
+        Unrendered::new(is_certain, format!("the path {path:?} of {source} is not in this repository"))
     })
 }
 
@@ -94,7 +88,7 @@ pub(super) fn unit(
     };
     let (options, path) = (Source { application: object, source, directory }, text(source, &["path"]));
     let tools: Vec<_> = TOOLS.into_iter().filter(|tool| source.get(tool).is_some_and(|set| !set.is_null())).collect();
-    let unit = match tools[..] {
+    let mut unit = match tools[..] {
         ["plugin"] => Err(Unrendered::Unknown(format!("the path {path:?} is rendered by a plugin"))),
         [] | ["kustomize"] if kustomization::file_in(directory).is_some() => {
             Ok(Unit::overlay(directory, options.edits(tree)))
@@ -113,6 +107,13 @@ pub(super) fn unit(
             tools.join(" and ")
         ))),
     };
+    if let Ok(unit) = &mut unit
+        && is_this_tree(tree, source)
+    {
+        let why = "Argo CD refuses a repository with a link that is absolute or leads outside";
+        unit.flaws
+            .extend(links::out_of_bounds(tree).iter().map(|link| (link.clone(), Severity::Error, why.to_owned())));
+    }
     Ok(unit.map(|unit| Unit {
         namespace: namespace(object).map(str::to_owned),
         mode: has_option(object, "ServerSideApply=true").then_some(ApplyMode::ServerSide("argocd-controller")),

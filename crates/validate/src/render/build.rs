@@ -12,12 +12,12 @@ use apimachinery::{Value, codec::yaml, meta::Meta};
 use super::{
     Request,
     capabilities::{self, Apis, defined_apis},
+    excuse::{self, Probe},
     helm,
     helm_release::is_release,
     kustomize,
     tree::{Tree, parts},
-    unit::{Job, Method, Release, Unit, text},
-    values::Values,
+    unit::{Job, Method, Needs, Release, Unit, text},
 };
 use crate::{
     boundary::Boundary,
@@ -25,6 +25,7 @@ use crate::{
     input::{InputError, Provenance, Reader},
     kustomization::{self, Role},
     outcome::{Finding, Origin, Outcome, Rule, Severity},
+    program::Failure,
     threads,
 };
 
@@ -45,6 +46,8 @@ pub(super) struct Builder<'a> {
     pub(super) problems: Vec<Outcome>,
     /// The recipes that failed for lack of something, which is no error.
     pub(super) excused: HashSet<String>,
+    /// What the output of each recipe depends on.
+    pub(super) needs: HashMap<String, Needs>,
     /// Why the recipes of HelmReleases have failed.
     pub(super) failures: HashMap<String, Finding>,
     /// The problems of each recipe. Several may share one.
@@ -53,15 +56,18 @@ pub(super) struct Builder<'a> {
     pending: Vec<Origin>,
     reported: HashMap<(PathBuf, String), Origin>,
     refused: HashSet<PathBuf>,
-    /// What the clusters are known to serve.
+    /// What any cluster is known to serve.
     apis: Apis,
 }
 
 /// What has become of a job. Its scratch directory lasts as long, because origins lead through it.
-struct Output {
-    printed: Result<Vec<u8>, String>,
+pub(super) struct Output {
+    pub(super) printed: Result<Vec<u8>, Failure>,
+    /// What it has failed without, if that is no mistake.
+    excuse: Option<&'static str>,
+    needs: Needs,
     base: PathBuf,
-    omitted: Vec<(PathBuf, String)>,
+    pub(super) omitted: Vec<(PathBuf, String)>,
     unchecked: Vec<(PathBuf, String)>,
     /// The APIs that a chart has asked for in vain.
     asked: Apis,
@@ -85,6 +91,7 @@ impl<'a> Builder<'a> {
             built,
             problems,
             excused,
+            needs: HashMap::new(),
             failures: HashMap::new(),
             blamed,
             pending,
@@ -167,7 +174,7 @@ impl<'a> Builder<'a> {
     fn conclude(&mut self, unit: &Unit, output: io::Result<Output>) -> Result<(), InputError> {
         match output {
             Ok(output) => self.take(unit, output)?,
-            Err(why) => self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), false)?,
+            Err(why) => self.report_failure(unit, &parts(&self.tree.boundary, unit), &why.to_string(), None)?,
         }
         self.apis.extend(defined_apis(self.built[&unit.recipe()].iter().map(|(document, _)| &document.value)));
         self.blame(unit);
@@ -181,8 +188,9 @@ impl<'a> Builder<'a> {
     fn take(
         &mut self,
         unit: &Unit,
-        Output { printed, base, omitted, unchecked, scratch, .. }: Output,
+        Output { printed, base, omitted, unchecked, excuse, needs, scratch: _scratch, .. }: Output,
     ) -> Result<(), InputError> {
+        self.needs.insert(unit.recipe(), needs);
         for (file, what) in &omitted {
             self.report(file, Severity::Unchecked, format!("{what} was left out"));
         }
@@ -196,14 +204,7 @@ impl<'a> Builder<'a> {
         let parts = parts(boundary, unit);
         let input = match printed {
             Ok(printed) => self.reader.read_rendered(&unit.directory, printed)?,
-            Err(said) => {
-                return self.report_failure(
-                    unit,
-                    &parts,
-                    &said.replace(&*scratch.path().to_string_lossy(), ""),
-                    !omitted.is_empty(),
-                );
-            }
+            Err(failure) => return self.report_failure(unit, &parts, &failure.said, excuse),
         };
         let mut patches = Vec::new();
         for (file, _) in parts.iter().filter(|(_, role)| **role == Role::Patch) {
@@ -241,7 +242,7 @@ impl<'a> Builder<'a> {
         unit: &Unit,
         parts: &BTreeMap<PathBuf, Role>,
         said: &str,
-        is_partial: bool,
+        excuse: Option<&str>,
     ) -> Result<(), InputError> {
         if unit.owner.is_null()
             && matches!(unit.method, Method::Kustomize { .. })
@@ -253,33 +254,13 @@ impl<'a> Builder<'a> {
         for (file, _) in parts.iter().filter(|(path, role)| **role == Role::Resource && path.is_file()) {
             self.report_refused(file)?;
         }
-        let has = |words: &[&str]| words.iter().any(|words| said.contains(words));
-        let (is_excused, start) = match &unit.method {
-            Method::Kustomize { .. } if !kustomize::lacks_target(said) => (false, "cannot be rendered"),
-            _ if is_partial && !has(&["no such file", "MalformedYAML", "parse error"]) => {
-                (true, "cannot be rendered without what was left out")
+        let (severity, start) = match excuse {
+            Some(lacking) => {
+                self.excused.insert(unit.recipe());
+                (Severity::Unchecked, format!("cannot be rendered without {lacking}"))
             }
-            Method::Helm(release)
-                if release.files.is_empty()
-                    && unit.owner.is_null()
-                    && has(&["execution error", "specifications of the schema"]) =>
-            {
-                (true, "cannot be rendered without values")
-            }
-            Method::Helm(release) if !release.unknown.is_empty() && !has(&["parse error at"]) => {
-                (true, "cannot be rendered without the values that are not known")
-            }
-            // The values of an environment may be one layer of several.
-            _ if self.request.units.is_empty()
-                && Values::of(unit) == Some(Values::Environment)
-                && has(&["execution error", "missing propert", " is required", "nil pointer"]) =>
-            {
-                (true, "cannot be rendered without further values")
-            }
-            _ => (false, "cannot be rendered"),
+            None => (Severity::Error, "cannot be rendered".to_owned()),
         };
-        let severity = if is_excused { Severity::Unchecked } else { Severity::Error };
-        self.excused.extend(is_excused.then(|| unit.recipe()));
         // Paths lead from the scratch directory to the tree.
         let (cause, root) = (cause(&unit.method, said), format!("{}/", self.tree.root.display()));
         let cause: String =
@@ -319,20 +300,23 @@ impl<'a> Builder<'a> {
 }
 
 fn run(unit: &Unit, request: &Request<'_>, apis: &Apis) -> io::Result<Output> {
-    let release = match &unit.method {
-        Method::Helm(release) => release,
-        Method::Kustomize { resources, edits } => {
-            return execute(request, |place| {
-                Ok((kustomize::job(request, &unit.directory, resources, edits, place)?, Apis::new()))
-            });
-        }
-        Method::Files(_) => return Err(io::Error::other("plain files need no renderer")),
+    let apis = &unit.release().map(|release| apis - &release.absent_apis).unwrap_or_default();
+    let mut output = match unit.release() {
+        Some(release) => run_release(request, unit, release, apis)?,
+        None => attempt(request, unit, apis, None)?,
     };
-    let attempt = |release: &Release| execute(request, |place| helm::job(request, unit, release, apis, place));
-    let mut output = attempt(release)?;
-    if let Some(cause) = output.printed.as_ref().err().map(|said| cause(&unit.method, said)) {
+    if output.printed.as_ref().is_err_and(|failure| failure.is_refusal) {
+        output.excuse = excuse::find(request, unit, apis, &mut output)?;
+    }
+    Ok(output)
+}
+
+fn run_release(request: &Request<'_>, unit: &Unit, release: &Release, apis: &Apis) -> io::Result<Output> {
+    let mut output = attempt(request, unit, apis, None)?;
+    if let Some(cause) = output.printed.as_ref().err().map(|failure| cause(&unit.method, &failure.said)) {
         for (flags, message) in helm::fallbacks(release, apis, &output.asked) {
-            let next = attempt(&Release { flags: [release.flags.clone(), flags].concat(), ..release.clone() })?;
+            let method = Method::Helm(Release { flags: [release.flags.clone(), flags].concat(), ..release.clone() });
+            let next = attempt(request, &Unit { method, ..unit.clone() }, apis, None)?;
             if next.printed.is_ok() {
                 output = next;
                 output.unchecked.push((unit.file(), format!("{message} (Helm said {cause:?})")));
@@ -342,16 +326,32 @@ fn run(unit: &Unit, request: &Request<'_>, apis: &Apis) -> io::Result<Output> {
     }
     let place = output.scratch.path().canonicalize()?;
     let post_render = |printed| release.post_renderers.apply(request.renderer, printed, &place);
-    output.printed = output.printed.and_then(|printed| post_render(printed).map_err(|why| why.to_string()));
+    output.printed = output.printed.and_then(|printed| {
+        post_render(printed)
+            .map_err(|why| Failure { said: without_scratch(&why.to_string(), &place), is_refusal: true })
+    });
     Ok(output)
 }
 
-/// Runs a job in a scratch directory of its own.
-fn execute(request: &Request<'_>, prepare: impl FnOnce(&Path) -> io::Result<(Job, Apis)>) -> io::Result<Output> {
+/// Runs a unit's renderer once, in a scratch directory of its own.
+pub(super) fn attempt(request: &Request<'_>, unit: &Unit, apis: &Apis, probe: Option<Probe>) -> io::Result<Output> {
     let scratch = tempfile::tempdir()?;
     let place = scratch.path().canonicalize()?;
-    let (Job { command, base, omitted, unchecked }, asked) = prepare(&place)?;
-    Ok(Output { printed: request.renderer.output(command, &place), base, omitted, unchecked, asked, scratch })
+    let Job { command, base, omitted, unchecked, needs } = match &unit.method {
+        Method::Helm(release) => helm::job(request, unit, release, apis, probe, &place)?,
+        Method::Kustomize { resources, edits } => {
+            kustomize::job(request, &unit.directory, resources, edits, probe, &place)?
+        }
+        Method::Files(_) => return Err(io::Error::other("plain files need no renderer")),
+    };
+    let printed = request.renderer.output(command, &place);
+    let printed = printed.map_err(|failure| Failure { said: without_scratch(&failure.said, &place), ..failure });
+    let asked = &needs.apis - apis;
+    Ok(Output { printed, excuse: None, needs, base, omitted, unchecked, asked, scratch })
+}
+
+fn without_scratch(said: &str, scratch: &Path) -> String {
+    said.replace(&*scratch.to_string_lossy(), "")
 }
 
 /// Returns whether a directory's kustomization is the input of a scaffolding tool.

@@ -11,7 +11,11 @@ use std::{
 use apimachinery::{Value, json};
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 
-use super::capabilities::{self, Apis};
+use super::{
+    capabilities::{self, Apis},
+    chart_probe::without_demands,
+    excuse::Probe,
+};
 use crate::{boundary::Boundary, git};
 
 /// The most files, and the most bytes with what archives unpack to, in the charts of one unit.
@@ -22,7 +26,7 @@ const MAX_NESTING: usize = 16;
 /// A larger file is linked. It is probably a build's output, which `.helmignore` lists.
 const MAX_COPIED: u64 = 1 << 20;
 
-const SCHEMA: &str = "values.schema.json";
+pub(super) const SCHEMA: &str = "values.schema.json";
 const GZIP: &[u8] = &[0x1f, 0x8b];
 /// The dialects of JSON Schema that Helm need not download.
 const DIALECTS: [&str; 6] = ["", "draft-04/", "draft-06/", "draft-07/", "draft/2019-09/", "draft/2020-12/"];
@@ -33,13 +37,24 @@ pub(super) struct Copier<'a> {
     pub(super) unchecked: Vec<(PathBuf, String)>,
     /// The APIs that the templates ask for.
     pub(super) asked: Apis,
+    pub(super) probe: Option<Probe>,
+    /// Whether the chart comes from an artifact of Flux, which has no links.
+    pub(super) drops_links: bool,
     files: usize,
     bytes: u64,
 }
 
 impl<'a> Copier<'a> {
     pub(super) fn new(boundary: &'a Boundary) -> Self {
-        Copier { boundary, unchecked: Vec::new(), asked: Apis::new(), files: 0, bytes: 0 }
+        Copier {
+            boundary,
+            unchecked: Vec::new(),
+            asked: Apis::new(),
+            probe: None,
+            drops_links: false,
+            files: 0,
+            bytes: 0,
+        }
     }
 
     /// Copies a chart's directory to a path that does not exist.
@@ -58,6 +73,8 @@ impl<'a> Copier<'a> {
             if path.is_symlink() && !self.boundary.contains(&path) {
                 self.unchecked
                     .push((path, "this link was left out, because it leads outside the repository".to_owned()));
+            } else if path.is_symlink() && self.drops_links {
+                self.unchecked.push((path, "this link was left out, as Flux leaves it out of the source".to_owned()));
             } else if path.is_dir() {
                 self.copy(&path, &copy)?;
             } else {
@@ -77,24 +94,29 @@ impl<'a> Copier<'a> {
         self.charge(metadata.len())?;
         let content = fs::read(path)?;
         self.note_asked(path, &content);
-        let replacement = if is_examined { self.replacement(&name, &content, 0)? } else { None };
+        let replacement =
+            if is_examined { self.replacement(&name, &content, 0)? } else { self.for_probe(&name, &content) };
         let Some(replacement) = replacement else { return fs::write(to, content) };
         let message = "values were not checked against a schema that refers to another file or a URL";
         self.unchecked.push((path.to_owned(), message.to_owned()));
         fs::write(to, replacement)
     }
 
-    /// Returns what Helm gets instead of a file, if that is or contains a schema that refers elsewhere.
+    fn for_probe(&self, name: &str, content: &[u8]) -> Option<Vec<u8>> {
+        without_demands(self.probe?, name, content)
+    }
+
+    /// Returns what Helm gets instead of a file, if that is or contains a schema that refers elsewhere, or for a probe.
     fn replacement(&mut self, name: &str, content: &[u8], nesting: usize) -> io::Result<Option<Vec<u8>>> {
         if name.ends_with(".tgz") && content.starts_with(GZIP) {
             return self.repacked(content, nesting + 1);
         }
         if name != SCHEMA || content.trim_ascii().is_empty() {
-            return Ok(None);
+            return Ok(self.for_probe(name, content));
         }
         let schema = json::decode(content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content));
         let schema = schema.map_err(|error| io::Error::other(format!("the schema is not JSON: {error}")))?;
-        Ok(refers_elsewhere(&schema).then(|| b"{}".to_vec()))
+        Ok(if refers_elsewhere(&schema) { Some(b"{}".to_vec()) } else { self.for_probe(name, content) })
     }
 
     fn repacked(&mut self, packed: &[u8], nesting: usize) -> io::Result<Option<Vec<u8>>> {

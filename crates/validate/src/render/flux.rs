@@ -6,6 +6,8 @@ use apimachinery::{Value, json, meta::Meta, object};
 use registry::fields::{flag, items};
 
 use super::{
+    build::finding,
+    links,
     tree::{Tree, parts},
     unit::{Method, Unit, Unrendered, has_no_objects, is_zero, picked, text},
     values::is_yaml,
@@ -14,7 +16,7 @@ use crate::{
     document::{ApplyMode, UNKNOWN},
     input::{InputError, Reader},
     kustomization,
-    outcome::Severity,
+    outcome::{Finding, Severity},
     variables::Variables,
 };
 
@@ -38,6 +40,13 @@ pub(super) fn skips(object: &Value) -> bool {
     let is_marked =
         |map| marks.iter().any(|(key, value)| text(object, &["metadata", map, key]).eq_ignore_ascii_case(value));
     is_marked("annotations") || is_marked("labels")
+}
+
+/// Flux builds even plain manifests with kustomize, which needs their names.
+pub(super) fn check_name(object: &Value) -> Option<Finding> {
+    let meta = Meta::of(object);
+    (meta.name().is_empty() && !meta.generate_name().is_empty())
+        .then(|| finding(Severity::Error, "metadata.generateName", "Flux cannot use a generated name".to_owned()))
 }
 
 fn source_of(object: &Value) -> [&str; 2] {
@@ -75,13 +84,21 @@ pub(super) fn directory(tree: &Tree, object: &Value, file: &Path) -> Result<Path
     };
     let is_own = name == "flux-system" || tree.named(kind, name).iter().any(is_this);
     let is_certain = is_this_tree(tree, object) && tree.would_have(&tree.root.join(path.trim_start_matches('/')));
+    if is_certain && links::on_way_to(tree, &tree.root.join(path.trim_start_matches('/'))).is_some() {
+        return Err(Unrendered::Mistake(format!("the path {path:?} has a link, which Flux leaves out of the source")));
+    }
     let found = if kind == "ExternalArtifact" {
         generated(tree, name, path, file)
     } else {
         tree.locate(path, if is_certain { &tree.root } else { file }, is_own)
     };
     found.ok_or_else(|| {
-        Unrendered::new(is_certain, format!("the path {path:?} of the {kind} {name} is not in this repository"))
+        let source = match [kind, name] {
+            [_, ""] => "a source without a name".to_owned(),
+            ["", _] => format!("the source {name}"),
+            _ => format!("the {kind} {name}"),
+        };
+        Unrendered::new(is_certain, format!("the path {path:?} of {source} is not in this repository"))
     })
 }
 
@@ -164,7 +181,13 @@ pub(super) fn unit(
     let all = Unit::new(directory, Method::Kustomize { resources: found.clone(), edits: edits.clone() });
     let (is_certain, mut flaws) = (is_this_tree(tree, object), Vec::new());
     if is_certain {
-        let files = parts(&tree.boundary, &all).into_keys().map(|part| kustomization::file_in(&part).unwrap_or(part));
+        let parts = parts(&tree.boundary, &all);
+        let components = items(&edits, &["components"]).iter().map(|path| directory.join(text(path, &[])));
+        let mut needed: Vec<_> = components.filter_map(|path| links::on_way_to(tree, &path)).collect();
+        needed.extend(parts.keys().flat_map(|part| links::needed_by(tree, part)));
+        let why = "a kustomization needs this link, but Flux leaves links out of the source";
+        flaws.extend(needed.into_iter().map(|link| (link, Severity::Error, why.to_owned())));
+        let files = parts.into_keys().map(|part| kustomization::file_in(&part).unwrap_or(part));
         let why = "a kustomization needs this file, but Flux leaves it out of the source";
         flaws.extend(files.filter(|file| is_left_out(file)).map(|file| (file, Severity::Error, why.to_owned())));
     }
@@ -218,10 +241,10 @@ pub(super) fn has_mutator(tree: &Tree) -> bool {
             .any(|kind| mentions(kind, "postBuild"))
 }
 
-/// Returns whether a Kustomization patches the `postBuild` of those that it applies.
-pub(super) fn patches_post_build(tree: &Tree) -> bool {
+/// Returns whether a Kustomization patches a field of those that it applies.
+pub(super) fn patches_field(tree: &Tree, field: &str) -> bool {
     let mut patches = tree.of_kind("Kustomization").flat_map(|object| items(object, &["spec", "patches"]));
-    patches.any(|patch| text(patch, &["patch"]).contains("postBuild"))
+    patches.any(|patch| text(patch, &["patch"]).contains(field))
 }
 
 /// Returns the variables of a Kustomization, if it substitutes. `applied` has its cluster's ConfigMaps and Secrets.

@@ -13,10 +13,13 @@ use super::{
     Request,
     capabilities::{self, Apis},
     chart_copy::Copier,
+    chart_probe,
+    excuse::Probe,
+    helm_release::is_release,
     release_values,
     remote_charts::RemoteChart,
     renderer::Renderer,
-    unit::{Job, Release, Unit, text, utf8},
+    unit::{Job, Needs, Release, Unit, text, utf8},
 };
 use crate::{boundary::Boundary, document::ApplyMode, kustomization, program};
 
@@ -46,17 +49,23 @@ fn entries(boundary: &Boundary, directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Prepares the rendering of a release in an empty directory. Also returns the APIs that its templates ask for.
+/// Prepares the rendering of a release in an empty directory.
 pub(super) fn job(
     request: &Request<'_>,
     unit: &Unit,
     release: &Release,
     apis: &Apis,
+    probe: Option<Probe>,
     scratch: &Path,
-) -> io::Result<(Job, Apis)> {
+) -> io::Result<Job> {
     let (boundary, namespace) = (request.renderer.boundary, unit.namespace.as_deref().unwrap_or(request.namespace));
-    let mut job =
-        Job { command: Command::new("helm"), base: unit.directory.clone(), omitted: Vec::new(), unchecked: Vec::new() };
+    let mut job = Job {
+        command: Command::new("helm"),
+        base: unit.directory.clone(),
+        omitted: Vec::new(),
+        unchecked: Vec::new(),
+        needs: Needs::default(),
+    };
     job.command.args([
         "template",
         "--include-crds",
@@ -66,8 +75,14 @@ pub(super) fn job(
     ]);
     job.command.args(apis.iter().map(|api| format!("--api-versions={api}")));
     let (chart, mut copier) = (scratch.join("chart"), Copier::new(boundary));
+    copier.probe = probe;
+    copier.drops_links = is_release(&unit.owner);
     assemble(request, &mut copier, &unit.directory, &chart, &mut job, &mut Vec::new())?;
     job.unchecked = copier.unchecked;
+    job.needs.apis = copier.asked;
+    if probe == Some(Probe::Execution) {
+        chart_probe::disable_templates(&chart)?;
+    }
     if !release.defaults.is_empty() {
         replace_defaults(boundary, &release.defaults, &chart.join("values.yaml"))?;
     }
@@ -86,7 +101,7 @@ pub(super) fn job(
     }
     job.command.args(&release.flags).args(["--", release.name.as_deref().unwrap_or("release-name")]);
     job.command.arg(chart);
-    Ok((job, &copier.asked - apis))
+    Ok(job)
 }
 
 fn replace_defaults(boundary: &Boundary, files: &[PathBuf], copy: &Path) -> io::Result<()> {
@@ -134,7 +149,8 @@ fn assemble(
     let boundary = copier.boundary;
     boundary.check(&chart.join("Chart.yaml"))?;
     copier.copy(chart, to)?;
-    let present = entries(boundary, &chart.join("charts"));
+    let mut present = entries(boundary, &chart.join("charts"));
+    present.retain(|path| !copier.drops_links || !path.is_symlink());
     let file =
         Some(chart.join("requirements.yaml")).filter(|old| old.is_file()).unwrap_or_else(|| chart.join("Chart.yaml"));
     let mut about = kustomization::read(boundary, &file).unwrap_or_default();
@@ -158,6 +174,8 @@ fn assemble(
                 kept.push(dependency);
             }
             other => {
+                let key = dependency.str_at(&["alias"]).unwrap_or(text(dependency, &["name"]));
+                job.needs.lacks_defaults |= reads_values(&to.join("templates"), key);
                 let why = other.map_or_else(|why| why.to_string(), |_| "it is nested too deeply".to_owned());
                 job.omitted.push((file.clone(), format!("the dependency {} ({why})", text(dependency, &["name"]))));
             }
@@ -170,6 +188,15 @@ fn assemble(
     // It may be a link to the original.
     fs::remove_file(&copy)?;
     fs::write(copy, json::encode_text(&about))
+}
+
+/// Returns whether the copied templates at a path read the values below a key.
+fn reads_values(path: &Path, key: &str) -> bool {
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.flatten().any(|entry| reads_values(&entry.path(), key));
+    }
+    let spellings = [format!(".Values.{key}."), format!(".Values {key:?}")];
+    path.is_file() && kustomization::read_text(path).is_ok_and(|text| spellings.iter().any(|one| text.contains(one)))
 }
 
 /// Returns a dependency that `file` declares, in the version of the lock file unless it names one itself.

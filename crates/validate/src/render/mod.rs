@@ -9,13 +9,18 @@ mod argo_options;
 mod build;
 mod capabilities;
 mod chart_copy;
+mod chart_probe;
 mod cluster;
+mod cluster_apis;
+mod destinations;
 mod discover;
+mod excuse;
 mod flux;
 mod glob;
 mod helm;
 mod helm_release;
 mod kustomize;
+mod links;
 mod post_render;
 mod release_values;
 mod releases;
@@ -39,6 +44,8 @@ use registry::fields::flag;
 use self::{
     build::Builder,
     cluster::{Address, Cluster},
+    cluster_apis::ClusterApis,
+    destinations::Destinations,
     releases::Waiting,
     standing::{Entry, Standing, possible_paths},
     tree::{Tree, below, parts},
@@ -115,8 +122,11 @@ pub(crate) fn render(
     let substitutes = tree.of_kind("Kustomization").any(is_kustomization);
     let (has_mutator, may_inherit) = (
         request.assumes_post_build || flux::has_mutator(&tree),
-        flux::patches_post_build(&tree) || request.directory != tree.root,
+        flux::patches_field(&tree, "postBuild") || request.directory != tree.root,
     );
+    let may_inherit_namespace = flux::patches_field(&tree, "targetNamespace") || request.directory != tree.root;
+    let mut destinations = Destinations::default();
+    destinations.note(tree.of_kind("Secret").chain(request.context));
     let (entries, clusters, addresses, used, begun) = Default::default();
     let mut walk = Walk {
         builder: Builder::new(reader, tree, request),
@@ -124,6 +134,9 @@ pub(crate) fn render(
         substitutes,
         has_mutator,
         may_inherit,
+        may_inherit_namespace,
+        destinations,
+        apis: ClusterApis::default(),
         entries,
         clusters,
         addresses,
@@ -160,6 +173,10 @@ struct Walk<'a> {
     has_mutator: bool,
     /// Whether a patch may give one to a Kustomization whose parent is not known.
     may_inherit: bool,
+    /// The same for a `targetNamespace`.
+    may_inherit_namespace: bool,
+    destinations: Destinations,
+    apis: ClusterApis,
     entries: Vec<Entry>,
     clusters: Vec<Cluster>,
     /// The index of each cluster.
@@ -213,9 +230,12 @@ impl Walk<'_> {
     fn follow(&mut self, units: Vec<Unit>) -> Result<(), InputError> {
         let mut due: Vec<_> = units.into_iter().filter_map(|unit| self.begin(unit)).collect();
         for depth in 1..=MAX_CHAIN {
-            self.builder.build(due.iter().map(|(_, unit)| unit))?;
+            self.build(
+                due.iter_mut().map(|(cluster, unit)| (self.clusters[*cluster].address.clone(), unit)).collect(),
+            )?;
             for (cluster, unit) in &due {
                 let objects = self.builder.built[&unit.recipe()].iter().map(|(document, _)| &document.value);
+                self.destinations.note(objects.clone());
                 self.clusters[*cluster].settings.extend(
                     objects.filter(|object| matches!(text(object, &["kind"]), "ConfigMap" | "Secret")).cloned(),
                 );
@@ -240,11 +260,17 @@ impl Walk<'_> {
         self.send(Address { entry: self.entries.len() - 1, ..Address::default() }, unit)
     }
 
-    /// Finds the cluster of a unit whose deployer is at an address. Returns `None` if that has the unit already.
-    fn send(&mut self, mut address: Address, unit: Unit) -> Option<(usize, Unit)> {
-        if let Some(destination) = argo::destination(&unit.owner).or_else(|| flux::destination(&unit.owner)) {
+    /// Returns where a unit goes whose deployer is at an address.
+    fn address(&mut self, mut address: Address, unit: &Unit) -> Address {
+        if let Some(destination) = self.destinations.of(&unit.owner).or_else(|| flux::destination(&unit.owner)) {
             address.destination = destination;
         }
+        address
+    }
+
+    /// Finds the cluster of a unit whose deployer is at an address. Returns `None` if that has the unit already.
+    fn send(&mut self, address: Address, unit: Unit) -> Option<(usize, Unit)> {
+        let address = self.address(address, &unit);
         let index = *self.addresses.entry(address.clone()).or_insert(self.clusters.len());
         if index == self.clusters.len() {
             self.clusters.push(Cluster { address, ..Cluster::default() });
@@ -277,7 +303,7 @@ impl Walk<'_> {
             if unit.is_loose() && !is_kustomization(&object) {
                 address.root = format!("{} in {}", owner_name(&object), relative(&unit.directory, &file));
             }
-            let named = if !is_deployer(&object) || unit.is_fragment || unit.skips(&object) {
+            let mut named = if !is_deployer(&object) || unit.is_fragment || unit.skips(&object) {
                 Vec::new()
             } else if may_go_on {
                 self.units_of(&object, &file)?
@@ -285,6 +311,9 @@ impl Walk<'_> {
                 vec![Err(Unrendered::Unknown(format!("it ends a chain of {MAX_CHAIN}")))]
             };
             self.entries[address.entry].note(&self.builder.tree, &object, &named);
+            if !named.is_empty() && values::prints_unset(&self.builder.tree, &unit, &file) {
+                named = named.into_iter().map(Unrendered::without_values).collect();
+            }
             for named in named {
                 match named {
                     Ok(named) => {
@@ -424,7 +453,13 @@ impl Walk<'_> {
             } else {
                 unit.mode
             };
+            let is_of_flux = is_kustomization(&unit.owner);
+            let lacks_values = unit.release().is_some_and(|release| release.lacks_values)
+                || self.builder.needs.get(&unit.recipe()).is_some_and(|needs| needs.lacks_defaults);
             for document in documents {
+                if is_of_flux {
+                    document.findings.extend(flux::check_name(&document.value));
+                }
                 let unknown = variables.as_ref().map(|variables| variables::substitute(&mut document.value, variables));
                 flux::add_common_metadata(&unit.owner, &mut document.value);
                 unit.place(&mut document.value);
@@ -434,7 +469,8 @@ impl Walk<'_> {
                     is_unused: self.is_unused(unit),
                     is_fragment: unit.is_fragment,
                     is_leftover: !cluster.is_deployed || unit.skips(&document.value),
-                    lacks_values: unit.release().is_some_and(|release| release.lacks_values),
+                    lacks_values,
+                    needs_namespace: is_of_flux && !(unit.is_orphan && self.may_inherit_namespace),
                     unknown: unknown.unwrap_or_default(),
                 };
                 helm_release::deliver(unit, &mut document.value, &mut delivery);

@@ -93,7 +93,7 @@ impl ReleaseValues {
 }
 
 /// Returns the text of a key of a ConfigMap or a Secret.
-fn content(source: &Value, key: &str) -> Option<String> {
+pub(super) fn content(source: &Value, key: &str) -> Option<String> {
     let Some(written) = source.at(&["data", key]).filter(|_| source.at(&["stringData", key]).is_none()) else {
         return source.at(&["stringData", key]).map(|plain| text(plain, &[]).to_owned());
     };

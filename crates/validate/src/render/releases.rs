@@ -27,8 +27,14 @@ impl Walk<'_> {
     /// Returns the units of the waiting HelmReleases, each with its cluster. `depth` is their place in a chain.
     pub(super) fn render_releases(&mut self, depth: usize) -> Result<Vec<(usize, Unit)>, InputError> {
         let waiting = std::mem::take(&mut self.waiting);
-        let units = self.units_of_releases(&waiting, depth);
-        self.builder.build(units.iter().flatten().map(|(unit, _)| unit))?;
+        let mut units = self.units_of_releases(&waiting, depth);
+        let mut addressed = Vec::new();
+        for (at, unit) in waiting.iter().zip(&mut units) {
+            if let Ok((unit, _)) = unit {
+                addressed.push((self.address(self.clusters[at.cluster].address.clone(), unit), unit));
+            }
+        }
+        self.build(addressed)?;
         let mut due = Vec::new();
         for (at, unit) in waiting.into_iter().zip(units) {
             let cluster = &mut self.clusters[at.cluster];

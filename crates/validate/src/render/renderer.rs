@@ -8,7 +8,17 @@ use std::{
 
 use sandbox::Sandbox;
 
-use crate::{boundary::Boundary, git, program};
+use super::chart_copy::MAX_BYTES;
+use crate::{
+    boundary::Boundary,
+    git,
+    program::{self, Failure},
+};
+
+/// The address space of a renderer, of which Go reserves a part without using it.
+const MAX_MEMORY: u64 = 4 << 30;
+/// Each thread takes address space, so their number must not grow with the machine.
+const THREADS: (&str, &str) = ("GOMAXPROCS", "2");
 
 /// What programs need in order to start.
 const SYSTEM: [&str; 15] = [
@@ -29,6 +39,25 @@ const SYSTEM: [&str; 15] = [
     "/usr/share/zoneinfo",
 ];
 
+/// What a download needs in order to find and to verify a server.
+const FOR_NETWORK: [&str; 15] = [
+    "/etc/ca-certificates",
+    "/etc/gai.conf",
+    "/etc/host.conf",
+    "/etc/hosts",
+    "/etc/nsswitch.conf",
+    "/etc/pki/ca-trust",
+    "/etc/pki/tls/certs",
+    "/etc/resolv.conf",
+    "/etc/services",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/certs",
+    "/usr/local/share/ca-certificates",
+    "/usr/share/ca-certificates",
+    "/var/lib/ca-certificates",
+];
+
 /// What a download needs of the environment, in either case.
 const FOR_DOWNLOADS: [&str; 6] = ["HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "PATH", "SSL_CERT_DIR", "SSL_CERT_FILE"];
 
@@ -42,39 +71,48 @@ pub(crate) struct Renderer<'a> {
 
 impl Renderer<'_> {
     /// Returns what a renderer prints, or why it has failed. It may write below `scratch`.
-    pub(super) fn output(self, command: Command, scratch: &Path) -> Result<Vec<u8>, String> {
+    pub(super) fn output(self, command: Command, scratch: &Path) -> Result<Vec<u8>, Failure> {
         let name = command.get_program().to_owned();
-        self.run(command, scratch).map_err(|said| {
+        self.run(command, scratch).map_err(|failure| {
             let mut probe = Command::new(&name);
             probe.arg("--help");
             if !self.is_confined || self.run(probe, scratch).is_ok() {
-                return said;
+                return failure;
             }
             let advice = "put the program itself on PATH instead of a wrapper, or pass --confine-renderers=false";
-            format!("{said}\n{} does not start while it is confined; {advice}", name.display())
+            let said = format!("{failure}\n{} does not start while it is confined; {advice}", name.display());
+            Failure { said, is_refusal: false }
         })
     }
 
-    /// Runs `helm pull`. It needs the network, so it has no sandbox, but it is given no path of the repository.
+    /// Runs `helm pull`. It has the network, but no file of the repository.
     pub(super) fn download(self, mut command: Command, scratch: &Path) -> io::Result<()> {
+        let mut sandbox = None;
         if self.is_confined {
             let kept =
                 env::vars_os().filter(|(name, _)| FOR_DOWNLOADS.iter().any(|kept| name.eq_ignore_ascii_case(kept)));
-            command.env_clear().envs(kept).env("HOME", scratch).current_dir(scratch);
+            command.env_clear().envs(kept).env("HOME", scratch).envs([THREADS]).current_dir(scratch);
+            let sandbox = sandbox.insert(bare_sandbox(scratch));
+            sandbox.has_network = true;
+            sandbox.readable.extend(FOR_NETWORK.map(PathBuf::from));
+            sandbox.readable.extend(env::var_os("SSL_CERT_FILE").map(PathBuf::from));
+            sandbox.readable.extend(env::var_os("SSL_CERT_DIR").iter().flat_map(env::split_paths));
         }
         // Helm files a chart under the digest that its server claims, so no two downloads share a cache.
         let places = ["HELM_CACHE_HOME", "HELM_CONTENT_CACHE", "HELM_REPOSITORY_CACHE", "TMPDIR"];
         command.envs(places.map(|name| (name, scratch))).env("KUBECONFIG", "/dev/null");
-        program::output_in_group(command, None)
+        program::output_in_group(command, sandbox.as_ref())
             .map(drop)
-            .map_err(|said| io::Error::other(said.trim_start_matches("Error: ")))
+            .map_err(|failure| io::Error::other(failure.said.trim_start_matches("Error: ")))
     }
 
-    fn run(self, mut command: Command, scratch: &Path) -> Result<Vec<u8>, String> {
+    fn run(self, mut command: Command, scratch: &Path) -> Result<Vec<u8>, Failure> {
         let mut sandbox = None;
         if self.is_confined {
             command.env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path))).env("HOME", scratch);
-            sandbox = Some(self.sandbox(scratch).map_err(|error| format!("cannot confine the renderer: {error}"))?);
+            command.envs([THREADS]);
+            let failure = |error| Failure { said: format!("cannot confine the renderer: {error}"), is_refusal: false };
+            sandbox = Some(self.sandbox(scratch).map_err(failure)?);
         }
         // Some builds of kubectl ask the current cluster for its version.
         command.env("KUBECONFIG", "/dev/null").env("TMPDIR", scratch);
@@ -82,10 +120,7 @@ impl Renderer<'_> {
     }
 
     fn sandbox(self, scratch: &Path) -> io::Result<Sandbox> {
-        let mut sandbox = Sandbox::default();
-        sandbox.writable = vec![scratch.to_owned(), "/dev/null".into()];
-        sandbox.readable = SYSTEM.map(PathBuf::from).into();
-        sandbox.readable.extend(["helm", "kubectl", "kustomize"].into_iter().filter_map(program::find));
+        let mut sandbox = bare_sandbox(scratch);
         for root in self.boundary.roots() {
             if !root.join(".git").exists() {
                 sandbox.readable.push(root.clone());
@@ -98,4 +133,15 @@ impl Renderer<'_> {
         }
         Ok(sandbox)
     }
+}
+
+/// Returns a sandbox with only the system's programs and a scratch directory.
+fn bare_sandbox(scratch: &Path) -> Sandbox {
+    let mut sandbox = Sandbox::default();
+    sandbox.writable = vec![scratch.to_owned(), "/dev/null".into()];
+    sandbox.readable = SYSTEM.map(PathBuf::from).into();
+    sandbox.readable.extend(["helm", "kubectl", "kustomize"].into_iter().filter_map(program::find));
+    sandbox.max_memory = Some(MAX_MEMORY);
+    sandbox.max_file_size = Some(MAX_BYTES);
+    sandbox
 }

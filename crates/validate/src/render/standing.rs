@@ -9,9 +9,10 @@ use apimachinery::{Value, meta::Meta};
 
 use super::{
     Walk,
+    argo::is_application,
     glob::{IN_PATH, glob},
     is_deployer, is_kustomization,
-    tree::Tree,
+    tree::{Tree, below},
     unit::{Unit, Unrendered, relative, text},
     values::{self, Values},
 };
@@ -63,6 +64,10 @@ impl Entry {
         if is_opaque || named.iter().any(|unit| matches!(unit, Err(Unrendered::Unknown(_)))) {
             self.possible.extend(possible_paths(tree, object));
         }
+    }
+
+    pub(super) fn is_of_flux(&self) -> bool {
+        self.has_kustomizations || is_kustomization(&self.unit.owner)
     }
 
     fn has_deployers(&self) -> bool {
@@ -120,8 +125,25 @@ impl Walk<'_> {
             _ if entry.has_kustomizations && !bootstraps.is_empty() => {
                 bootstraps.iter().any(|other| are_peers(&other.unit.directory, directory))
             }
-            _ => entry.has_deployers(),
+            _ => entry.has_deployers() && !self.is_passed_over(entry),
         }
+    }
+
+    /// Returns whether the kustomization above an entry deploys directories of Applications beside it, and so would
+    /// deploy this one too if it were wanted.
+    fn is_passed_over(&self, entry: &Entry) -> bool {
+        let (tree, parent) = (&self.builder.tree, entry.unit.directory.parent());
+        let Some(above) = parent.and_then(|parent| tree.kustomization_above(parent)) else { return false };
+        let has_applications = |directory: &Path| {
+            let mut documents = below(&tree.manifests, directory).flat_map(|file| &tree.sources[file].documents);
+            documents.any(|document| is_application(&document.value))
+        };
+        let roots = self.entries.iter().filter(|root| root.unit.directory == above && !root.unit.is_loose());
+        let mut named = roots.flat_map(|root| {
+            root.received.iter().cloned().chain(root.possible.iter().map(|path| tree.root.join(path)))
+        });
+        !entry.has_kustomizations
+            && named.any(|path| path.parent() == parent && path.is_dir() && has_applications(&path))
     }
 
     fn add_possible(&self, standings: &mut [Standing]) {

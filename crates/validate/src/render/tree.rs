@@ -49,6 +49,7 @@ pub(super) struct Tree {
     /// The directories whose files are known.
     listed: Vec<PathBuf>,
     files: OnceCell<Vec<PathBuf>>,
+    pub(super) outward_links: OnceCell<Vec<PathBuf>>,
 }
 
 impl Tree {

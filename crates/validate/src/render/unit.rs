@@ -9,7 +9,7 @@ use std::{
 
 use apimachinery::Value;
 
-use super::{argo, build::finding, flux, post_render::PostRenderers};
+use super::{argo, build::finding, capabilities::Apis, flux, post_render::PostRenderers};
 use crate::{
     document::ApplyMode,
     kustomization,
@@ -46,6 +46,22 @@ impl Unrendered {
     /// `is_certain` tells whether the deployer reads this very tree.
     pub(super) fn new(is_certain: bool, why: String) -> Unrendered {
         if is_certain { Unrendered::Mistake(why) } else { Unrendered::Unknown(why) }
+    }
+
+    /// Returns what holds of a source if its deployer was rendered without some of its values.
+    pub(super) fn without_values(named: Result<Unit, Unrendered>) -> Result<Unit, Unrendered> {
+        match named {
+            Ok(mut unit) => {
+                if let Method::Helm(release) = &mut unit.method {
+                    release.lacks_values = true;
+                }
+                Ok(unit)
+            }
+            Err(Unrendered::Mistake(why)) => {
+                Err(Unrendered::Unknown(format!("{why}, but the chart's defaults leave values unset")))
+            }
+            unknown => unknown,
+        }
     }
 
     pub(super) fn finding(self) -> Finding {
@@ -85,6 +101,8 @@ pub(super) struct Release {
     pub(super) unknown: BTreeSet<String>,
     /// Whether the cluster has further values, whose keys are not known.
     pub(super) lacks_values: bool,
+    /// The APIs that the chart asks for, and that only other clusters have.
+    pub(super) absent_apis: Apis,
 }
 
 /// A renderer's command.
@@ -96,6 +114,16 @@ pub(super) struct Job {
     pub(super) omitted: Vec<(PathBuf, String)>,
     /// Messages about files that it does not check. Unlike what is omitted, they excuse no failure.
     pub(super) unchecked: Vec<(PathBuf, String)>,
+    pub(super) needs: Needs,
+}
+
+/// What a chart's output depends on, besides its values.
+#[derive(Default)]
+pub(super) struct Needs {
+    /// The APIs that its templates ask for.
+    pub(super) apis: Apis,
+    /// Whether its templates read the values of a dependency that was left out, and so lack their defaults.
+    pub(super) lacks_defaults: bool,
 }
 
 impl Unit {

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use apimachinery::Value;
+
 use super::{
     tree::Tree,
     unit::{Method, Release, Unit, text},
@@ -64,4 +66,30 @@ pub(super) fn environments(tree: &Tree, chart: &Path) -> Vec<PathBuf> {
 
 pub(super) fn is_yaml(file: &Path) -> bool {
     file.extension().is_some_and(|end| end == "yaml" || end == "yml")
+}
+
+/// Returns whether a chart has only its defaults, and one of its templates prints a value that they leave unset.
+/// Whoever installs it must then give that value.
+pub(super) fn prints_unset(tree: &Tree, unit: &Unit, template: &Path) -> bool {
+    if Values::of(unit) != Some(Values::Defaults) || !template.starts_with(unit.directory.join("templates")) {
+        return false;
+    }
+    let defaults = kustomization::read(&tree.boundary, &unit.directory.join("values.yaml")).unwrap_or_default();
+    let (text, mut conditions) = (tree.text(template), HashSet::new());
+    for (action, _) in text.split("{{").filter_map(|rest| rest.split_once("}}")) {
+        let words: Vec<_> =
+            action.trim_matches('-').split_whitespace().map(|word| word.trim_matches(['$', '(', ')'])).collect();
+        match words[..] {
+            ["if" | "else" | "with", ..] => conditions.extend(words),
+            [value] | [value, "|", "quote"] if !conditions.contains(value) => {
+                if let Some(path) = value.strip_prefix(".Values.")
+                    && defaults.at(&path.split('.').collect::<Vec<_>>()).is_none_or(Value::is_null)
+                {
+                    return true;
+                }
+            }
+            _ => {}
+        }
+    }
+    false
 }

@@ -125,6 +125,7 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
     (INVALID, "Pod", &[QUOTA, VARIABLE], "resources: {limits: {cpu: 4001m}}"),
     (UNCHECKED, "Pod", &[QUOTA], "resources: {limits: {cpu: '${A}'}}"),
     (UNCHECKED, "Pod", &[], "resources: {requests: {memory: 1Gi}, limits: {memory: '${A}'}}"),
+    (INVALID, "Pod", &[], "resources: {requests: {cpu: 31398}, limits: {cpu: '31397', memory: '${A}'}}"),
     (INVALID, "Pod", &[VARIABLE], "volumeMounts: [{name: NAME, mountPath: /a}]"),
 ];
 

@@ -2,7 +2,10 @@
 
 use std::process::Command;
 
-use super::tree::{Tree, job, said, web};
+use super::{
+    tree::{Tree, job, placed, said, web},
+    widgets,
+};
 
 const URL: &str = "https://git.example.com/team/shop.git";
 const RENDER: &str = "--render --schema-location=any.json";
@@ -158,10 +161,13 @@ fn flux_selects_files() {
     }
     tree.write(".sourceignore", ".sops.yaml");
     tree.write("cluster/source.yaml", &git_source("ignore: 'notes.*'"));
-    tree.write("cluster/.hidden/web.yaml", &web("-1", ""));
+    tree.write("cluster/.hidden/web.yaml", &placed(&web("-1", "")));
     tree.finds(RENDER, &["cluster/.hidden/web.yaml:5 error: -1"]);
-    tree.write("cluster/.hidden/web.yaml", &job("''", "kustomize.toolkit.fluxcd.io/ssa: Ignore"));
-    tree.write("cluster/c/kustomization.yaml", "configMapGenerator: [{name: a, files: [../a/b/notes.yaml]}]");
+    tree.write("cluster/.hidden/web.yaml", &placed(&job("''", "kustomize.toolkit.fluxcd.io/ssa: Ignore")));
+    tree.write(
+        "cluster/c/kustomization.yaml",
+        "configMapGenerator: [{name: a, namespace: a, files: [../a/b/notes.yaml]}]",
+    );
     tree.finds(
         RENDER,
         &["cluster/.hidden/web.yaml:1 warning: Required", "cluster/a/b/notes.yaml:null error: leaves it out"],
@@ -171,7 +177,7 @@ fn flux_selects_files() {
 #[test]
 fn flux_patches_before_transformers() {
     let tree = bootstrapped();
-    tree.write("web/web.yaml", &web("1", ""));
+    tree.write("web/web.yaml", &placed(&web("1", "")));
     tree.write("web/kustomization.yaml", "{resources: [web.yaml], replicas: [{name: web, count: -1}]}");
     let patch = "{target: {name: web}, patch: '- {op: add, path: /spec/replicas, value: 2}'}";
     tree.write("cluster/a.yaml", &flux("a", &format!("path: web, patches: [{patch}]")));
@@ -284,13 +290,13 @@ fn moved_files_are_updates() {
         let tree = repository();
         for name in ["live", "test"] {
             tree.write(&format!("old-clusters/{name}/a.yaml"), &deployer("a", &format!("path: old/{name}")));
-            tree.write(&format!("old/{name}/a.yaml"), &job(name, ""));
+            tree.write(&format!("old/{name}/a.yaml"), &placed(&job(name, "")));
         }
         shell(&tree, "git add .; git -c user.name=a -c user.email=a@example.com commit -m a; mv old new; rm -r old-*");
         for name in ["live", "test"] {
             tree.write(&format!("clusters/{name}/a.yaml"), &deployer("b", &format!("path: new/{name}")));
         }
-        tree.write("new/live/a.yaml", &job("test", ""));
+        tree.write("new/live/a.yaml", &placed(&job("test", "")));
         tree.finds(&format!("{RENDER} --against HEAD"), &["new/live/a.yaml:1 error: immutable"]);
     }
 }
@@ -334,4 +340,90 @@ fn generated_manifests_are_judged() {
     tree.finds(".", &["b.gen.yaml:5 error: -1"]);
     tree.finds(". --skip-git-ignored", &[]);
     tree.finds("--render", &[]);
+}
+
+#[test]
+fn flux_needs_names_and_namespaces() {
+    let tree = bootstrapped();
+    tree.write("cluster/a.yaml", &flux("a", "path: web"));
+    tree.write("web/a.yaml", &web("1", ""));
+    tree.write("web/b.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: a}}");
+    tree.finds(RENDER, &["web/a.yaml:3 error: no default namespace"]);
+    tree.write("cluster/a.yaml", &flux("a", "path: web, targetNamespace: a"));
+    tree.finds(RENDER, &[]);
+    tree.write("cluster/b.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {generateName: a, namespace: a}}");
+    tree.finds(RENDER, &["cluster/b.yaml:1 error: generated name", "cluster/b.yaml:1 warning: generated name"]);
+    tree.write("cluster/b.yaml", &flux("b", "path: gone").replace("kind: GitRepository, name: flux-system", ""));
+    tree.finds(RENDER, &["cluster/b.yaml:1 unchecked: of a source without a name"]);
+}
+
+#[test]
+fn deployers_differ_on_links() {
+    let tree = bootstrapped();
+    tree.write("base/a.yaml", &placed(&web("1", "")));
+    tree.write("web/kustomization.yaml", "resources: [../link/a.yaml]");
+    shell(&tree, "ln -s base link");
+    for (deployer, expected) in [
+        (flux("a", "path: web"), &["link:null error: leaves links out"][..]),
+        (flux("a", "path: link"), &["cluster/a.yaml:1 error: has a link"]),
+        (argo("a", "path: link"), &[]),
+    ] {
+        tree.write("cluster/a.yaml", &deployer);
+        tree.finds(RENDER, expected);
+    }
+    shell(&tree, "ln -s \"$PWD/any.json\" unrelated");
+    tree.finds(RENDER, &["unrelated:null error: Argo CD refuses"]);
+}
+
+#[test]
+fn cluster_secrets_join_name_and_url() {
+    for url in ["https://live.example.com", "https://kubernetes.default.svc"] {
+        let tree = repository();
+        tree.write("web/a.yaml", &web("1", PRIVILEGED));
+        tree.write(
+            "base/a.yaml",
+            &format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: shop, {BASELINE}}}}}"),
+        );
+        tree.write("apps/a.yaml", &argo("a", "path: web").replace("in-cluster", "live"));
+        tree.write("apps/b.yaml", &argo("b", "path: base").replace("name: in-cluster", &format!("server: '{url}'")));
+        tree.finds(RENDER, &[]);
+        let metadata = "{name: a, labels: {argocd.argoproj.io/secret-type: cluster}}";
+        let data = format!("{{name: live, server: '{url}/'}}");
+        tree.write("a.yaml", &format!("{{apiVersion: v1, kind: Secret, metadata: {metadata}, stringData: {data}}}"));
+        tree.finds(RENDER, &["web/a.yaml:7 error: PodSecurity"]);
+    }
+}
+
+#[test]
+fn capabilities_are_per_cluster() {
+    let tree = repository();
+    add_chart(&tree, "web", 1, &web("{{ .Capabilities.APIVersions.Has `example.com/v1` | ternary -1 -2 }}", ""));
+    tree.write("crds/a.yaml", &widgets("{size: {type: integer}}", ""));
+    tree.write("apps/a.yaml", &argo("a", "path: crds"));
+    tree.write("apps/b.yaml", &argo("b", "path: web"));
+    tree.write("apps/c.yaml", &argo("b", "path: web").replace("in-cluster", "other").replace("name: b", "name: c"));
+    let (with, without) = ("web/templates/a.yaml:5 error: -1", "web/templates/a.yaml:5 error: -2");
+    tree.finds(RENDER, &[with, without]);
+    tree.finds(&format!("{RENDER} --with=crds"), &[with, with]);
+}
+
+#[test]
+fn unset_defaults_excuse_applications() {
+    let tree = repository();
+    add_chart(&tree, "root", 1, &argo("a", "path: 'apps-{{ .Values.size }}'"));
+    tree.finds(RENDER, &["root/templates/a.yaml:1 error: apps-1"]);
+    tree.write("root/values.yaml", "size:");
+    tree.finds(RENDER, &["root/templates/a.yaml:1 unchecked: unset"]);
+}
+
+#[test]
+fn unlisted_directories_are_leftovers() {
+    let tree = repository();
+    tree.write("argo/a.yaml", &argo("root", "path: argo/live"));
+    for directory in ["argo", "argo/live", "argo/old"] {
+        tree.write(&format!("{directory}/kustomization.yaml"), "resources: [a.yaml]");
+    }
+    tree.write("argo/live/a.yaml", &argo("a", "path: gone"));
+    tree.write("argo/old/a.yaml", &argo("b", "path: gone"));
+    tree.finds(RENDER, &["argo/live/a.yaml:1 error: gone", "argo/old/a.yaml:1 warning: gone"]);
 }

@@ -4,7 +4,7 @@ use std::{net::TcpListener, process::Command};
 
 use integration_tests::Server;
 
-use super::tree::{Tree, job, said, web};
+use super::tree::{Tree, job, placed, said, web};
 
 #[test]
 fn overlays_are_judged_apart() {
@@ -199,11 +199,11 @@ fn first_kustomization_gets_its_own_patch() {
 == new/cluster/kustomization.yaml
 resources: [sync.yaml, web.yaml]
 patches: [{target: {kind: Kustomization}, patch: '[{\"op\": \"add\", \"path\": \"/spec/postBuild\", \"value\": {\"substitute\": {\"SIZE\": \"-1\"}}}]'}]");
-    tree.write("new/cluster/web.yaml", &web("${SIZE}", ""));
+    tree.write("new/cluster/web.yaml", &placed(&web("${SIZE}", "")));
     tree.finds("--render new --skip=Kustomization", &["new/cluster/web.yaml:5 error: -1"]);
     // Flux does not know Helm's hooks.
-    tree.write("old.yaml", &job("a", "helm.sh/hook: pre-upgrade"));
-    tree.write("new/cluster/web.yaml", &job("b", "helm.sh/hook: pre-upgrade"));
+    tree.write("old.yaml", &placed(&job("a", "helm.sh/hook: pre-upgrade")));
+    tree.write("new/cluster/web.yaml", &placed(&job("b", "helm.sh/hook: pre-upgrade")));
     tree.finds("--render new --skip=Kustomization --against old.yaml", &["new/cluster/web.yaml:1 error: immutable"]);
 }
 

@@ -1,7 +1,7 @@
 //! HelmReleases and charts of the tree, with the real helm and kustomize.
 
 use super::{
-    tree::{Tree, job, web},
+    tree::{Tree, job, placed, web},
     widgets,
 };
 
@@ -183,7 +183,7 @@ fn only_a_flag_assumes_post_build() {
     let spec = "spec: {path: apps, sourceRef: {kind: GitRepository, name: flux-system}}";
     tree.write("cluster/a.yaml", &object("kustomize.toolkit.fluxcd.io/v1", "Kustomization", spec));
     tree.write("apps/a.yaml", &local("").replace("name: web", "name: kustomize-mutating-webhook"));
-    tree.write("apps/b.yaml", &web("${SIZE}", ""));
+    tree.write("apps/b.yaml", &placed(&web("${SIZE}", "")));
     tree.finds(RENDER, &["apps/b.yaml:5 error: cannot unmarshal"]);
     tree.finds(&format!("{RENDER} --assume-post-build"), &["apps/b.yaml:1 unchecked: ${SIZE}"]);
 }

@@ -3,7 +3,7 @@
 use std::{fs::File, process::Command};
 
 use super::{
-    tree::{Tree, job, said, web},
+    tree::{Tree, job, placed, said, web},
     widgets,
 };
 
@@ -216,7 +216,7 @@ kind: Kustomization
 metadata: {name: web}
 spec: {path: ./web, sourceRef: {kind: ExternalArtifact, name: apps}, postBuild: {substitute: {SIZE: '-1'}}}",
     );
-    tree.write("k8s/apps/web/a.yaml", &web("${SIZE}", ""));
+    tree.write("k8s/apps/web/a.yaml", &placed(&web("${SIZE}", "")));
     tree.finds("--render --skip=Kustomization,ArtifactGenerator", &["k8s/apps/web/a.yaml:5 error: -1"]);
     let all = std::fs::read_to_string(tree.0.path().join("k8s/cluster/all.yaml")).expect("the file");
     tree.write("k8s/cluster/all.yaml", &all.replace(", postBuild: {substitute: {SIZE: '-1'}}", ""));
@@ -262,8 +262,8 @@ fn operator_begins_cluster_without_other_branches() {
 ---
 {apiVersion: source.toolkit.fluxcd.io/v1, kind: GitRepository, metadata: {name: a}, spec: {url: a/fleet, ref: {branch: team}}}
 ---
-{apiVersion: v1, kind: ResourceQuota, metadata: {name: a}, spec: {hard: {pods: '1'}}}");
-    tree.write("fleet/live/b/web.yaml", &web("2", ""));
+{apiVersion: v1, kind: ResourceQuota, metadata: {name: a, namespace: default}, spec: {hard: {pods: '1'}}}");
+    tree.write("fleet/live/b/web.yaml", &placed(&web("2", "")));
     tree.finds(
         "--render fleet --skip=FluxInstance,GitRepository",
         &[

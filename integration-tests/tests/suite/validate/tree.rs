@@ -82,3 +82,8 @@ pub(super) fn job(image: &str, annotations: &str) -> String {
     let spec = format!("{{template: {{spec: {{restartPolicy: Never, containers: [{{name: a, image: {image}}}]}}}}}}");
     format!("{{apiVersion: batch/v1, kind: Job, metadata: {{name: a, annotations: {{{annotations}}}}}, spec: {spec}}}")
 }
+
+/// Gives a namespace to one of these objects, as Flux demands.
+pub(super) fn placed(object: &str) -> String {
+    object.replacen("metadata: {", "metadata: {namespace: default, ", 1)
+}

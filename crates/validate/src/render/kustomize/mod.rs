@@ -5,9 +5,10 @@
 
 mod charts;
 mod plugins;
+mod targets;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fs, io,
     path::{Component, Path, PathBuf},
     process::Command,
@@ -19,7 +20,8 @@ use registry::fields::items;
 use super::{
     Request,
     chart_copy::Copier,
-    unit::{Job, picked, relative, utf8},
+    excuse::Probe,
+    unit::{Job, Needs, picked, relative, text, utf8},
 };
 use crate::{
     boundary::{Boundary, LEADS_OUTSIDE},
@@ -38,13 +40,25 @@ pub(super) fn job(
     directory: &Path,
     resources: &[PathBuf],
     edits: &Value,
+    probe: Option<Probe>,
     scratch: &Path,
 ) -> io::Result<Job> {
     let (program, subcommand) = program().ok_or_else(|| io::Error::other("kustomize is missing"))?;
     let boundary = request.renderer.boundary;
     let copier = Copier::new(boundary);
-    let mut stage =
-        Stage { request, boundary, scratch, copier, copies: 0, charts: 0, usable: HashMap::new(), omitted: Vec::new() };
+    let mut stage = Stage {
+        request,
+        boundary,
+        scratch,
+        copier,
+        copies: 0,
+        charts: 0,
+        usable: HashMap::new(),
+        omitted: Vec::new(),
+        probe,
+        gaps: 0,
+        partial: HashSet::new(),
+    };
     let own = kustomization::file_in(directory);
     // Flux and Argo CD edit the file itself. An overlay would patch what its replacements and its prefix have made.
     let is_edited = resources == [directory] && edits.as_object().is_some_and(|edits| !edits.is_empty());
@@ -60,7 +74,7 @@ pub(super) fn job(
     let mut command = Command::new(program);
     command.arg(subcommand).arg(&base).arg("--load-restrictor=LoadRestrictionsNone");
     command.args((stage.charts > 0).then_some("--enable-helm"));
-    Ok(Job { command, base, omitted: stage.omitted, unchecked: stage.copier.unchecked })
+    Ok(Job { command, base, omitted: stage.omitted, unchecked: stage.copier.unchecked, needs: Needs::default() })
 }
 
 /// Adds to a list or a map of a kustomization, and replaces any other field.
@@ -84,25 +98,6 @@ fn edit(content: &mut Value, field: &str, value: &Value) {
     }
 }
 
-/// Returns whether a failure may be for lack of an object or a field, which a remote source could have given.
-/// kustomize tells its causes only as text.
-pub(super) fn lacks_target(said: &str) -> bool {
-    const WORDS: [&str; 11] = [
-        "cannot be mapped to a field",
-        "cannot merge or replace",
-        "does not apply",
-        "does not match a config",
-        "failed to find unique target",
-        "is missing",
-        "no matches for",
-        "no resource matches",
-        "nothing selected",
-        "testing value",
-        "unable to find",
-    ];
-    WORDS.iter().any(|words| said.contains(words))
-}
-
 struct Stage<'a> {
     request: &'a Request<'a>,
     boundary: &'a Boundary,
@@ -114,6 +109,11 @@ struct Stage<'a> {
     /// The directory to build for each kustomization's: itself or a copy. `None` while it is being read.
     usable: HashMap<PathBuf, Option<PathBuf>>,
     omitted: Vec<(PathBuf, String)>,
+    probe: Option<Probe>,
+    /// How often something was left out, or a kustomization that lacks something was used again.
+    gaps: usize,
+    /// The directories of the kustomizations that lack something.
+    partial: HashSet<PathBuf>,
 }
 
 /// What a copy of a kustomization has for a path or an inline text.
@@ -136,6 +136,7 @@ impl Stage<'_> {
 
     fn usable(&mut self, directory: &Path) -> io::Result<PathBuf> {
         if let Some(known) = self.usable.get(directory) {
+            self.gaps += usize::from(self.partial.contains(directory));
             return known.clone().ok_or_else(|| io::Error::other(format!("{} includes itself", directory.display())));
         }
         let Some((file, mut content)) = self.kustomization(directory)? else { return Ok(directory.to_owned()) };
@@ -152,8 +153,18 @@ impl Stage<'_> {
 
     /// Rewrites a kustomization for a directory in the scratch one. Returns whether the original is of no use.
     fn localize(&mut self, file: &Path, content: &mut Value) -> io::Result<bool> {
+        let gaps = self.gaps;
         let has_charts = self.localize_charts(file, content)?;
-        Ok(self.localize_paths(file, content, FIELDS)? || has_charts)
+        let is_changed = self.localize_paths(file, content, FIELDS)? || has_charts;
+        if self.gaps > gaps {
+            self.partial.extend(file.parent().map(Path::to_owned));
+        }
+        // A component changes the objects of whatever uses it.
+        if self.probe.is_some() && (self.gaps > gaps || text(content, &["kind"]) == "Component") {
+            targets::remove_steps(content);
+            return Ok(true);
+        }
+        Ok(is_changed)
     }
 
     fn localize_paths(&mut self, file: &Path, content: &mut Value, fields: Fields) -> io::Result<bool> {
@@ -184,6 +195,11 @@ impl Stage<'_> {
             return Ok(Entry::Same(written.to_owned()));
         }
         let path = self.checked(file, written)?;
+        // In a probe, kustomize may not get to read the file.
+        if self.probe.is_some() && (role == Role::Patch || !path.exists()) {
+            kustomization::read(self.boundary, &path)
+                .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
+        }
         if !path.is_dir() {
             return Ok(Entry::Same(self.way_to(&path)?));
         }
@@ -227,6 +243,7 @@ impl Stage<'_> {
     }
 
     fn omit(&mut self, file: &Path, what: String) {
+        self.gaps += 1;
         self.omitted.push((file.to_owned(), what));
     }
 
