@@ -142,7 +142,8 @@ impl Walk<'_> {
         let mut named = roots.flat_map(|root| {
             root.received.iter().cloned().chain(root.possible.iter().map(|path| tree.root.join(path)))
         });
-        !entry.has_kustomizations
+        entry.has_applications
+            && !entry.has_kustomizations
             && named.any(|path| path.parent() == parent && path.is_dir() && has_applications(&path))
     }
 
@@ -155,9 +156,14 @@ impl Walk<'_> {
             if !seen.insert(pattern) {
                 continue;
             }
-            let Some(glob) = glob(&format!("{pattern}{{,/*}}"), IN_PATH) else { continue };
+            let Some((exact, within)) = glob(pattern, IN_PATH).zip(glob(&format!("{pattern}/*"), IN_PATH)) else {
+                continue;
+            };
             for ((entry, path), standing) in self.entries.iter().zip(&paths).zip(&mut *standings) {
-                if *standing == Standing::Leftover && !entry.is_disabled && glob.is_match(path) {
+                if *standing == Standing::Leftover
+                    && !entry.is_disabled
+                    && (exact.is_match(path) || within.is_match(path) && !self.is_passed_over(entry))
+                {
                     *standing = Standing::Deployed;
                     due.extend(&entry.possible);
                 }

@@ -155,6 +155,17 @@ spec: {{policyName: {name}, validationActions: [Deny], paramRef: {{name: a, para
 }
 
 #[test]
+fn export_names_what_is_forbidden() {
+    let server = Server::start();
+    server.kubectl(&["create", "clusterrole", "a", "--verb=list", "--resource=namespaces"]);
+    server.kubectl(&["create", "clusterrolebinding", "a", "--clusterrole=a", "--user=anna"]);
+    let config = server.kubectl(&["config", "view", "--flatten"]).replace("\n  user:\n", "\n  user:\n    as: anna\n");
+    let tree = Tree::new(&format!("\n== config\n{config}"));
+    let (status, said) = said(tree.command("validate --export").env("KUBECONFIG", "config").env("HOME", tree.0.path()));
+    assert!(status == 0 && said.contains("storageclasses.storage.k8s.io, which the user may not list"), "{said}");
+}
+
+#[test]
 fn application_sets_are_expanded() {
     let tree = Tree::new(
         "

@@ -295,3 +295,13 @@ fn kubectl_renders_while_confined() {
     shell(&tree, r#"mkdir bin; ln -s "$(command -v kubectl)" bin"#);
     expect(said(tree.command("validate --render repo/inner").env("PATH", tree.0.path().join("bin"))), 1, MARK);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn downloads_are_confined() {
+    let tree = Tree::new("\n== a/kustomization.yaml\nhelmCharts: [{name: a, repo: 'https://example.invalid'}]");
+    let script = format!("cat {}/a/kustomization.yaml >&2; exit 1", tree.0.path().display());
+    let mut command = with_renderer(&tree, "validate --render a --pull-charts", &script);
+    shell(&tree, "mv bin/kustomize bin/helm; printf '#!/bin/sh\n' > bin/kustomize; chmod +x bin/kustomize");
+    expect(said(&mut command), 0, "Permission denied");
+}
