@@ -181,6 +181,7 @@ cluster: deps dist
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 	STORE=embedded integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 	FIRST=ours integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/statefulset
+	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/refusals
 
 # Sends generated requests to this server and the stock Go server, and prints each difference as a scenario
 # (integration-tests/differential/README.md). SERVER names a binary to use instead of a release build.

@@ -136,11 +136,16 @@ pub(crate) fn named(name: &str) -> Key {
 
 /// Returns the keys of the cached pods that are bound to a node.
 pub(crate) fn pods_on(pods: &Lister, node: &str) -> Vec<Key> {
+    objects_on(pods, node).iter().map(|pod| Key::of(pod)).collect()
+}
+
+/// Returns the cached pods that are bound to a node.
+pub(crate) fn objects_on(pods: &Lister, node: &str) -> Vec<Arc<Object>> {
     // `spec.nodeName` is the only field of pods with an index.
     let (Ok(snapshot), Some(&field)) = (pods.cache().synced(), pods.indexed_fields().first()) else {
         return Vec::new();
     };
-    snapshot.by_field(field, node, None).into_iter().flatten().map(|pod| Key::of(pod)).collect()
+    snapshot.by_field(field, node, None).into_iter().flatten().cloned().collect()
 }
 
 /// Returns a merge patch of one member, which applies only to this version of the object.

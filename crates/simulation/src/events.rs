@@ -8,6 +8,8 @@ use tokio::time::Instant;
 
 use crate::controller::lock;
 
+/// The reason of the warning about a pod that runs here, and might not in a real cluster.
+pub(crate) const NOT_ENFORCED: &str = "RuleNotEnforced";
 /// The number of pods that get their routine events in a burst.
 const BURST: u32 = 100;
 /// The time after which one more pod gets them.

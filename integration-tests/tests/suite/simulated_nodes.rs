@@ -1,6 +1,7 @@
 //! `--simulate-nodes`: nodes, scheduling, kubelets, volumes and load balancers. The messages are upstream's.
 
 mod local_programs;
+mod refusals;
 mod rules;
 mod scheduling;
 
@@ -95,6 +96,13 @@ fn pod(server: &Server, name: &str, annotations: &[(&str, &str)], mut spec: Valu
 
 fn asking(cpu: &str) -> Value {
     json!({"containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": cpu}}}]})
+}
+
+/// Returns the spec of a pod that mounts this volume.
+fn mounting(mut volume: Value) -> Value {
+    volume["name"] = json!("v");
+    let container = json!({"name": "c", "image": "i", "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    json!({"containers": [container], "volumes": [volume]})
 }
 
 fn hold_lease(server: &Server, name: &str) {
@@ -224,8 +232,8 @@ fn pods_wait_for_what_they_refer_to() {
         {"name": "B", "valueFrom": {"secretKeyRef": {"name": "none", "key": "k", "optional": true}}}]);
     let volumes =
         json!([{"name": "m", "configMap": {"name": "m"}}, {"name": "d", "persistentVolumeClaim": {"claimName": "d"}}]);
-    let web =
-        pod(server, "web", &[], json!({"containers": [{"name": "c", "image": "i", "env": env}], "volumes": volumes}));
+    let container = json!({"name": "c", "image": "i", "env": env, "volumeMounts": [{"name": "m", "mountPath": "/m"}]});
+    let web = pod(server, "web", &[], json!({"containers": [container], "volumes": volumes}));
     says(server, &web, ("PodScheduled", "message"), r#"0/1 nodes are available: persistentvolumeclaim "d" not found."#);
     let claim = |name: &str, class: Value| {
         let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
@@ -317,13 +325,21 @@ fn nodes_fail_and_follow_the_flag() {
 }
 
 #[test]
+fn nodes_renew_leases() {
+    let server = &server(&["--simulate-nodes=110"]);
+    let lease = format!("{LEASES}/kube-node-lease/leases/simulated-node-110");
+    until(server, &lease, "/spec/leaseDurationSeconds", 44);
+    let first = get(server, &lease)["spec"]["renewTime"].clone();
+    server.in_the_end("it is renewed", || get(server, &lease)["spec"]["renewTime"] != first);
+    delete(server, &format!("{NODES}/simulated-node-110"));
+    is_gone(server, &lease);
+}
+
+#[test]
 fn only_the_kubelets_work_beside_real_components() {
     let server = &server(&["--simulate-nodes=1"]);
-    let heartbeat = format!("{LEASES}/kube-node-lease/leases/simulated-node-1");
-    assert_eq!(get(server, &heartbeat)["code"], 404);
     ["kube-controller-manager", "kube-scheduler"].into_iter().for_each(|name| hold_lease(server, name));
     server.in_the_end("they stand down", || server.log().matches("on standby").count() == 3);
-    until(server, &heartbeat, "/spec/holderIdentity", "simulated-node-1");
     let service = json!({"metadata": {"name": "s"}, "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}});
     let service = server.made(&format!("{CORE}/services"), service);
     let unbound = pod(server, "unbound", &[], json!({}));

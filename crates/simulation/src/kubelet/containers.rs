@@ -10,7 +10,7 @@ use apimachinery::{
 };
 use registry::fields::{flag, int, items};
 
-use super::dependencies::Missing;
+use super::{dependencies::Missing, spec};
 use crate::{annotations::Behavior, controller::time_at, rules::Rules};
 
 const CRASH_LOOP: &str = "CrashLoopBackOff";
@@ -230,6 +230,7 @@ impl Step<'_> {
                 let message = "Readiness probe failed: the annotation simulation.test/ready is false";
                 self.report.warnings.push(("Unhealthy", message.to_owned()));
             }
+            self.report.warnings.extend(spec::fail_impossible_probes(container, status));
             // A resize is granted at once.
             status.set(&["resources"], container.get("resources").cloned().unwrap_or_else(Value::object));
             if let Some(requests) = container.at(&["resources", "requests"]) {
@@ -275,9 +276,13 @@ impl Step<'_> {
             }
             return true;
         }
-        let Some(why) = self.missing.environments.get(name(status)) else { return false };
-        wait(status, "CreateContainerConfigError", why.clone());
-        self.report.warnings.push(("Failed", format!("Error: {why}")));
+        let Some((reason, why)) = self.missing.containers.get(name(status)) else { return false };
+        wait(status, reason, why.clone());
+        if *reason == spec::INVALID_IMAGE {
+            self.report.warnings.extend([("InspectFailed", why.clone()), ("Failed", format!("Error: {reason}"))]);
+        } else {
+            self.report.warnings.push(("Failed", format!("Error: {why}")));
+        }
         true
     }
 

@@ -1,9 +1,15 @@
 //! The kubelets of all simulated nodes. A pod's next status follows from its current one, its annotations and the
 //! time, so a restart or another server carries on where this one stopped.
 
+mod admission;
+mod assumptions;
 mod containers;
 mod dependencies;
+mod images;
+mod mounts;
+mod spec;
 mod status;
+mod sub_paths;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -11,11 +17,13 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use admission::Admission;
 use apimachinery::{
     Str, Value,
     codec::json,
     json::scan,
-    meta::{Meta, Timestamp, status::Status},
+    meta::{Meta, TimeForm, Timestamp, status::Status},
+    object,
 };
 use containers::{Clock, Report, Step};
 use controllers::framework::{
@@ -25,9 +33,12 @@ use controllers::framework::{
 use dependencies::{Dependency, Missing};
 use http::Method;
 use kube_core::simulated::is_simulated;
+use mounts::Holders;
 use registry::{Lister, fields::items};
+use spec::PodSpec;
 use status::Host;
 use storage::cache::Object;
+use tokio::time::Instant;
 
 use crate::{
     addresses::{self, Pool},
@@ -36,6 +47,7 @@ use crate::{
     events::{Allowance, about},
     nodes::{address_of, is_ready},
     rules::Rules,
+    volumes::CLAIMS,
 };
 
 struct Kubelets {
@@ -48,6 +60,8 @@ struct Kubelets {
     rules: Arc<Rules>,
     nodes: Mutex<HashMap<Str, Node>>,
     addresses: Mutex<Pool>,
+    admission: Mutex<Admission>,
+    holders: Mutex<Holders>,
     /// What is remembered of each pod. Only the pod's worker changes its entry.
     notes: Mutex<HashMap<Key, Notes>>,
     /// The pods that wait, by what they wait for.
@@ -73,6 +87,8 @@ struct Notes {
     /// The warnings that have been recorded, and still apply.
     warned: Vec<(&'static str, String)>,
     waits_for: Vec<Dependency>,
+    /// When it is to be rejected.
+    rejection_time: Option<Instant>,
 }
 
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, rules: Arc<Rules>) {
@@ -85,6 +101,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, rules: Arc
         queue: Queue::new("simulated_kubelets", Backoff::default(), &shared.metrics),
         nodes: Mutex::default(),
         addresses: Mutex::new(Pool::new(addresses::OF_PODS)),
+        admission: Mutex::default(),
+        holders: Mutex::default(),
         notes: Mutex::default(),
         waiting: Mutex::default(),
         rules,
@@ -104,8 +122,13 @@ fn node_of(pod: &Object) -> Option<Str> {
     scan::text(&pod.json(), &["spec", "nodeName"]).as_deref().map(Str::from)
 }
 
+fn is_finished(pod: &Object) -> bool {
+    is_final(scan::text(&pod.json(), &["status", "phase"]).as_deref())
+}
+
 impl Kubelets {
     fn node_changed(&self, key: &Key, new: Option<&Arc<Object>>) {
+        self.wake(("nodes", key.clone()));
         let node = new.map(|node| part(node, &[])).filter(is_simulated).and_then(|node| {
             let is_reachable = !Behavior::of_node(&node).is_unreachable;
             Some(Node { address: address_of(&node)?, is_ready: is_ready(&node), is_reachable })
@@ -127,6 +150,9 @@ impl Kubelets {
             && let Some(address) = scan::text(&pod.json(), &["status", "podIP"])
         {
             lock(&self.addresses).hold(&key, &address);
+            if !is_finished(pod) {
+                lock(&self.holders).hold(&PodSpec::of(&part(pod, &[])));
+            }
         }
         self.queue.add(key);
     }
@@ -135,6 +161,11 @@ impl Kubelets {
         let (waiting, first) = (lock(&self.waiting), Key { namespace: Str::default(), name: Str::default() });
         let pods = waiting.range((changed.clone(), first)..).take_while(|(dependency, _)| *dependency == changed);
         pods.for_each(|(_, pod)| self.queue.add(pod.clone()));
+    }
+
+    fn unmount(&self, pod: &Key) {
+        let freed = lock(&self.holders).release(pod);
+        freed.into_iter().for_each(|claim| self.wake((CLAIMS.resource, claim)));
     }
 
     /// Records what a pod waits for. A new wait is checked once more, because its object may have come just before.
@@ -158,7 +189,11 @@ impl Kubelets {
             self.wait(&key, &mut notes, Vec::new());
             lock(&self.addresses).release(&key);
             lock(&self.notes).remove(&key);
+            lock(&self.admission).forget(&key);
+            self.unmount(&key);
             notes = Notes::default();
+        } else if pod.as_deref().is_some_and(is_finished) {
+            self.unmount(&key);
         }
         let Some((pod, node)) = pod.as_ref().and_then(|pod| Some((pod, node_of(pod)?))) else {
             return Ok(Outcome::Done);
@@ -185,6 +220,11 @@ impl Kubelets {
             }
             return Ok(Outcome::Done);
         }
+        if admission::is_new(&pod)
+            && let Some(outcome) = self.reject(key, object, &pod, notes).await?
+        {
+            return Ok(outcome);
+        }
         let (mut due, mut revision, mut has_ended) = (None, Some(object.revision()), true);
         let mut missing = Missing::default();
         if !is_final(pod.str_at(&["status", "phase"])) {
@@ -192,7 +232,7 @@ impl Kubelets {
             let behavior = self.rules.behavior(&pod, &containers.into_iter().flatten().collect::<Vec<_>>());
             let earlier_attempts =
                 behavior.failing_attempts.map_or(0, |most| self.earlier_attempts(object, &pod, most));
-            missing = dependencies::missing(&self.shared, &pod, &behavior).await?;
+            missing = dependencies::missing(&self.shared, &self.holders, &pod, &behavior).await?;
             let is_on_host = pod.at(&["spec", "hostNetwork"]) == Some(&Value::from(true));
             let pod_address = if is_on_host { address } else { lock(&self.addresses).take(key)?.into() };
             let clock = Clock { now: Timestamp::now(), written: notes.written };
@@ -214,6 +254,35 @@ impl Kubelets {
         }
         notes.up_to_date = revision.filter(|_| due.is_none() && notes.waits_for.is_empty()).map(|at| (at, node));
         Ok(due.map_or(Outcome::Done, Outcome::After))
+    }
+
+    /// Fails a new pod that its node does not admit. Returns `None` if the pod may go on.
+    async fn reject(
+        &self,
+        key: &Key,
+        object: &Object,
+        pod: &Value,
+        notes: &mut Notes,
+    ) -> Result<Option<Outcome>, Status> {
+        let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
+        let node = self.shared.lister("", "nodes").find("", node).await?;
+        // A node that a test has just made has no room until its first report.
+        let is_reported = |node: &Arc<Object>| scan::field(&node.json(), &["status", "allocatable", "pods"]).is_some();
+        let Some(node) = node.filter(is_reported) else { return Ok(Some(Outcome::Retry)) };
+        let rejection = lock(&self.admission).rejection(&self.pods, object, pod, &node);
+        let Some((reason, message)) = rejection else { return Ok(None) };
+        let time = *notes.rejection_time.get_or_insert_with(|| lock(&self.admission).rejection_time(pod));
+        let delay = time.duration_since(Instant::now());
+        if !delay.is_zero() && !Meta::of(pod).is_terminating() {
+            return Ok(Some(Outcome::After(delay)));
+        }
+        let status = object! {
+            "phase" => "Failed", "reason" => reason.as_str(), "message" => format!("Pod was rejected: {message}"),
+            "startTime" => Timestamp::now().text(TimeForm::Seconds), "observedGeneration" => Meta::of(pod).generation(),
+        };
+        self.write(key, pod, status).await?;
+        self.events.make(&about("Pod", pod), "Warning", &reason, &message).await;
+        Ok(Some(Outcome::Done))
     }
 
     /// Counts the older pods of the same controller and index, up to `most`, for a pod that is replaced when it fails.

@@ -42,7 +42,7 @@ type Containers<'a> = [Vec<Container<'a>>; 3];
 /// Returns the status that a pod which has not ended has now.
 pub(super) fn next(mut step: Step<'_>, host: &Host) -> (Value, Report) {
     let Step { pod, clock, missing, .. } = step;
-    step.report.warnings.extend(missing.ignored.iter().map(|why| ("MissingSecretIgnored", why.clone())));
+    step.report.warnings.extend(missing.warnings.iter().cloned());
     step.report.warnings.extend(step.behavior.complaints.iter().map(|why| (annotations::INVALID, why.clone())));
     let mut status = pod.get("status").cloned().unwrap_or_else(Value::object);
     let mut containers = containers(pod);
@@ -130,7 +130,7 @@ impl Step<'_> {
     /// Runs the pod's containers in their order, and returns its phase.
     fn run(&mut self, status: &mut Value, containers: &mut Containers<'_>, host: &Host) -> &'static str {
         if status.get("podIP").is_none() {
-            self.report.warnings.extend(self.missing.mounts.iter().map(|why| ("FailedMount", why.clone())));
+            self.report.warnings.extend(self.missing.mounts.iter().cloned());
             let has_waited = self.is_over(self.behavior.start_delay, status, &["startTime"]);
             if !(has_waited && host.is_ready && self.missing.mounts.is_empty()) {
                 return "Pending";

@@ -3,6 +3,7 @@
 mod status;
 
 use std::{
+    collections::HashSet,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -39,6 +40,8 @@ pub(crate) const MANAGER_LEASE: &str = "kube-controller-manager";
 
 const LEASES: GvrRef<'static> = GvrRef::new("coordination.k8s.io", "v1", "leases");
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// The least average time between two renewals of any nodes' leases, so that many nodes cost no more than 100.
+const HEARTBEAT_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
@@ -56,6 +59,8 @@ struct Nodes {
     client: Client,
     events: Events,
     addresses: Mutex<Pool>,
+    /// The nodes that renew their leases.
+    beating: Mutex<HashSet<Key>>,
 }
 
 /// Makes the nodes 1 to `count`, and deletes those that an earlier start made beyond them. A node that is deleted
@@ -63,12 +68,13 @@ struct Nodes {
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, count: u32) {
     let (client, nodes) = (kubelet_client(&shared), shared.lister("", "nodes").clone());
     let addresses = Mutex::new(Pool::new(addresses::OF_OTHER_NODES));
-    let this = Arc::new(Nodes { count, addresses, nodes, events: Events::new(client.clone(), "kubelet"), client });
+    let events = Events::new(client.clone(), "kubelet");
+    let this = Arc::new(Nodes { count, addresses, nodes, events, client, beating: Mutex::default() });
     let queue = Queue::new("simulated_nodes", Backoff::default(), &shared.metrics);
     let mut beaten: Option<Instant> = None;
     let sources = Sources::new()
         .follow(&this.nodes, |key, old, new| this.changed(&queue, key, old, new))
-        // Only a real node lifecycle controller reads heartbeats, so they follow its own, and an idle server has none.
+        // A real node lifecycle controller ignores a lease's duration, so it needs the full rate from every node.
         .follow(shared.lister(LEASES.group, LEASES.resource), |key, _, _| {
             let is_due = beaten.is_none_or(|beaten| beaten.elapsed() >= HEARTBEAT_INTERVAL);
             if key.name == MANAGER_LEASE && key.namespace == NAMESPACE && is_due {
@@ -96,7 +102,14 @@ fn key_of(number: u32) -> Key {
 
 impl Nodes {
     fn changed(&self, queue: &Queue<Step>, key: Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
-        let Some(node) = new.map(|node| part(node, &[])) else { return lock(&self.addresses).release(&key) };
+        let node = new.map(|node| part(node, &[]));
+        let is_replaced = old.zip(new).is_some_and(|(old, new)| old.create_revision() != new.create_revision());
+        if node.as_ref().is_none_or(|node| !is_simulated(node) || Behavior::of_node(node).is_unreachable) {
+            lock(&self.beating).remove(&key);
+        } else if lock(&self.beating).insert(key.clone()) || is_replaced {
+            queue.add(Step::Heartbeat(key.clone()));
+        }
+        let Some(node) = node else { return lock(&self.addresses).release(&key) };
         if let Some(address) = address_of(&node) {
             lock(&self.addresses).hold(&key, &address.to_string());
         }
@@ -184,17 +197,21 @@ impl Nodes {
 
     async fn heartbeat(&self, node: &Value) -> Result<Outcome, Status> {
         let (meta, leases) = (Meta::of(node), collection(LEASES, "kube-node-lease"));
+        let nodes = u32::try_from(lock(&self.beating).len()).unwrap_or(u32::MAX);
+        let interval = HEARTBEAT_INTERVAL.max(HEARTBEAT_SPACING * nodes);
+        let duration = i32::try_from((4 * interval).as_secs()).unwrap_or(i32::MAX);
         let owner = object! { "apiVersion" => "v1", "kind" => "Node", "name" => meta.name(), "uid" => meta.uid() };
         let lease = object! {
             "metadata" => object! { "name" => meta.name(), "ownerReferences" => array![owner] },
             "spec" => object! {
-                "holderIdentity" => meta.name(), "leaseDurationSeconds" => 40,
+                "holderIdentity" => meta.name(), "leaseDurationSeconds" => duration,
                 "renewTime" => Timestamp::now().text(TimeForm::Micros),
             },
         };
         match self.client.merge(&format!("{leases}/{}", meta.name()), &lease).await {
-            Err(status) if status.is_not_found() => written(self.client.create(&leases, &lease).await),
-            renewed => written(renewed),
-        }
+            Err(status) if status.is_not_found() => self.client.create(&leases, &lease).await?,
+            renewed => renewed?,
+        };
+        Ok(Outcome::After(interval))
     }
 }

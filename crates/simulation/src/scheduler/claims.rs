@@ -162,9 +162,7 @@ impl Delayed {
             };
             volumes = peek_all(context.lister("", VOLUMES.resource), is_open);
         }
-        volumes.retain(|volume| {
-            is_open_to(volume, &claim) && satisfies(volume, &claim) && !Meta::of(volume).is_terminating()
-        });
+        volumes.retain(|volume| is_open_to(volume, &claim) && satisfies(volume, &claim));
         let is_reserved = |volume: &Value| volume.at(&["spec", "claimRef"]).is_some();
         let has_reserved = volumes.iter().any(is_reserved);
         volumes.retain(|volume| if has_reserved { is_reserved(volume) } else { selects(&claim, volume) });

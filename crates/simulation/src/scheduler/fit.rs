@@ -11,6 +11,8 @@ use super::{
     topology::Topology,
 };
 
+const NOT_SELECTED: &str = "node(s) didn't match Pod's node affinity/selector";
+const PORT_TAKEN: &str = "node(s) didn't have free ports for the requested pod ports";
 const IN_USE: &str =
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
 
@@ -61,7 +63,9 @@ impl<'a> Filters<'a> {
         require(pod.selector.may_name(&node.name), "node(s) didn't satisfy plugin(s) [NodeAffinity]")?;
         require(!node.is_cordoned || pod.tolerates_cordon, "node(s) were unschedulable")?;
         require(node.is_tolerated_by(pod), "node(s) had untolerated taint(s)")?;
-        kubelet_admits(pod, node, load)?;
+        require(node.is_selected_by(pod), NOT_SELECTED)?;
+        conflict(load.has_port_of(pod), PORT_TAKEN)?;
+        has_room(pod, node, load)?;
         let is_taken = pod.disks.iter().any(|disk| load.disks.keys().any(|used| used.conflicts_with(disk)));
         conflict(is_taken, "node(s) had no available disk")?;
         conflict(self.rivals > 0, IN_USE)?;
@@ -70,11 +74,28 @@ impl<'a> Filters<'a> {
     }
 }
 
-/// Runs the filters that a kubelet repeats.
-pub(super) fn kubelet_admits(pod: &Shape, node: &Node, load: &Load) -> Fit {
-    require(node.is_selected_by(pod), "node(s) didn't match Pod's node affinity/selector")?;
-    let is_taken = pod.ports.iter().any(|port| load.ports.keys().any(|used| used.conflicts_with(port)));
-    conflict(is_taken, "node(s) didn't have free ports for the requested pod ports")?;
+/// Runs the filters that a kubelet repeats, in its order, and returns its reason and message.
+pub(crate) fn misfit(pod: &Shape, node: &Node, load: &Load) -> Option<(String, String)> {
+    // A kubelet ignores an extended resource that its node does not have.
+    let known = pod.requests.keys().filter(|name| !name.contains('/') || node.allocatable.contains_key(*name));
+    for name in ["pods", "cpu", "memory"].into_iter().chain(known.map(Str::as_str)) {
+        let [wanted, used, has] =
+            [&pod.requests, &load.requested, &node.allocatable].map(|of| of.get(name).copied().unwrap_or(0));
+        if wanted > 0 && wanted > has - used {
+            let amounts = format!("requested: {wanted}, used: {used}, capacity: {has}");
+            return Some((format!("OutOf{name}"), format!("Node didn't have enough resource: {name}, {amounts}")));
+        }
+    }
+    let predicates = [
+        (!node.is_selected_by(pod), "NodeAffinity", NOT_SELECTED),
+        (load.has_port_of(pod), "NodePorts", PORT_TAKEN),
+        (node.evicts(pod), "TaintToleration", "node(s) had taints that the pod didn't tolerate"),
+    ];
+    let (_, name, why) = predicates.into_iter().find(|(fails, ..)| *fails)?;
+    Some((name.to_owned(), format!("Predicate {name} failed: {why}")))
+}
+
+fn has_room(pod: &Shape, node: &Node, load: &Load) -> Fit {
     let mut objection = Objection { reasons: Vec::new(), is_resolvable: true };
     for (name, amount) in &pod.requests {
         let [has, used] = [&node.allocatable, &load.requested].map(|of| of.get(name).copied().unwrap_or(0));

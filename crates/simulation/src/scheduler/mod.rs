@@ -10,13 +10,10 @@ mod state;
 mod topology;
 mod verdict;
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::{Arc, Mutex};
 
 use apimachinery::{
-    Str, Value,
+    Value,
     meta::{Meta, MetaMut, status::Status},
     object,
 };
@@ -27,27 +24,27 @@ use controllers::framework::{
     About, Backoff, Client, ControllerContext, Deletion, Events, Outcome, Queue, Ready,
     objects::{self, Key, written},
 };
+pub(crate) use fit::misfit;
 use kube_core::simulated::{condition, put_condition};
+pub(crate) use node::{Load, Node};
 use preemption::Nomination;
 use registry::Lister;
-use state::{Need, SCHEDULER_NAME, State};
+pub(crate) use shape::Shape;
+pub(crate) use state::SCHEDULER_NAME;
+use state::State;
 use verdict::Verdict;
 
 use crate::{
     controller::{PODS, Sources, cached, lock, named, new_condition, work},
-    events::{Allowance, about},
+    events::{Allowance, NOT_ENFORCED},
     volumes::{BOUND_BY_CONTROLLER, CLAIMS, SELECTED_NODE, VOLUMES, is_open_to, reference},
 };
 
 const AGENT: &str = concat!("kube-scheduler/v", env!("CARGO_PKG_VERSION"), " (simulated)");
-/// The reason of the warning about a pod that runs here, and might not in a real cluster.
-const NOT_ENFORCED: &str = "RuleNotEnforced";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
     Schedule(Key),
-    /// A pod came with a node that it does not fit, for this reason.
-    Warn(Key, Str),
     /// Something has changed that may let waiting pods fit.
     Reconsider,
 }
@@ -75,8 +72,6 @@ pub(crate) async fn run(context: Arc<ControllerContext>, ready: Ready) {
         queue: Queue::new("simulated_scheduler", Backoff::default(), &context.metrics),
         state: Mutex::default(),
     });
-    // The pods of an earlier term were admitted under the conditions of their time.
-    let is_synced = AtomicBool::new(false);
     let mut sources = Sources::new()
         .follow(context.lister("", "nodes"), |key, _, new| this.change(|state| state.set_node(&key.name, new)))
         .follow(context.lister("", "namespaces"), |key, _, new| this.change(|state| state.set_namespace(key.name, new)))
@@ -87,16 +82,12 @@ pub(crate) async fn run(context: Arc<ControllerContext>, ready: Ready) {
     for (group, resource) in claims::RESOURCES {
         sources = sources.follow(context.lister(group, resource), |_, _, _| this.change(State::invalidate));
     }
-    let sources = sources.follow(&this.pods, |key, _, new| match this.change(|state| state.set_pod(&key, new)) {
-        Some(Need::Verdict) => this.queue.add(Step::Schedule(key)),
-        Some(Need::Warning(why)) if is_synced.load(Ordering::Relaxed) => this.queue.add(Step::Warn(key, why)),
-        _ => {}
+    let sources = sources.follow(&this.pods, |key, _, new| {
+        if this.change(|state| state.set_pod(&key, new)) {
+            this.queue.add(Step::Schedule(key));
+        }
     });
-    let working = async {
-        is_synced.store(true, Ordering::Relaxed);
-        work(&this, &this.queue, ready, Scheduler::sync).await;
-    };
-    sources.run(working).await;
+    sources.run(work(&this, &this.queue, ready, Scheduler::sync)).await;
 }
 
 impl Scheduler {
@@ -118,12 +109,6 @@ impl Scheduler {
         match step {
             Step::Schedule(key) => return self.schedule(&key).await,
             Step::Reconsider => self.enqueue(self.change(|state| state.reconsider(&self.context))),
-            Step::Warn(key, why) => {
-                if let Some(pod) = cached(&self.pods, &key).await? {
-                    let message = format!("A real kubelet would reject this pod, which names its node: {why}");
-                    self.events.make(&about("Pod", &pod), "Warning", NOT_ENFORCED, &message).await;
-                }
-            }
         }
         Ok(Outcome::Done)
     }

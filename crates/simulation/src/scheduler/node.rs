@@ -15,7 +15,7 @@ use super::shape::{Amounts, Disk, HostPort, Shape, amounts};
 use crate::{nodes::condition_taints, placement::tolerates};
 
 #[derive(PartialEq)]
-pub(super) struct Node {
+pub(crate) struct Node {
     pub(super) name: Str,
     pub(super) labels: Labels,
     pub(super) is_cordoned: bool,
@@ -25,7 +25,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn of(node: &Value, labels: &Labels) -> Self {
+    pub(crate) fn of(node: &Value, labels: &Labels) -> Self {
         let is_hard = |taint: &&Value| taint.str_at(&["effect"]) != Some("PreferNoSchedule");
         // A taint follows its condition, and no pod may slip in between.
         let coming = condition_taints(node).filter(|(_, _, is_wanted)| *is_wanted);
@@ -41,6 +41,12 @@ impl Node {
 
     pub(super) fn is_tolerated_by(&self, pod: &Shape) -> bool {
         self.taints.iter().all(|taint| tolerates(&pod.tolerations, taint))
+    }
+
+    pub(super) fn evicts(&self, pod: &Shape) -> bool {
+        self.taints
+            .iter()
+            .any(|taint| taint.str_at(&["effect"]) == Some("NoExecute") && !tolerates(&pod.tolerations, taint))
     }
 
     pub(super) fn is_selected_by(&self, pod: &Shape) -> bool {
@@ -61,10 +67,10 @@ pub(super) fn add<K: Clone + Eq + Hash>(counts: &mut Counts<K>, key: &K, change:
 
 /// What the pods of a node take together.
 #[derive(Clone, Default)]
-pub(super) struct Load {
+pub(crate) struct Load {
     pub(super) requested: Amounts,
     pub(super) priorities: Counts<i64>,
-    pub(super) ports: Counts<HostPort>,
+    ports: Counts<HostPort>,
     pub(super) disks: Counts<Disk>,
     pub(super) claims: Counts<Key>,
     owners: Counts<Str>,
@@ -72,7 +78,7 @@ pub(super) struct Load {
 
 impl Load {
     /// Adds a pod with a `sign` of 1, and removes one with -1.
-    pub(super) fn count(&mut self, pod: &Shape, sign: i64) {
+    pub(crate) fn count(&mut self, pod: &Shape, sign: i64) {
         for (name, amount) in &pod.requests {
             *self.requested.entry(name.clone()).or_default() += i128::from(sign) * amount;
         }
@@ -83,6 +89,10 @@ impl Load {
         for (name, _) in &pod.claims {
             add(&mut self.claims, &Key { namespace: pod.namespace.clone(), name: name.clone() }, sign);
         }
+    }
+
+    pub(super) fn has_port_of(&self, pod: &Shape) -> bool {
+        pod.ports.iter().any(|port| self.ports.keys().any(|used| used.conflicts_with(port)))
     }
 
     /// Returns the number of pods with the same controller.

@@ -38,7 +38,7 @@ pub(super) fn amounts(quantities: impl IntoIterator<Item = (Str, Quantity)>) -> 
     amounts
 }
 
-pub(super) struct Shape {
+pub(crate) struct Shape {
     /// A hash of all the rest.
     pub(super) id: u64,
     pub(super) namespace: Str,
@@ -65,7 +65,7 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    pub(super) fn of(pod: &Value, labels: &Labels) -> Self {
+    pub(crate) fn of(pod: &Value, labels: &Labels) -> Self {
         let (meta, spec) = (Meta::of(pod), pod.get("spec").unwrap_or(&Value::Null));
         let mut requests = amounts(pod_requests(spec).into_iter().chain(amounts_in(spec.get("overhead"))));
         requests.retain(|_, amount| *amount > 0);

@@ -15,7 +15,6 @@ use storage::cache::Object;
 
 use super::{
     cluster::{Cluster, Pod},
-    fit::kubelet_admits,
     node::Node,
     shape::Shape,
     verdict::Verdict,
@@ -23,7 +22,7 @@ use super::{
 use crate::controller::{is_final, part};
 
 /// The name by which pods ask for this scheduler.
-pub(super) const SCHEDULER_NAME: &str = "default-scheduler";
+pub(crate) const SCHEDULER_NAME: &str = "default-scheduler";
 /// The number of pods in a line that are told when their reason changes. The others keep their first one.
 const RETOLD: usize = 32;
 
@@ -41,13 +40,6 @@ enum Stage {
 
 /// Identifies the pods that fare alike: their priority, their shape, and for a nominated pod, itself.
 type LineId = (Reverse<i64>, u64, Option<Key>);
-
-/// What a pod's change asks of the scheduler.
-pub(super) enum Need {
-    Verdict,
-    /// It came with a node that a kubelet would not let it run on, for this reason.
-    Warning(Str),
-}
 
 #[derive(Default)]
 pub(super) struct State {
@@ -105,27 +97,26 @@ impl State {
         users
     }
 
-    /// Records a pod's new state.
-    pub(super) fn set_pod(&mut self, key: &Key, new: Option<&Arc<Object>>) -> Option<Need> {
+    /// Records a pod's new state, and returns whether it needs a verdict.
+    pub(super) fn set_pod(&mut self, key: &Key, new: Option<&Arc<Object>>) -> bool {
         let Some((object, node)) = new.and_then(|object| Some((object, concern(object)?))) else {
             self.set_stage(key, Stage::Undecided);
             self.pods.remove(key);
-            return None;
+            return false;
         };
         // The start of a deletion also counts as a generation.
         let (created, generation) =
             (object.create_revision(), part(object, &["metadata", "generation"]).as_i64().unwrap_or(0));
         let known = self.pods.get_mut(key).filter(|known| known.pod.created == created);
-        let is_new = known.is_none();
         if let Some(known) =
             known.filter(|known| known.generation == generation && known.pod.shape.labels == *object.labels())
         {
-            let node = node?;
+            let Some(node) = node else { return false };
             match known.node() == Some(&node) && !self.provisioning.contains(key) {
                 true => known.stage = Stage::Bound(node),
                 false => self.set_stage(key, Stage::Bound(node)),
             }
-            return None;
+            return false;
         }
         let value = part(object, &[]);
         let shape = Shape::of(&value, object.labels());
@@ -133,11 +124,9 @@ impl State {
         self.set_stage(key, Stage::Undecided);
         let pod = Pod { key: key.clone(), uid: Meta::of(&value).uid().into(), created, shape: shape.clone() };
         self.pods.insert(key.clone(), Entry { pod, generation, stage: Stage::Undecided });
-        let Some(name) = node else { return Some(Need::Verdict) };
-        let host = self.cluster.node(&name).filter(|_| is_new);
-        let objection = host.and_then(|(node, host)| kubelet_admits(&shape, node, &host.load).err());
+        let Some(name) = node else { return true };
         self.set_stage(key, Stage::Bound(name));
-        objection.map(|objection| Need::Warning(objection.reasons.join(", ").into()))
+        false
     }
 
     /// Returns a pod without a node and its verdict, and reaches one if there is none. Also returns the other pods

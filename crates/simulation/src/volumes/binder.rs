@@ -7,6 +7,7 @@ use std::{
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     json::scan,
     meta::{Meta, MetaMut, status::Status},
 };
@@ -18,9 +19,9 @@ use registry::Lister;
 use storage::cache::Object;
 
 use super::{
-    ASKED_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CAPACITY, CLAIMS, Claims, PROVISIONED_BY, PROVISIONER,
-    REQUEST, SELECTED_NODE, VOLUMES, claims_of, class_name, is_open_to, reference, satisfies, selects, size,
-    waits_for_consumer,
+    ASKED_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CAPACITY, CLAIMS, Claims, MODE, PROVISIONED_BY,
+    PROVISIONER, REQUEST, SELECTED_NODE, VOLUMES, claims_of, class_name, is_open_to, mismatch, reference, satisfies,
+    selects, size, waits_for_consumer,
 };
 use crate::{
     controller::{Sources, cached, lock, named, part, peek, work},
@@ -29,6 +30,9 @@ use crate::{
 
 /// The number of pods that an event names.
 const NAMED_CONSUMERS: usize = 10;
+/// The provisioners under `kubernetes.io/` that a CSI driver has taken over.
+const MIGRATED: [&str; 7] =
+    ["aws-ebs", "azure-disk", "azure-file", "cinder", "gce-pd", "portworx-volume", "vsphere-volume"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
@@ -47,6 +51,8 @@ struct Binder {
     queue: Queue<Subject>,
     /// The volumes' names, by the claim that each refers to.
     by_claim: Mutex<BTreeSet<(Option<Key>, Str)>>,
+    /// The claims that name a volume, by its name.
+    by_volume: Mutex<BTreeSet<(Str, Key)>>,
     /// The claims that a new volume or class may help.
     pending: Mutex<BTreeSet<Key>>,
     /// The names of the pods that no node has taken, by their claims.
@@ -61,6 +67,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         events: shared.events("persistentvolume-controller"),
         queue: Queue::new("simulated_volume_binder", Backoff::default(), &shared.metrics),
         by_claim: Mutex::default(),
+        by_volume: Mutex::default(),
         pending: Mutex::default(),
         consumers: Mutex::default(),
         expansion_events: shared.events("volume_expand"),
@@ -70,6 +77,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         .follow(&this.volumes, |key, old, new| this.volume_changed(key, old, new))
         .follow(shared.lister("", "pods"), |key, old, new| this.pod_changed(&key, old, new))
         .follow(&this.claims.claims, |key, old, new| {
+            this.index_claim(&key, old, new);
             let request = |claim: &Arc<Object>| size(&part(claim, REQUEST), &[]);
             if old
                 .zip(new)
@@ -106,7 +114,21 @@ impl Binder {
             self.retry_pending();
         }
         [before, after].into_iter().flatten().flatten().for_each(|claim| self.queue.add(Subject::Claim(claim)));
+        let by_volume = lock(&self.by_volume);
+        let naming = by_volume.range((key.name.clone(), named(""))..).take_while(|(volume, _)| *volume == key.name);
+        naming.for_each(|(_, claim)| self.queue.add(Subject::Claim(claim.clone())));
         self.queue.add(Subject::Volume(key));
+    }
+
+    fn index_claim(&self, key: &Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
+        let entry = |claim: &Arc<Object>| {
+            part(claim, &["spec", "volumeName"]).as_str().map(|name| (Str::from(name), key.clone()))
+        };
+        let mut by_volume = lock(&self.by_volume);
+        if let Some(old) = old.and_then(entry) {
+            by_volume.remove(&old);
+        }
+        by_volume.extend(new.and_then(entry));
     }
 
     fn pod_changed(&self, key: &Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
@@ -168,22 +190,53 @@ impl Binder {
     }
 
     async fn sync_claim(&self, key: &Key) -> Result<(), Status> {
-        let Some(mut claim) = cached(&self.claims.claims, key).await? else { return Ok(()) };
-        let Some(name) = claim.str_at(&["spec", "volumeName"]) else { return self.find_volume(key, claim).await };
-        let volume = cached(&self.volumes, &named(name)).await?.filter(|volume| is_open_to(volume, &claim));
-        let was_bound = Meta::of(&claim).annotation(BIND_COMPLETED).is_some();
-        match volume {
-            Some(volume) if was_bound || volume.at(&["spec", "claimRef"]).is_some() || satisfies(&volume, &claim) => {
-                self.bind(key, claim, volume).await
-            }
-            None if was_bound && claim.str_at(&["status", "phase"]) != Some("Lost") => {
-                claim.set(&["status", "phase"], "Lost");
-                self.client.update(&format!("{}/status", key.path(CLAIMS)), &claim).await?;
-                let message = "Bound claim has lost its PersistentVolume. Data on the volume is lost!";
-                self.tell(&claim, "Warning", "ClaimLost", message).await
-            }
-            _ => Ok(()),
+        let Some(claim) = cached(&self.claims.claims, key).await? else { return Ok(()) };
+        if Meta::of(&claim).annotation(BIND_COMPLETED).is_some() {
+            return self.sync_bound_claim(key, claim).await;
         }
+        let Some(name) = claim.str_at(&["spec", "volumeName"]) else { return self.find_volume(key, claim).await };
+        let Some(volume) = cached(&self.volumes, &named(name)).await? else { return Ok(()) };
+        if !is_open_to(&volume, &claim) {
+            let message = format!("volume {} already bound to a different claim.", quote(name));
+            return self.tell(&claim, "Warning", "FailedBinding", &message).await;
+        }
+        // A volume and a claim that name each other are bound without a check.
+        if volume.at(&["spec", "claimRef"]).is_none()
+            && let Some(why) = mismatch(&volume, &claim)
+        {
+            let message = format!("Cannot bind to requested volume {}: {why}", quote(name));
+            return self.tell(&claim, "Warning", "VolumeMismatch", &message).await;
+        }
+        self.bind(key, claim, volume).await
+    }
+
+    async fn sync_bound_claim(&self, key: &Key, mut claim: Value) -> Result<(), Status> {
+        let is_own = |volume: &Value| {
+            volume.at(&["spec", "claimRef"]).is_none_or(|to| to.str_at(&["uid"]) == Some(Meta::of(&claim).uid()))
+        };
+        let (reason, message) = if let Some(name) = claim.str_at(&["spec", "volumeName"]) {
+            let mut volume = cached(&self.volumes, &named(name)).await?.filter(is_own);
+            if volume.is_none() {
+                // The cache may not show the binding yet.
+                volume = self.volumes.value_in_store("", name).await?;
+            }
+            match volume {
+                Some(volume) if is_own(&volume) => return self.bind(key, claim, volume).await,
+                Some(_) => ("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly"),
+                None => ("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"),
+            }
+        } else {
+            ("ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!")
+        };
+        if claim.str_at(&["status", "phase"]) == Some("Lost") {
+            return Ok(());
+        }
+        claim.set(&["status", "phase"], "Lost");
+        for member in ["accessModes", "capacity"] {
+            claim.remove_at(&["status", member]);
+        }
+        self.client.update(&format!("{}/status", key.path(CLAIMS)), &claim).await?;
+        self.tell(&claim, "Warning", reason, message).await
     }
 
     /// Binds a claim that names no volume to one that is reserved for it or free, or else asks for a new one.
@@ -196,7 +249,7 @@ impl Binder {
         let is_delayed = class.as_ref().is_some_and(waits_for_consumer);
         let best = |names: Vec<Str>, is_wanted: &dyn Fn(&Value) -> bool| {
             let volumes = names.iter().filter_map(|name| peek(&self.volumes, "", name));
-            let volumes = volumes.filter(|volume| is_open_to(volume, &claim) && !Meta::of(volume).is_terminating());
+            let volumes = volumes.filter(|volume| is_open_to(volume, &claim));
             volumes.filter(is_wanted).min_by_key(|volume| size(volume, CAPACITY))
         };
         let reserved = best(self.volumes_of(Some(key)), &|volume| satisfies(volume, &claim));
@@ -212,6 +265,10 @@ impl Binder {
             return self.tell(&claim, "Normal", reason, &message).await;
         }
         let provisioner = class.str_at(&["provisioner"]).unwrap_or_default();
+        if provisioner.strip_prefix("kubernetes.io/").is_some_and(|plugin| !MIGRATED.contains(&plugin)) {
+            let message = format!("no volume plugin matched name: {provisioner}");
+            return self.tell(&claim, "Warning", "ProvisioningFailed", &message).await;
+        }
         if Meta::of(&claim).annotation(ASKED_PROVISIONER) != Some(provisioner) {
             for annotation in [ASKED_PROVISIONER, "volume.beta.kubernetes.io/storage-provisioner"] {
                 MetaMut::of(&mut claim).set_annotation(annotation, provisioner);
@@ -288,6 +345,13 @@ impl Binder {
         let Some(claim) = claim.filter(|claim| Meta::of(claim).uid() == uid) else {
             return self.set_phase(volume, "Released").await;
         };
+        if claim.at(&["spec", "volumeName"]).is_none() && claim.at(MODE) != volume.at(MODE) {
+            let (own, other, why) = (quote(&key.name), quote(&of.name), "due to incompatible volumeMode.");
+            let message = format!("Cannot bind PersistentVolume to requested PersistentVolumeClaim {other} {why}");
+            self.events.make(&about("PersistentVolume", &volume), "Warning", "VolumeMismatch", &message).await;
+            let message = format!("Cannot bind PersistentVolume {own} to requested PersistentVolumeClaim {why}");
+            return self.tell(&claim, "Warning", "VolumeMismatch", &message).await;
+        }
         if claim.str_at(&["spec", "volumeName"]).is_none_or(|name| name == key.name) {
             return Ok(());
         }

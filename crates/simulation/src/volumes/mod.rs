@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    go_text::quote,
     meta::{GvrRef, LabelSelector, Meta, Quantity},
     object,
 };
@@ -30,11 +31,13 @@ pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const ASKED_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 pub(crate) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 pub(crate) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+pub(crate) const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 /// The provisioner of the classes whose volumes are simulated.
-const PROVISIONER: &str = "simulation.test/volumes";
+pub(crate) const PROVISIONER: &str = "simulation.test/volumes";
 
+const MODE: &[&str] = &["spec", "volumeMode"];
+const ATTRIBUTES: &[&str] = &["spec", "volumeAttributesClassName"];
 /// Where a volume has its size.
 pub(crate) const CAPACITY: &[&str] = &["spec", "capacity", "storage"];
 /// Where a claim asks for one.
@@ -122,13 +125,25 @@ pub(crate) fn is_open_to(volume: &Value, claim: &Value) -> bool {
     })
 }
 
-/// Returns whether a volume has the class, mode, access and size that a claim asks for. A reserved one may have any class.
 pub(crate) fn satisfies(volume: &Value, claim: &Value) -> bool {
-    let (modes, volume_mode) = (["spec", "accessModes"], ["spec", "volumeMode"]);
-    (class_name(volume) == class_name(claim) || volume.at(&["spec", "claimRef"]).is_some())
-        && volume.at(&volume_mode) == claim.at(&volume_mode)
-        && items(claim, &modes).iter().all(|mode| items(volume, &modes).contains(mode))
-        && size(volume, CAPACITY) >= size(claim, REQUEST)
+    mismatch(volume, claim).is_none()
+}
+
+/// Returns upstream's message if a volume is not what a claim asks for. A reserved one may have any storage class.
+fn mismatch(volume: &Value, claim: &Value) -> Option<String> {
+    if Meta::of(volume).is_terminating() {
+        return Some(format!("the volume is marked for deletion {}", quote(Meta::of(volume).name())));
+    }
+    let is_same = |path| volume.str_at(path).unwrap_or_default() == claim.str_at(path).unwrap_or_default();
+    let (modes, is_reserved) = (["spec", "accessModes"], volume.at(&["spec", "claimRef"]).is_some());
+    let rules = [
+        (size(volume, CAPACITY) >= size(claim, REQUEST), "requested PV is too small"),
+        (is_reserved || class_name(volume) == class_name(claim), "storageClassName does not match"),
+        (is_same(ATTRIBUTES), "volumeAttributesClassName does not match"),
+        (is_same(MODE), "incompatible volumeMode"),
+        (items(claim, &modes).iter().all(|mode| items(volume, &modes).contains(mode)), "incompatible accessMode"),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, why)| why.to_owned())
 }
 
 pub(crate) fn selects(claim: &Value, volume: &Value) -> bool {

@@ -16,15 +16,17 @@ use registry::Lister;
 use storage::cache::Object;
 
 use super::{
-    ASKED_PROVISIONER, CAPACITY, CLAIMS, CLASSES, Claims, IS_DEFAULT, PROVISIONED_BY, PROVISIONER, REQUEST, VOLUMES,
-    allowed_nodes, class_name, reference, size,
+    ASKED_PROVISIONER, ATTRIBUTES, CAPACITY, CLAIMS, CLASSES, Claims, IS_DEFAULT, PROVISIONED_BY, PROVISIONER, REQUEST,
+    VOLUMES, allowed_nodes, class_name, reference, size,
 };
 use crate::{
     controller::{Sources, cached, kubelet_client, named, part, work},
-    events::about,
+    events::{NOT_ENFORCED, about},
 };
 
 const GRANTED: &[&str] = &["status", "capacity", "storage"];
+/// The members of a claim's spec whose outcome depends on the driver.
+const UNENFORCED: [&str; 3] = ["selector", "dataSourceRef", "volumeAttributesClassName"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
@@ -120,17 +122,24 @@ impl Provisioner {
                 "capacity" => object! { "storage" => asked(REQUEST) },
                 "accessModes" => asked(&["spec", "accessModes"]), "volumeMode" => asked(&["spec", "volumeMode"]),
                 "storageClassName" => class_name(&claim), "claimRef" => reference(&claim),
+                "volumeAttributesClassName" => claim.str_at(ATTRIBUTES).filter(|name| !name.is_empty()),
                 "persistentVolumeReclaimPolicy" => class.get("reclaimPolicy").cloned(),
                 "nodeAffinity" => allowed_nodes(&class).map(|nodes| object! { "required" => nodes }),
                 "hostPath" => object! { "path" => format!("/simulated/{name}") },
             },
         };
+        let ignored = Vec::from_iter(UNENFORCED.into_iter().filter(|member| claim.at(&["spec", member]).is_some()));
         let (created, claim) =
             (self.create(&collection(VOLUMES, ""), &volume).await, about("PersistentVolumeClaim", &claim));
         match &created {
             Ok(true) => {
                 let message = format!("Successfully provisioned volume {name}");
                 self.events.make(&claim, "Normal", "ProvisioningSucceeded", &message).await;
+                for member in ignored {
+                    let message =
+                        format!("The simulated provisioner ignores spec.{member}, which a real one may refuse");
+                    self.events.make(&claim, "Warning", NOT_ENFORCED, &message).await;
+                }
             }
             Ok(false) => {}
             Err(status) => self.events.make(&claim, "Warning", "ProvisioningFailed", &status.message).await,

@@ -21,7 +21,7 @@ fn example_rules_read_commands() {
     let unprepared = pod(server, "unprepared", &[], spec);
     until(server, &unprepared, PHASE, "Failed");
     until(server, &unprepared, WAITING, "PodInitializing");
-    let hooked = pod(server, "hooked", &[], json!({"volumes": [{"name": "v", "secret": {"secretName": "tls"}}]}));
+    let hooked = pod(server, "hooked", &[], super::mounting(json!({"secret": {"secretName": "tls"}})));
     has_event(
         server,
         &hooked,

@@ -95,8 +95,8 @@ fn unenforced_rules_are_reported() {
     let why = "node(s) didn't have free ports for the requested pod ports";
     is_refused(server, &pod(server, "second", &[], spec.clone()), why);
     spec["nodeName"] = json!("simulated-node-1");
-    let message = format!("A real kubelet would reject this pod, which names its node: {why}");
-    has_event(server, &pod(server, "named", &[], spec), "RuleNotEnforced", &message);
+    let message = format!("Predicate NodePorts failed: {why}");
+    has_event(server, &pod(server, "named", &[], spec), "NodePorts", &message);
     let device = pod(server, "device", &[], json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}));
     let message = "The simulated scheduler ignores spec.resourceClaims, so a real one may leave this pod Pending";
     has_event(server, &device, "RuleNotEnforced", message);
