@@ -50,9 +50,9 @@ fn variables(shared: &ControllerContext, pod: &Value, container: &Value) -> Hash
     };
     let mut all = HashMap::new();
     // Only the variables that are referred to are kept, since many prefixes can repeat one large object.
-    let users = items(container, &["env"]).iter().chain(items(container, &["volumeMounts"]));
-    let texts = users.filter_map(|user| user.str_at(&["value"]).or(user.str_at(&["subPathExpr"])));
-    let wanted: BTreeSet<&str> = texts.flat_map(|text| expand(text, &all).1).collect();
+    let values = items(container, &["env"]).iter().filter_map(|variable| variable.str_at(&["value"]));
+    let paths = items(container, &["volumeMounts"]).iter().filter_map(|mount| mount.str_at(&["subPathExpr"]));
+    let wanted: BTreeSet<&str> = values.chain(paths).flat_map(|text| expand(text, &all).1).collect();
     for source in items(container, &["envFrom"]) {
         let prefix = source.str_at(&["prefix"]).unwrap_or_default();
         for (member, resource) in [("configMapRef", "configmaps"), ("secretRef", "secrets")] {
