@@ -257,6 +257,12 @@ pub fn error(status: &Status, wanted: Accepted) -> Response {
     response
 }
 
+/// Returns the Status that a handler of this server put in a response.
+#[doc(hidden)]
+pub fn sent_status(response: &Response) -> Option<&Status> {
+    response.extensions().get::<SentStatus>().map(|sent| &*sent.0)
+}
+
 /// Returns the Status for a request that has passed its deadline.
 pub fn deadline_exceeded() -> Status {
     Status::timeout("request did not complete within the allotted timeout", 0)

@@ -30,7 +30,7 @@ use std::{
 };
 
 #[doc(inline)]
-pub use activity::{ActivityReport, ClientActivity, Count, RewrittenObject, UnusedGrant};
+pub use activity::{ActivityFinding, ActivityReport, ClientActivity, Count, FindingKind, RewrittenObject, UnusedGrant};
 #[doc(inline)]
 pub use assembly::chain::Refusal;
 pub use error::ControlPlaneError;

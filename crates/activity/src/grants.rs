@@ -1,222 +1,235 @@
-//! Compares the permissions that a user needed with those that RBAC gives it.
+//! Compares the permissions that a user needed with those that RBAC gave it.
+//!
+//! Each need is matched when it arises, so a later change to roles or bindings takes nothing from the proposal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use apimachinery::{
-    Str, Value, array,
-    codec::{json, yaml},
-    meta::Meta,
-    object,
-    request::RequestInfo,
-};
-use auth::User;
+use apimachinery::request::{RequestInfo, Verb};
 use kube_core::groups::rbac::PolicyRule as Rule;
-use registry::fields::items;
-use storage::cache::Snapshot;
 
-use crate::report::{ClientActivity, UnusedGrant};
+use crate::{
+    permission::{Permission, roles},
+    policy::{Audience, Binding, Held},
+    report::{ClientActivity, UnusedGrant},
+};
 
-pub(crate) const RBAC: &str = "rbac.authorization.k8s.io";
-/// The resources of a [`Policy`].
-pub(crate) const POLICY: [&str; 4] = ["clusterroles", "roles", "clusterrolebindings", "rolebindings"];
-/// What is bound to these groups is not an operator's to drop.
-const COMMON_GROUPS: [&str; 3] = ["system:authenticated", "system:serviceaccounts", User::MASTERS];
-/// The number of different permissions that are kept for a user, and the number of its grants that are compared.
+/// The number of permissions that are kept for a user, and the number of its grants that are compared.
 const MAX_PERMISSIONS: usize = 10_000;
-/// The number of object names that are kept for a permission. With more, it counts as needed for any name.
-const MAX_NAMES: usize = 16;
-/// The length in bytes of the longest request path that is kept.
-const MAX_PATH: usize = 1024;
+/// From this number of permissions on, a grant with a wildcard is kept whole.
+const MAX_NARROWED: usize = MAX_PERMISSIONS / 2;
+/// The length in bytes of a permission's texts.
+const MAX_SIZE: usize = 2048;
 
-/// The roles and bindings at one time.
-pub(crate) type Policy = Vec<Snapshot>;
+/// Why a permission is recorded, which matters if no binding grants it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// This server allowed it.
+    Allowed,
+    /// Other clusters require it for the same request.
+    Elsewhere,
+    /// The request may depend on it, so a user who has it keeps it.
+    IfHeld,
+}
 
 /// The permissions that a user has needed.
 #[derive(Clone, Default)]
 pub(crate) struct Needs {
-    /// By group, resource or path, subresource, verb and namespace.
-    kept: BTreeMap<[Str; 5], Need>,
+    proposed: BTreeSet<Permission>,
+    /// The part of `proposed` that the user did not hold.
+    lacking: BTreeSet<Permission>,
+    /// The grants that allowed something.
+    used: BTreeSet<Permission>,
+    has_unknown_owner: bool,
     is_incomplete: bool,
 }
 
-#[derive(Clone)]
-struct Need {
-    /// The first request.
-    info: RequestInfo,
-    names: BTreeSet<Str>,
-}
-
-/// A rule of one verb and one resource, name or path.
-struct Grant {
-    rule: Rule,
-    role: String,
-    /// Empty for the whole cluster.
-    namespace: Str,
-}
-
 impl Needs {
-    pub(crate) fn add(&mut self, info: &RequestInfo) {
-        let target = if info.is_resource { &info.resource } else { &info.path };
-        let key = [&info.group, target, &info.subresource, &info.verb_name().into(), &info.namespace].map(Str::clone);
-        let is_long = key.iter().chain([&info.path, &info.name, &info.version]).any(|text| text.len() > MAX_PATH);
-        if is_long || self.kept.len() >= MAX_PERMISSIONS && !self.kept.contains_key(&key) {
+    pub(crate) fn add(&mut self, held: &Held, info: &RequestInfo, need: Need) {
+        let mut rules = held.allowing(Audience::Own, info);
+        if rules.is_empty() {
+            if held.allows(Audience::Bootstrap, info) {
+                return;
+            }
+            rules = held.allowing(Audience::Common, info);
+        }
+        let grants: Vec<_> =
+            rules.iter().flat_map(|(binding, rule)| Permission::allowing(rule, &binding.namespace, info)).collect();
+        // The roles keep the scope that the author chose, since a test's namespaces and names are not the users'.
+        if let Some(grant) = grants.iter().max_by_key(|grant| (grant.name.is_none(), &grant.namespace)) {
+            let narrowed = Permission::new(info, &grant.namespace, grant.name.clone());
+            let has_room = self.proposed.len() < MAX_NARROWED && narrowed.size() <= MAX_SIZE;
+            self.propose(if has_room || self.proposed.contains(&narrowed) { narrowed } else { grant.clone() });
+        } else if held.is_admin || need != Need::IfHeld {
+            let permission = unbound(held, info);
+            self.propose(permission.clone());
+            if need == Need::Elsewhere && !held.is_admin && !self.is_incomplete {
+                self.lacking.insert(permission);
+            }
+        }
+        let room = MAX_PERMISSIONS - self.used.len();
+        self.used.extend(grants.into_iter().filter(|grant| grant.size() <= MAX_SIZE).take(room));
+    }
+
+    /// Keeps what a user must hold in order to grant these rules.
+    pub(crate) fn add_rules(&mut self, held: &Held, rules: &[Rule], namespace: &str) {
+        if rules.iter().map(Rule::count).fold(0, usize::saturating_add) > MAX_PERMISSIONS {
             self.is_incomplete = true;
             return;
         }
-        let bare = || RequestInfo { field_selector: Vec::new(), label_selector: Vec::new(), ..info.clone() };
-        let need = self.kept.entry(key).or_insert_with(|| Need { info: bare(), names: BTreeSet::new() });
-        if need.names.len() <= MAX_NAMES {
-            need.names.insert(info.name.clone());
+        for permission in rules.iter().flat_map(|rule| Permission::all_of(rule, namespace)) {
+            self.add(held, &permission.request(), Need::IfHeld);
+        }
+    }
+
+    /// Keeps every grant on finalizers, since any of them may be for an owner whose resource is unknown.
+    pub(crate) fn add_unknown_owner(&mut self, held: &Held) {
+        self.has_unknown_owner = true;
+        for (_, grant) in own_grants(held).0 {
+            if grant.target == "*" || grant.target.ends_with("/finalizers") {
+                let info = RequestInfo { verb: Verb::Update, subresource: "finalizers".into(), ..grant.request() };
+                self.add(held, &info, Need::IfHeld);
+            }
+        }
+    }
+
+    fn propose(&mut self, permission: Permission) {
+        if self.proposed.len() < MAX_PERMISSIONS && permission.size() <= MAX_SIZE {
+            self.proposed.insert(permission);
+        } else if !self.proposed.contains(&permission) {
+            self.is_incomplete = true;
         }
     }
 
     /// Fills in the part of a report that is about permissions.
-    pub(crate) fn compare(&self, user: &User, policy: &Policy, report: &mut ClientActivity) {
-        let (grants, has_more) = grants_of(user, policy);
-        let (mut is_used, mut roles) = (vec![false; grants.len()], Roles::default());
-        for need in self.kept.values() {
-            let mut allowing = Vec::new();
-            for (grant, is_used) in grants.iter().zip(&mut is_used).filter(|(grant, _)| grant.allows(need)) {
-                *is_used = true;
-                allowing.push(grant);
-            }
-            // The roles keep the scope that the author chose, since a test's namespaces and names are not the users'.
-            let unnamed = allowing.iter().filter(|grant| grant.rule.names.is_empty());
-            match unnamed.map(|grant| &grant.namespace).max() {
-                Some(namespace) => roles.add(namespace, &need.info, None),
-                None if need.info.is_resource && user.groups.iter().any(|group| group == User::MASTERS) => {
-                    roles.add("", &need.info, None);
-                }
-                None => {
-                    allowing.iter().for_each(|grant| roles.add(&grant.namespace, &need.info, grant.rule.names.first()))
-                }
-            }
-        }
+    pub(crate) fn compare(&self, held: &Held, report: &mut ClientActivity) {
+        let (grants, has_more) = own_grants(held);
         report.grants = grants.len();
-        report.unused_grants =
-            grants.iter().zip(is_used).filter(|(_, is_used)| !is_used).map(|(grant, _)| grant.shown()).collect();
-        report.unused_grants.sort();
-        report.sufficient_roles = roles.yaml(user.name.rsplit([':', '/', '%']).next().unwrap_or_default());
-        if self.is_incomplete || has_more {
-            report
-                .caveats
-                .push("It has or needed more permissions than are kept, so both lists are incomplete.".to_owned());
+        let mut warn = |caveat: &str| report.caveats.push(caveat.to_owned());
+        if self.is_incomplete {
+            warn("It needed more permissions than are kept, so the record is incomplete and gives no advice on roles.");
+            return;
         }
-        if self
-            .kept
-            .keys()
-            .any(|[group, _, _, verb, _]| group == RBAC && ["create", "update", "patch"].contains(&verb.as_str()))
-        {
-            report.caveats.push("It writes roles or bindings, so it must also hold all that they grant.".to_owned());
+        if has_more {
+            warn("It has more grants than are compared, so the list of unused grants is incomplete.");
         }
+        if self.has_unknown_owner {
+            warn(
+                "It set blockOwnerDeletion for an owner of an unknown kind. Check that it may update that kind's finalizers.",
+            );
+        }
+        if !self.lacking.is_empty() {
+            let shown = |lacking: &Permission| format!("{} {}", lacking.verb, lacking.shown_target());
+            let lacking: BTreeSet<_> = self.lacking.iter().map(shown).collect();
+            let lacking = Vec::from_iter(lacking).join(", ");
+            warn(&format!("The roles add what it did not hold, but would need on some clusters: {lacking}."));
+        }
+        report.unused_grants = self.unused(grants);
+        let caveats = if report.caveats.is_empty() { "" } else { " Read the report's caveats." };
+        let description = format!("Covers only what the test suite exercised.{caveats}");
+        report.sufficient_roles = roles(&self.proposed, &report.user, &description);
+    }
+
+    fn unused(&self, grants: Grants<'_>) -> Vec<UnusedGrant> {
+        let (used, mut unused): (Vec<_>, Vec<_>) = grants.into_iter().partition(|(_, grant)| self.used.contains(grant));
+        let used: Vec<_> = used.iter().map(|(_, grant)| (&grant.namespace, grant.rule())).collect();
+        let is_covered = |info: &RequestInfo| {
+            used.iter().any(|(scope, rule)| (scope.is_empty() || **scope == info.namespace) && rule.allows(info))
+        };
+        // Where the grant that was used is gone, any that may have taken its place counts as used.
+        let unnamed = |of: &Permission| (Rule { names: Vec::new(), ..of.rule() }, of.request());
+        let orphans: Vec<_> = self.proposed.iter().map(unnamed).filter(|(_, info)| !is_covered(info)).collect();
+        let overlap = |a: &str, b: &str| a.is_empty() || b.is_empty() || a == b;
+        unused.retain(|(_, grant)| {
+            let (rule, info) = unnamed(grant);
+            !orphans.iter().any(|(needed_rule, needed)| {
+                overlap(&info.namespace, &needed.namespace)
+                    && overlap(&info.name, &needed.name)
+                    && (rule.allows(needed) || needed_rule.allows(&info))
+            })
+        });
+        let mut unused: Vec<_> = unused.iter().map(|(binding, grant)| shown(binding, grant)).collect();
+        unused.sort();
+        unused
     }
 }
 
-impl Grant {
-    fn allows(&self, Need { info, names }: &Need) -> bool {
-        (self.namespace.is_empty() || self.namespace == info.namespace)
-            && match self.rule.names.first() {
-                None => self.rule.allows(info),
-                Some(name) => {
-                    (names.contains(name) || names.len() > MAX_NAMES)
-                        && self.rule.allows(&RequestInfo { name: name.clone(), ..info.clone() })
-                }
-            }
-    }
-
-    fn shown(&self) -> UnusedGrant {
-        let Rule { verbs, groups, resources, names, paths } = &self.rule;
-        let joined = resources.concat();
-        let (resource, subresource) = joined.split_once('/').unwrap_or((&joined, ""));
-        let named = names.first().map(|name| format!(" named {name}")).unwrap_or_default();
-        let resource = paths.concat() + &qualified(&groups.concat(), resource, subresource) + &named;
-        UnusedGrant { role: self.role.clone(), namespace: self.namespace.to_string(), resource, verb: verbs.concat() }
-    }
+/// Chooses the scope of a permission that no binding grants.
+fn unbound(held: &Held, info: &RequestInfo) -> Permission {
+    let is_bound_in = |namespace: &str| held.rules(Audience::Own).any(|(binding, _)| binding.namespace == namespace);
+    let is_wide = held.is_admin || info.namespace == "*" || is_bound_in("") && !is_bound_in(&info.namespace);
+    // Without a name, verbs such as `bind` and `impersonate` would make the user an administrator.
+    let name = (info.verb == Verb::Other && !info.name.is_empty()).then(|| info.name.clone());
+    Permission::new(info, if is_wide { "" } else { &info.namespace }, name)
 }
 
-/// Returns a name such as `deployments.apps/scale`.
-pub(crate) fn qualified(group: &str, resource: &str, subresource: &str) -> String {
-    let parts = [["", resource], [".", group], ["/", subresource]];
-    parts.into_iter().filter(|[_, part]| !part.is_empty()).flatten().collect()
-}
+type Grants<'a> = Vec<(&'a Binding, Permission)>;
 
 /// Returns a user's own grants, and whether some were left out.
-fn grants_of(user: &User, policy: &Policy) -> (Vec<Grant>, bool) {
-    let (roles, bindings) = policy.split_at(policy.len() / 2);
-    let [roles, bindings] =
-        [roles, bindings].map(|of| of.iter().flat_map(|all| all.range("", None)).filter_map(|entry| entry.object()));
-    let roles: BTreeMap<_, _> = roles.map(|role| ((role.namespace().unwrap_or_default(), role.name()), role)).collect();
+fn own_grants(held: &Held) -> (Grants<'_>, bool) {
     let (mut grants, mut has_more) = (Vec::new(), false);
-    for binding in bindings.filter_map(|binding| json::decode(&binding.json()).ok()) {
-        let namespace = Meta::of(&binding).namespace();
-        if !items(&binding, &["subjects"]).iter().any(|subject| is_subject(user, subject, namespace)) {
-            continue;
-        }
-        let [kind, name] = ["kind", "name"].map(|member| binding.str_at(&["roleRef", member]).unwrap_or_default());
-        let role = roles.get(&(if kind == "Role" { namespace } else { "" }, name));
-        for rule in Rule::all_of(&role.and_then(|role| json::decode(&role.json()).ok()).unwrap_or_default()) {
-            if rule.count() > MAX_PERMISSIONS - grants.len() {
-                has_more = true;
-                continue;
-            }
-            grants.extend(rule.parts().into_iter().map(|rule| Grant {
-                rule,
-                role: format!("{kind} {name}"),
-                namespace: namespace.into(),
-            }));
+    for (binding, rule) in held.rules(Audience::Own) {
+        if rule.count() > MAX_PERMISSIONS - grants.len() {
+            has_more = true;
+        } else {
+            grants.extend(Permission::all_of(rule, &binding.namespace).into_iter().map(|grant| (binding, grant)));
         }
     }
     (grants, has_more)
 }
 
-fn is_subject(user: &User, subject: &Value, namespace: &str) -> bool {
-    let name = subject.str_at(&["name"]).unwrap_or_default();
-    match subject.str_at(&["kind"]) {
-        Some("Group") => !COMMON_GROUPS.contains(&name) && user.groups.iter().any(|group| group == name),
-        Some("User") => user.name == name,
-        _ => {
-            user.name == format!("system:serviceaccount:{}:{name}", subject.str_at(&["namespace"]).unwrap_or(namespace))
-        }
+fn shown(binding: &Binding, grant: &Permission) -> UnusedGrant {
+    let (namespace, name) = &binding.role;
+    UnusedGrant {
+        role: format!("{} {name}", if namespace.is_empty() { "ClusterRole" } else { "Role" }),
+        namespace: grant.namespace.to_string(),
+        resource: grant.shown_target(),
+        verb: grant.verb.to_string(),
     }
 }
 
-/// What a rule is about: a group, a resource and perhaps a name, or without a group, a path.
-type Target = (Option<Str>, String, Option<Str>);
+#[cfg(test)]
+mod tests {
+    use apimachinery::{meta::GvrRef, request::resource_info};
 
-/// Verbs, by namespace and target.
-#[derive(Default)]
-struct Roles(BTreeMap<Str, BTreeMap<Target, BTreeSet<Str>>>);
+    use super::*;
 
-impl Roles {
-    fn add(&mut self, namespace: &str, info: &RequestInfo, name: Option<&Str>) {
-        let target = match info.is_resource {
-            true => (Some(info.group.clone()), qualified("", &info.resource, &info.subresource), name.cloned()),
-            false => (None, info.path.to_string(), None),
-        };
-        self.0.entry(namespace.into()).or_default().entry(target).or_default().insert(info.verb_name().into());
+    fn reader(namespace: &str, resource: &str) -> Held {
+        let [verbs, groups, resources] = ["get", "", resource].map(|text| vec![text.into()]);
+        let binding = Binding { namespace: namespace.into(), role: Default::default(), audience: Audience::Own };
+        Held { roles: vec![(binding, [Rule { verbs, groups, resources, ..Rule::default() }].into())], is_admin: false }
     }
 
-    /// Writes each rule on one line.
-    fn yaml(&self, name: &str) -> String {
-        let documents = self.0.iter().map(|(namespace, rules)| {
-            let mut head = object! { "apiVersion" => format!("{RBAC}/v1"), "kind" => "ClusterRole" };
-            head.set(&["metadata", "name"], name);
-            if !namespace.is_empty() {
-                head.set(&["kind"], "Role");
-                head.set(&["metadata", "namespace"], namespace);
-            }
-            let mut text = [&yaml::encode(&head)[..], b"rules:\n"].concat();
-            for ((group, target, name), verbs) in rules {
-                let mut rule = match group {
-                    Some(group) => object! { "apiGroups" => array![group], "resources" => array![target.as_str()] },
-                    None => object! { "nonResourceURLs" => array![target.as_str()] },
-                };
-                name.iter().for_each(|name| rule.set(&["resourceNames"], array![name]));
-                rule.set(&["verbs"], verbs.iter().map(Value::from).collect::<Value>());
-                text.extend([b"- ", &json::encode(&rule)[..], b"\n"].concat());
-            }
-            String::from_utf8_lossy(&text).into_owned()
-        });
-        documents.collect::<Vec<_>>().join("---\n")
+    /// Returns the report after reads of the resources `r0`, `r1` and so on.
+    fn report(resources: usize, before: &Held, after: &Held) -> ClientActivity {
+        let (mut needs, mut report) = (Needs::default(), ClientActivity::default());
+        for number in 0..resources {
+            let info = resource_info("get", GvrRef::new("", "v1", &format!("r{number}")));
+            needs.add(before, &RequestInfo { namespace: "a".into(), ..info }, Need::Allowed);
+        }
+        needs.compare(after, &mut report);
+        report
+    }
+
+    #[test]
+    fn full_record_keeps_wildcard() {
+        let held = reader("", "*");
+        assert!(!report(2, &held, &held).sufficient_roles.contains('*'));
+        assert!(report(MAX_PERMISSIONS + 1, &held, &held).sufficient_roles.contains(r#""resources":["*"]"#));
+    }
+
+    #[test]
+    fn incomplete_record_gives_no_advice() {
+        let held = Held { is_admin: true, ..reader("", "pods") };
+        let report = report(MAX_PERMISSIONS + 1, &held, &held);
+        assert_eq!((report.sufficient_roles.len(), report.unused_grants.len(), report.caveats.len()), (0, 0, 1));
+    }
+
+    #[test]
+    fn replacement_grant_counts_as_used() {
+        for (before, after, resource, unused) in
+            [("a", "", "*", 0), ("", "a", "r0", 0), ("a", "b", "r0", 1), ("", "", "r1", 1)]
+        {
+            assert_eq!(report(1, &reader(before, "r0"), &reader(after, resource)).unused_grants.len(), unused);
+        }
     }
 }

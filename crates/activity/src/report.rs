@@ -1,9 +1,12 @@
 //! The report, which serializes as its JSON and displays as its text.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use generic_server::logging::escaped;
 use serde::Serialize;
+
+/// The number of objects that the text names for a finding.
+const EXAMPLES: usize = 3;
 
 /// What the clients of a server did. Its own controllers are left out.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -28,6 +31,8 @@ pub struct ClientActivity {
     pub writes: u64,
     /// The verb and object of the last of them.
     pub last_write: String,
+    /// Its loops and needless requests, by kind and resource.
+    pub findings: Vec<ActivityFinding>,
     /// The updates and patches that changed nothing, by object.
     pub unchanged_writes: Vec<Count>,
     /// The writes that got a 409, by object.
@@ -42,10 +47,49 @@ pub struct ClientActivity {
     pub grants: usize,
     /// Those that no request needed.
     pub unused_grants: Vec<UnusedGrant>,
-    /// A ClusterRole and Roles that would have been enough, as YAML.
+    /// A ClusterRole and Roles that would have been enough for the recorded requests, as YAML.
     pub sufficient_roles: String,
     /// Why the two previous fields may be wrong, if they may.
     pub caveats: Vec<String>,
+}
+
+/// One kind of finding, for all objects of one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ActivityFinding {
+    /// What happened.
+    pub kind: FindingKind,
+    /// Such as `deployments.apps`.
+    pub resource: String,
+    /// The number of objects or collections.
+    pub objects: usize,
+    /// The number of times, for all of them.
+    pub count: u64,
+    /// Those with the highest counts. `*` stands for the random part of generated names.
+    pub examples: Vec<Count>,
+    /// The fields that kept changing, or the verb, status code and field of rejections.
+    pub details: Vec<Count>,
+}
+
+/// What a user did to an object or collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum FindingKind {
+    /// It changed it more than once.
+    Rewritten,
+    /// It kept creating it, and someone kept deleting it.
+    Recreated,
+    /// It kept sending a write that was rejected for the same cause.
+    Rejected,
+    /// It sent an update or patch that changed nothing.
+    Unchanged,
+    /// It got a 409.
+    Conflict,
+    /// It kept reading it while nothing changed.
+    Polled,
+    /// It listed it more than once without a selector.
+    Relisted,
 }
 
 /// How often something happened.
@@ -96,6 +140,52 @@ impl ActivityReport {
     }
 }
 
+impl Count {
+    pub(crate) fn new(name: &str, count: u64) -> Self {
+        Count { name: name.to_owned(), count }
+    }
+}
+
+impl FindingKind {
+    fn title(self) -> &'static str {
+        match self {
+            FindingKind::Rewritten => "Objects that it rewrote most, and the fields that kept changing",
+            FindingKind::Recreated => "Objects that were created and deleted in a loop",
+            FindingKind::Rejected => "Writes that kept being rejected",
+            FindingKind::Unchanged => "Writes that changed nothing",
+            FindingKind::Conflict => "Conflicts",
+            FindingKind::Polled => "Polling while nothing changed",
+            FindingKind::Relisted => "Repeated full lists",
+        }
+    }
+}
+
+impl ActivityFinding {
+    fn lines(&self) -> Vec<String> {
+        let examples: Vec<_> = self.examples.iter().take(EXAMPLES).map(Count::to_string).collect();
+        let mut head = examples.join(", ");
+        if self.objects > examples.len() {
+            head += &format!(" and {} more ({} in all)", self.objects - examples.len(), self.count);
+        }
+        [head].into_iter().chain(self.details.iter().map(|detail| format!("  {detail}"))).collect()
+    }
+}
+
+/// Returns a line for each role and resource, which namespaces with the same unused verbs share.
+fn unused_lines(grants: &[UnusedGrant]) -> Vec<String> {
+    let mut lines: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for alike in grants.chunk_by(|a, b| (&a.role, &a.namespace, &a.resource) == (&b.role, &b.namespace, &b.resource)) {
+        let UnusedGrant { role, namespace, resource, .. } = &alike[0];
+        let verbs: Vec<&str> = alike.iter().map(|grant| grant.verb.as_str()).collect();
+        let scope = if namespace.is_empty() { "" } else { " in " };
+        lines.entry((role, scope, resource, verbs.join(", "))).or_default().push(namespace);
+    }
+    lines
+        .iter()
+        .map(|((role, scope, resource, verbs), all)| format!("{role}{scope}{}: {resource}: {verbs}", all.join(", ")))
+        .collect()
+}
+
 impl fmt::Display for ActivityReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.clients.iter().try_for_each(|client| writeln!(f, "{client}"))?;
@@ -114,33 +204,17 @@ impl fmt::Display for Count {
 
 impl fmt::Display for ClientActivity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = |counts: &[Count]| counts.iter().map(Count::to_string).collect::<Vec<_>>();
-        let rewritten = self.rewritten.iter().flat_map(|RewrittenObject { name, count, fields }| {
-            [format!("{name} ({count})")].into_iter().chain(fields.iter().map(|field| format!("  {field}")))
-        });
-        let alike = self
-            .unused_grants
-            .chunk_by(|a, b| (&a.role, &a.namespace, &a.resource) == (&b.role, &b.namespace, &b.resource));
-        let unused = alike.map(|grants| {
-            let UnusedGrant { role, namespace, resource, .. } = &grants[0];
-            let verbs: Vec<&str> = grants.iter().map(|grant| grant.verb.as_str()).collect();
-            format!(
-                "{role}{}{namespace}: {resource}: {}",
-                if namespace.is_empty() { "" } else { " in " },
-                verbs.join(", ")
-            )
-        });
+        let kinds = self.findings.chunk_by(|a, b| a.kind == b.kind);
+        let mut sections: Vec<(&str, Vec<String>)> = kinds
+            .map(|alike| (alike[0].kind.title(), alike.iter().flat_map(ActivityFinding::lines).collect()))
+            .collect();
         let never_used = format!("Grants that it never used, {} of {}", self.unused_grants.len(), self.grants);
-        let sections = [
-            ("Objects that it rewrote most, and the fields that kept changing", rewritten.collect()),
-            ("Writes that changed nothing", lines(&self.unchanged_writes)),
-            ("Conflicts", lines(&self.conflicts)),
-            ("Repeated full lists", lines(&self.repeated_lists)),
-            ("Calls of deprecated APIs", lines(&self.deprecated_calls)),
-            (&never_used, unused.collect()),
+        sections.extend([
+            ("Calls of deprecated APIs", self.deprecated_calls.iter().map(Count::to_string).collect()),
+            (never_used.as_str(), unused_lines(&self.unused_grants)),
             ("Roles that would have been enough", self.sufficient_roles.lines().map(str::to_owned).collect()),
             ("Caveats", self.caveats.clone()),
-        ];
+        ]);
         writeln!(f, "{}: requests: {}, writes: {}", escaped(&self.user), self.requests, self.writes)?;
         for (title, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
             writeln!(f, "  {title}:")?;

@@ -1,6 +1,7 @@
 //! One test binary: real processes, real HTTPS, real clients.
 
 mod activity;
+mod activity_roles;
 mod admission_manifests;
 mod admission_versions;
 mod admitted_objects;
