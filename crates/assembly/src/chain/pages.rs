@@ -10,7 +10,10 @@ use generic_server::{
     server::Builder,
     table::ResourceTable,
 };
+use kube_core::simulated::LocalLogs;
 use storage::embedded::Embedded;
+
+use super::controllers::simulated_nodes;
 
 /// Adds the pages. `tables` has the rows of all servers.
 pub(super) fn add(
@@ -34,6 +37,9 @@ pub(super) fn add(
             .unlisted("/debug/storage/fork", forks.clone())
             .prefix("/debug/storage/fork/", forks)
             .unlisted("/debug/storage/diff", Arc::new(Differences::new(store.clone(), tables)));
+    }
+    if simulated_nodes(config) > 0 {
+        front = front.unlisted(LocalLogs::PATH, Arc::new(LocalLogs));
     }
     if config.profiling {
         let verbosity = Arc::new(Verbosity(logging::set_verbosity));

@@ -24,6 +24,11 @@ pub(super) fn are_allowed() -> bool {
     ALLOWED.get().load(Ordering::Relaxed)
 }
 
+/// Returns whether an object has the annotation, and it counts.
+pub(super) fn has_local_ports(object: &Value) -> bool {
+    are_allowed() && Meta::of(object).annotation(ANNOTATION).is_some()
+}
+
 /// Parses a value such as `443=9443,metrics=8080`. A port alone stands for the same local one.
 pub fn parse_local_ports(text: &str) -> Option<Vec<(&str, u16)>> {
     let entries = text.split(',').filter(|entry| !entry.trim().is_empty());

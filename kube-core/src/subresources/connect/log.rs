@@ -1,5 +1,7 @@
 //! `pods/log`: serves container logs.
 
+mod simulated;
+
 use std::sync::Arc;
 
 use apimachinery::{
@@ -15,7 +17,7 @@ use http_body_util::{BodyExt as _, Limited};
 use registry::options::parse_int;
 use streaming::websocket::is_websocket;
 
-use super::{Outlets, container, simulated, target::with_query, websocket};
+use super::{Outlets, container, simulated::has_node, target::with_query, websocket};
 
 /// Serves logs.
 pub(super) struct Logs {
@@ -49,10 +51,10 @@ impl Endpoint for Logs {
             nothing.headers_mut().clear();
             return Ok(nothing);
         }
-        if simulated::has_node(&self.outlets.kubelets.nodes, node).await? {
+        if has_node(&self.outlets.kubelets.nodes, node).await? {
             transform::streamed(accepted)?;
-            let (time, line) = simulated::log(&pod, container, options.previous)?;
-            return answered(&mut request, Body::full(options.shown(time, line)));
+            let log = simulated::body(self.outlets.pods.lister(), &pod, container, &options)?;
+            return answered(&mut request, log);
         }
         let kubelet = self.outlets.kubelets.find(node, &self.outlets.pods.group_resource()).await?;
         transform::streamed(accepted)?;
@@ -155,14 +157,6 @@ impl Options {
             None => {}
         }
         errors
-    }
-
-    /// Returns what the options show of a log with one line, which was written at `time`.
-    fn shown(&self, time: &str, line: String) -> Vec<u8> {
-        let mut log = if self.timestamps { format!("{time} {line}") } else { line }.into_bytes();
-        let limit = if self.tail_lines == Some(0) { Some(0) } else { self.limit_bytes };
-        log.truncate(limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX));
-        log
     }
 
     /// Builds the query for the kubelet.

@@ -3,6 +3,8 @@
 mod backends;
 mod container;
 mod kubelet;
+mod local_forward;
+pub(crate) mod local_logs;
 pub(crate) mod local_ports;
 mod log;
 mod metrics;

@@ -63,26 +63,3 @@ pub(super) async fn refuse_pod(nodes: &Lister, pod: &Value) -> Result<(), Status
     }
     Ok(())
 }
-
-/// Returns the time and the text of a container's only log line.
-///
-/// # Errors
-/// 400, in a kubelet's words, if the container has not run.
-pub(super) fn log<'a>(pod: &'a Value, container: &str, previous: bool) -> Result<(&'a str, String), Status> {
-    let (meta, lists) = (Meta::of(pod), ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]);
-    let mut statuses = lists.into_iter().flat_map(|list| items(pod, &["status", list]));
-    let status = statuses.find(|status| status.str_at(&["name"]) == Some(container)).unwrap_or(&Value::Null);
-    let started = |state, kind| status.str_at(&[state, kind, "startedAt"]);
-    let (name, last) = (meta.name(), started("lastState", "terminated"));
-    if previous && last.is_none() {
-        let why = format!("previous terminated container {container:?} in pod {name:?} not found");
-        return Err(Status::bad_request(why));
-    }
-    if let (Some(reason), None) = (status.str_at(&["state", "waiting", "reason"]), last) {
-        let why = format!("container {container:?} in pod {name:?} is waiting to start: {reason}");
-        return Err(Status::bad_request(why));
-    }
-    let current = started("state", "running").or(started("state", "terminated")).filter(|_| !previous);
-    let time = current.or(last).or(meta.creation_timestamp()).unwrap_or_default();
-    Ok((time, format!("Pod {name} is simulated (--simulate-nodes): container {container} runs no process.\n")))
-}

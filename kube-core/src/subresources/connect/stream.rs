@@ -20,8 +20,8 @@ use streaming::{
 };
 
 use super::{
-    Outlets, Websockets, admit, container, kubelet::Kubelet, metrics::StreamMetrics, simulated, target::with_query,
-    warned, websocket,
+    Outlets, Websockets, admit, container, kubelet::Kubelet, local_forward, local_ports::has_local_ports,
+    metrics::StreamMetrics, simulated, target::with_query, warned, websocket,
 };
 
 /// The kind of stream.
@@ -77,6 +77,9 @@ impl Stream {
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
         if node.is_empty() {
             return Err(Status::bad_request(format!("pod {name} does not have a host assigned")));
+        }
+        if self.what == Streamed::PortForward && has_local_ports(&pod) && simulated::has_simulated_containers(&pod) {
+            return local_forward::serve(request, outlets.pods.lister(), pod, outlets.rate);
         }
         simulated::refuse_pod(&outlets.kubelets.nodes, &pod).await?;
         let kubelet = outlets.kubelets.find(node, &outlets.pods.group_resource()).await?;

@@ -33,7 +33,7 @@ use streaming::{
 
 use super::metrics::StreamMetrics;
 
-const PROTOCOL_VERSION: &str = "x-stream-protocol-version";
+pub(super) const PROTOCOL_VERSION: &str = "x-stream-protocol-version";
 
 /// Byte limit and timeout for reading a kubelet's error response.
 const REFUSAL_LIMIT: usize = 64 * 1024;
@@ -62,7 +62,7 @@ pub(super) fn command(
 }
 
 /// Builds the response of upstream's library to an invalid handshake, which closes the connection.
-fn refused(refusal: &Refusal) -> Response {
+pub(super) fn refused(refusal: &Refusal) -> Response {
     let mut response = Response::new(Body::full(refusal.text));
     *response.status_mut() = refusal.status;
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -116,7 +116,7 @@ async fn dial(client: HttpsClient, target: Uri) -> Result<Kubelet<Switched>, Dia
     Ok(Kubelet { io, protocol })
 }
 
-fn spdy_headers() -> HeaderMap {
+pub(super) fn spdy_headers() -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     headers.insert(header::UPGRADE, HeaderValue::from_static(spdy::PROTOCOL));
