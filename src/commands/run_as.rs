@@ -4,7 +4,6 @@ use std::{
     ffi::OsString,
     io::{self, IsTerminal as _, Write as _},
     num::NonZeroU16,
-    os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
     process::ExitStatus,
 };
@@ -15,6 +14,7 @@ use configuration::flags::{
     self, Flag, Parsed,
     ValueKind::{Bool, String as Text, Strings},
 };
+use futures_util::future::select_all;
 use generic_server::logging::escaped;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -29,8 +29,9 @@ pub(super) const COMMAND: Command = Command {
     summary: "Run a local program in the place of a simulated workload",
     description: "Runs PROGRAM as a container of a workload, in a cluster with --simulate-nodes. It gets the \
         container's environment, and a kubeconfig for the pod's service account in $KUBECONFIG. The Secret, ConfigMap \
-        and projected volumes are files below $POD_ROOT, and are kept current. Webhooks, aggregated APIs and the proxy \
-        reach it on 127.0.0.1, and the pods are Ready while its readiness probe passes.\n\n  \
+        and projected volumes are files below $POD_ROOT, and are kept current. Webhooks, aggregated APIs, the proxy \
+        and port-forward reach it on 127.0.0.1. The pods' status follows its probes and its exit, and their log is its \
+        output.\n\n  \
         kube-apiserver run-as deployment/operator -n system -- go run ./cmd\n\n\
         Put -- before PROGRAM. In its arguments, $(POD_ROOT) is replaced. It is restarted when its pod is replaced, \
         and when it exits, so does this command, with the same status.",
@@ -42,11 +43,12 @@ pub(super) const COMMAND: Command = Command {
 #[rustfmt::skip]
 const OWN: &[Flag] = &[
     Flag::new("kubeconfig", Text, "", "The kubeconfig of an administrator. Unset: the first file in $KUBECONFIG."),
-    Flag::new("namespace", Text, "default", "The workload's namespace. Also -n."),
+    Flag::new("namespace", Text, "", "The workload's namespace. Unset: that of the kubeconfig's context. Also -n."),
     Flag::new("container", Text, "", "The container. Unset: the pod's default container, or its first. Also -c."),
     Flag::new("local-port", Strings, "", "PORT=LOCAL_PORT, if the program listens on another port than the container would."),
     Flag::new("mount", Bool, "", "Show the program the volumes at their real paths, in a user namespace. Only on Linux."),
     Flag::new("host-volume", Strings, "", "A volume at whose path the program may read and change this machine's own files."),
+    Flag::new("debugger", Bool, "", "Let no probe end the program, and leave its output on the terminal and out of the pod's log."),
 ];
 
 /// Ends the command with the program's status.
@@ -73,6 +75,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let mut options = RunAs::new(&flags.operands[0].to_string_lossy(), &flags.text("namespace"), &flags.operands[1..]);
     options.container = flags.is_given("container").then(|| flags.text("container"));
     (options.mount, options.interactive) = (flags.bool("mount"), io::stdin().is_terminal());
+    options.debugger = flags.bool("debugger");
     options.host_volumes.extend(flags.list("host-volume"));
     for pair in flags.list("local-port") {
         let port = |text: &str| text.parse().ok().map(NonZeroU16::get);
@@ -83,29 +86,39 @@ fn run(flags: &Parsed) -> Result<()> {
     let mut files = [PathBuf::from(flags.text("kubeconfig"))].into_iter().chain(std::env::split_paths(&listed));
     let kubeconfig = files.find(|path| !path.as_os_str().is_empty()).context("set --kubeconfig or $KUBECONFIG")?;
     let status = crate::run::runtime()?.block_on(attend(&kubeconfig, &options))?;
-    match status.and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal))) {
+    match status.map(::run_as::exit_code) {
         None | Some(0) => Ok(()),
-        Some(code) => Err(Exited(code.try_into().unwrap_or(u8::MAX)).into()),
+        Some(code) => Err(Exited(code).into()),
     }
 }
 
 /// Prints the run's progress, and stops it at a signal.
 async fn attend(kubeconfig: &Path, options: &RunAs) -> Result<Option<ExitStatus>> {
     let ((sender, mut progress), stop) = (watch::channel(Progress::default()), CancellationToken::new());
-    let (mut interrupt, mut terminate, mut hangup) =
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+    // After any other signal, the program's watchdog cleans up.
+    let mut kinds = vec![
+        SignalKind::terminate(),
+        SignalKind::hangup(),
+        SignalKind::quit(),
+        SignalKind::alarm(),
+        SignalKind::user_defined1(),
+        SignalKind::user_defined2(),
+    ];
+    // A terminal sends SIGINT to the program too, and a debugger only pauses at it.
+    if !options.interactive {
+        kinds.push(SignalKind::interrupt());
+    }
+    let mut signals = kinds.into_iter().map(signal).collect::<io::Result<Vec<_>>>()?;
     let mut running = ::run_as::run(kubeconfig, options, &sender, &stop);
     loop {
         tokio::select! {
-            ended = &mut running => return ended,
+            biased;
             _ = progress.changed() => {
                 let line = format!("run-as: {}\n", escaped(&progress.borrow_and_update().to_string()));
                 let _ = io::stderr().write_all(line.as_bytes());
             }
-            // A terminal sends it to the program too, and a debugger only pauses at it.
-            _ = interrupt.recv() => if !options.interactive || *progress.borrow() == Progress::NoPod { stop.cancel() },
-            _ = terminate.recv() => stop.cancel(),
-            _ = hangup.recv() => stop.cancel(),
+            _ = select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv()))) => stop.cancel(),
+            ended = &mut running => return ended,
         }
     }
 }

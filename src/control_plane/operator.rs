@@ -9,19 +9,25 @@ use activity::ActivityReport;
 use manifests::STOPPED;
 use run_as::{Progress, RunAs};
 use tokio::{sync::watch, task::JoinHandle};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 use super::{ControlPlane, ControlPlaneError};
 
 const POLL: Duration = Duration::from_millis(20);
 
 /// A program that runs in a workload's place. Dropping it, or its control plane, ends the program.
+///
+/// # Panics
+/// Dropping it panics if the program has exited by itself, or a startup or liveness probe has ended it, so that the test
+/// fails. [`stop`](Self::stop) returns that as an error instead.
 #[derive(Debug)]
 #[must_use = "dropping it ends the program"]
 pub struct LocalProgram {
     root: PathBuf,
-    stop: DropGuard,
-    task: JoinHandle<Result<(), String>>,
+    stop: CancellationToken,
+    progress: watch::Receiver<Progress>,
+    /// The run, until the caller asks for its result.
+    task: Option<JoinHandle<Result<(), String>>>,
 }
 
 impl LocalProgram {
@@ -33,10 +39,25 @@ impl LocalProgram {
     /// Ends the program, and waits for that.
     ///
     /// # Errors
-    /// It had exited by itself.
-    pub async fn stop(self) -> Result<(), ControlPlaneError> {
-        drop(self.stop);
-        self.task.await.unwrap_or_else(|_| Err(STOPPED.to_owned())).map_err(ControlPlaneError::Program)
+    /// It had exited by itself, or a probe had ended it.
+    pub async fn stop(mut self) -> Result<(), ControlPlaneError> {
+        self.stop.cancel();
+        let Some(task) = self.task.take() else { return Ok(()) };
+        task.await.unwrap_or_else(|_| Err(STOPPED.to_owned())).map_err(ControlPlaneError::Program)
+    }
+}
+
+impl Drop for LocalProgram {
+    fn drop(&mut self) {
+        self.stop.cancel();
+        let Some(task) = &self.task else { return };
+        // The run is on the server's threads. It looks at the program once more, and answers before the grace period.
+        while !task.is_finished() && !matches!(*self.progress.borrow(), Progress::Stopping | Progress::Ended(_)) {
+            std::thread::sleep(POLL);
+        }
+        let Progress::Ended(why) = self.progress.borrow().clone() else { return };
+        assert!(std::thread::panicking(), "run-as: {why}");
+        eprintln!("run-as: {why}");
     }
 }
 
@@ -47,20 +68,21 @@ impl ControlPlane {
     /// The program cannot be started, exits, or is not ready within `timeout`.
     pub async fn run_as(&self, options: RunAs, timeout: Duration) -> Result<LocalProgram, ControlPlaneError> {
         let ((sender, progress), stop) = (watch::channel(Progress::default()), CancellationToken::new());
-        let (kubeconfig, guard, begun) = (self.kubeconfig_path().to_owned(), stop.clone().drop_guard(), Instant::now());
+        let (kubeconfig, stopped, begun) = (self.kubeconfig_path().to_owned(), stop.clone(), Instant::now());
         let task = self.endpoint.runtime.spawn(async move {
             let status =
-                run_as::run(&kubeconfig, &options, &sender, &stop).await.map_err(|error| format!("{error:#}"))?;
+                run_as::run(&kubeconfig, &options, &sender, &stopped).await.map_err(|error| format!("{error:#}"))?;
             status.map_or(Ok(()), |status| Err(format!("the program ended with {status}")))
         });
-        let program = LocalProgram { root: PathBuf::new(), stop: guard, task };
+        let mut program = LocalProgram { root: PathBuf::new(), stop, progress, task: Some(task) };
         loop {
-            let now = progress.borrow().clone();
-            if program.task.is_finished() || begun.elapsed() > timeout {
+            let now = program.progress.borrow().clone();
+            if program.task.as_ref().is_some_and(JoinHandle::is_finished) || begun.elapsed() > timeout {
                 program.stop().await?;
                 return Err(ControlPlaneError::Program(format!("after {timeout:?}: {now}")));
             } else if let Progress::Ready(root) = now {
-                return Ok(LocalProgram { root, ..program });
+                program.root = root;
+                return Ok(program);
             }
             self.pause().await;
         }

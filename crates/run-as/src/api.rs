@@ -3,9 +3,14 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use apimachinery::{Value, array, codec::json, object};
+use apimachinery::{
+    Value, array,
+    codec::{json, yaml},
+    object,
+};
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt as _;
+use kube_core::simulated::LocalLogs;
 use outbound::{ContentSource, Credentials, HttpsClient, Identity, Kubeconfig, Trust};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -15,7 +20,7 @@ pub(crate) struct Api {
     client: HttpsClient,
     config: Kubeconfig,
     token: Option<String>,
-    namespace: String,
+    pub(crate) namespace: String,
     pub(crate) server: Uri,
     /// The CAs of the server's certificate, as PEM.
     pub(crate) authorities: Vec<u8>,
@@ -42,6 +47,13 @@ fn read(source: &ContentSource) -> Result<Vec<u8>> {
     }
 }
 
+fn namespace_of_context(kubeconfig: &Path) -> Result<String> {
+    let config = yaml::decode(&fs::read(kubeconfig)?)?;
+    let context = items(&config, &["contexts"]).iter().find(|entry| entry.get("name") == config.get("current-context"));
+    let namespace = context.and_then(|entry| entry.str_at(&["context", "namespace"]));
+    Ok(namespace.filter(|name| !name.is_empty()).unwrap_or("default").to_owned())
+}
+
 impl Api {
     pub(crate) fn new(kubeconfig: &Path, namespace: &str) -> Result<Self> {
         let config = Kubeconfig::load(kubeconfig)?;
@@ -64,7 +76,8 @@ impl Api {
             _ => bail!("{} has neither a client certificate nor a token", kubeconfig.display()),
         };
         let client = outbound::client(trust, config.server_name.clone(), identity.as_ref())?;
-        Ok(Api { client, server: config.server.parse()?, config, token, namespace: namespace.to_owned(), authorities })
+        let namespace = if namespace.is_empty() { namespace_of_context(kubeconfig)? } else { namespace.to_owned() };
+        Ok(Api { client, server: config.server.parse()?, config, token, namespace, authorities })
     }
 
     /// Returns the path of a collection, in a group version such as `apis/apps/v1`.
@@ -84,21 +97,31 @@ impl Api {
 
     /// Returns null for a 404. A PATCH is a merge patch.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        let server = self.config.server.trim_end_matches('/');
         let media = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        self.exchange(method, path, media, body.map(json::encode).unwrap_or_default()).await
+    }
+
+    /// Adds to the log of the container with this ID.
+    pub(crate) async fn append_log(&self, id: &str, text: Vec<u8>) -> Result<()> {
+        let path = format!("{}?namespace={}&id={}", LocalLogs::PATH, escaped(&self.namespace), escaped(id));
+        self.exchange(Method::POST, &path, "text/plain", text).await.map(drop)
+    }
+
+    async fn exchange(&self, method: Method, path: &str, media: &str, body: Vec<u8>) -> Result<Value> {
+        let server = self.config.server.trim_end_matches('/');
         let mut request = Request::builder().method(method).uri(format!("{server}{path}"));
         request = request.header(header::CONTENT_TYPE, media).header(header::USER_AGENT, "kube-apiserver-run-as");
         if let Some(token) = &self.token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
-        let request = request.body(outbound::full(body.map(json::encode).unwrap_or_default()))?;
+        let request = request.body(outbound::full(body))?;
         let exchange = async {
             let response = self.client.request(request).await.map_err(|error| anyhow!(outbound::root_cause(&error)))?;
             anyhow::Ok((response.status(), response.into_body().collect().await?.to_bytes()))
         };
         let answer = tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
         match answer.with_context(|| format!("cannot reach {server}"))? {
-            (StatusCode::NOT_FOUND, _) => Ok(Value::Null),
+            (StatusCode::NOT_FOUND | StatusCode::NO_CONTENT, _) => Ok(Value::Null),
             (status, body) if status.is_success() => Ok(json::decode(&body)?),
             (status, body) => bail!("{status}: {}", text(&json::decode(&body).unwrap_or_default(), &["message"])),
         }

@@ -1,19 +1,28 @@
 //! `kube-apiserver run-as`: runs a local program in the place of a workload on simulated nodes.
 //!
-//! It is a client of the cluster that does a kubelet's work for one container. `workload` finds the pods, `environment`
-//! and `volumes` give the program what the container would get, and `supervisor` reports its readiness and ports in
-//! the pods' annotations, which the simulation reads.
+//! It is a client of the cluster that does a kubelet's work for one container, and listens on nothing. `life` is the
+//! state machine, which `supervisor` drives. `workload` chooses the pod, and `environment` and `volumes` give the
+//! program what the container would get. The cluster learns its state from `lease`, its ports from `traffic`, and its
+//! log from `output`.
 
 mod api;
 mod descendants;
+mod directory;
 mod environment;
+mod lease;
+mod life;
 mod mounts;
 mod options;
+mod output;
 mod probe;
 mod process;
+mod progress;
 mod supervisor;
+mod terminal;
+mod traffic;
 mod volumes;
 mod workload;
 
 pub use options::RunAs;
-pub use supervisor::{Progress, run};
+pub use progress::Progress;
+pub use supervisor::{exit_code, run};

@@ -11,7 +11,7 @@ use std::{
 pub struct RunAs {
     /// Such as `deployment/operator`. The other kinds are `statefulset`, `daemonset`, `replicaset` and `pod`.
     pub workload: String,
-    /// The workload's namespace.
+    /// The workload's namespace. If it is empty, it is that of the kubeconfig's context.
     pub namespace: String,
     /// The program and its arguments, in which `$(POD_ROOT)` stands for the directory with the volumes.
     pub command: Vec<OsString>,
@@ -25,6 +25,8 @@ pub struct RunAs {
     pub host_volumes: BTreeSet<String>,
     /// Whether the program shares the caller's standard input and process group, as a debugger must.
     pub interactive: bool,
+    /// Whether no probe ends the program, and its output goes straight to the caller's and not into the pod's log.
+    pub debugger: bool,
 }
 
 impl RunAs {
@@ -39,6 +41,7 @@ impl RunAs {
             mount: false,
             host_volumes: BTreeSet::new(),
             interactive: false,
+            debugger: false,
         }
     }
 

@@ -1,57 +1,59 @@
 //! The program while it stands in for one pod, and its files.
 
 use std::{
-    fs,
-    io::{self, Write as _},
-    os::unix::fs::PermissionsExt as _,
+    fs, io,
     path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
+    process::{ExitStatus, Stdio},
 };
 
 use anyhow::{Context as _, Result, ensure};
-use apimachinery::Value;
+use outbound::HttpsClient;
 use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
-use tempfile::TempDir;
 use tokio::{
     process::{Child, Command},
-    time::Instant,
+    task::JoinSet,
 };
 
 use crate::{
     api::Api,
     descendants::with_descendants,
+    directory::{Directory, MARK},
     environment::{self, Variables},
+    life::ProbeKind,
     mounts::View,
     options::RunAs,
-    probe::Prober,
+    output::{Output, note},
+    probe,
+    terminal::Terminal,
     volumes::{Mount, confined},
     workload::Container,
 };
 
 /// With these, a client looks for its token at the real path.
 const IN_CLUSTER: [&str; 2] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"];
-/// How often a program that was asked to end is looked at.
-const POLL: Duration = Duration::from_millis(100);
+
+type Probed = (ProbeKind, Result<(), String>);
 
 /// Dropping it kills the program, and removes the files.
 pub(crate) struct Process {
     pub(crate) container: Container,
-    pub(crate) prober: Prober,
-    pub(crate) child: Child,
+    client: HttpsClient,
+    /// The probes that are under way.
+    probes: JoinSet<Probed>,
+    child: Child,
     /// Its own process group, which takes in what `go run` or a shell starts.
     group: Option<Pid>,
     /// It and its descendants, once it has been asked to end.
     ending: Vec<Pid>,
     mounts: Vec<Mount>,
     pub(crate) root: PathBuf,
-    _directory: TempDir,
+    directory: Directory,
+    _terminal: Option<Terminal>,
 }
 
 impl Process {
-    pub(crate) async fn start(api: &Api, container: Container, options: &RunAs) -> Result<Self> {
-        let directory =
-            tempfile::Builder::new().prefix("run-as-").permissions(fs::Permissions::from_mode(0o700)).tempdir()?;
+    pub(crate) async fn start(api: &Api, container: Container, options: &RunAs, output: &mut Output) -> Result<Self> {
+        let mut directory = Directory::new().context("cannot make a temporary directory")?;
         let [root, kubeconfig, skeleton] = ["root", "kubeconfig", "skeleton"].map(|name| directory.path().join(name));
         fs::create_dir_all(root.join("tmp"))?;
         api.write_kubeconfig(&kubeconfig, &container.token(api, None).await?)?;
@@ -94,10 +96,20 @@ impl Process {
         if !options.interactive {
             command.stdin(Stdio::null()).process_group(0);
         }
-        let prober = Prober::new()?;
-        let child = command.spawn().with_context(|| format!("cannot run {}", words[0].display()))?;
+        if !options.debugger {
+            command.stdout(output.pipe(io::stdout())?).stderr(output.pipe(io::stderr())?);
+        }
+        warn_of_probes(&container);
+        let (client, _terminal) = (outbound::plain_client(None)?, options.interactive.then(Terminal::save).flatten());
+        let child = command
+            .env(MARK, directory.name())
+            .spawn()
+            .with_context(|| format!("cannot run {}", words[0].display()))?;
         let group = pid(&child).filter(|_| !options.interactive);
-        Ok(Process { container, prober, child, group, ending: Vec::new(), mounts, root, _directory: directory })
+        let id = pid(&child).map(|pid| pid.as_raw_nonzero().get());
+        directory.guard(id.map(|id| if group.is_some() { -id } else { id }));
+        let (probes, ending) = (JoinSet::new(), Vec::new());
+        Ok(Process { container, client, probes, child, group, ending, mounts, root, directory, _terminal })
     }
 
     pub(crate) async fn sync_volumes(&mut self, api: &Api) -> Result<()> {
@@ -107,22 +119,30 @@ impl Process {
         Ok(())
     }
 
-    /// Asks the program and its descendants to end, and kills them after the pod's grace period.
-    pub(crate) async fn stop(mut self) {
-        let grace = self.container.pod.at(&["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64);
-        let (grace, begun) = (Duration::from_secs(grace.unwrap_or(0).max(1).unsigned_abs()), Instant::now());
-        self.signal(Signal::TERM);
-        while begun.elapsed() < grace && (matches!(self.child.try_wait(), Ok(None)) || !self.ending.is_empty()) {
-            tokio::time::sleep(POLL).await;
+    /// Sends a probe, whose result comes from [`Self::probed`].
+    pub(crate) fn probe(&mut self, kind: ProbeKind, options: &RunAs) {
+        let (client, spec) = (self.client.clone(), self.container.spec.get(kind.member()).cloned().unwrap_or_default());
+        let port =
+            probe::port_of(&spec).and_then(|port| self.container.port(port)).map(|port| options.local_port(port));
+        self.probes
+            .spawn(async move { (kind, probe::send(&client, &spec, port).await.map_err(|why| format!("{why:#}"))) });
+    }
+
+    pub(crate) fn probed(&mut self) -> Option<Probed> {
+        self.probes.try_join_next()?.ok()
+    }
+
+    /// Returns its status once it has exited. If it was asked to, its descendants must have exited too.
+    pub(crate) async fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
+        if !self.ending.is_empty() {
             let known = self.ending.clone();
-            self.ending = tokio::task::spawn_blocking(move || with_descendants(&known)).await.unwrap_or_default();
+            self.ending = tokio::task::spawn_blocking(move || with_descendants(&known)).await?;
         }
-        self.signal(Signal::KILL);
-        let _ = tokio::time::timeout(grace, self.child.wait()).await;
+        if self.ending.is_empty() { Ok(self.child.try_wait()?) } else { Ok(None) }
     }
 
     /// Signals each process once, since a second SIGTERM makes controller-runtime exit at once. Any may have ended.
-    fn signal(&mut self, signal: Signal) {
+    pub(crate) fn signal(&mut self, signal: Signal) {
         let own = pid(&self.child);
         self.ending.extend(own);
         self.ending = with_descendants(&self.ending);
@@ -140,6 +160,15 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
+        self.directory.guard(None);
+    }
+}
+
+fn warn_of_probes(container: &Container) {
+    for member in ProbeKind::ALL.map(ProbeKind::member) {
+        if let Some(shortfall) = container.spec.get(member).and_then(probe::shortfall) {
+            note(&format!("Warning: the {member} {shortfall}"));
+        }
     }
 }
 
@@ -156,9 +185,7 @@ fn lead_away(mount: &Mount, root: &Path, variables: &mut Variables) {
             *value = format!("{}{slash}", root.join(inside).display());
         }
     }
-    let warning =
-        format!("Warning: without --mount, {path:?} has this machine's own files, and not the volume {name}\n");
-    let _ = io::stderr().write_all(warning.as_bytes());
+    note(&format!("Warning: without --mount, {path:?} has this machine's own files, and not the volume {name}"));
 }
 
 fn pid(child: &Child) -> Option<Pid> {

@@ -1,6 +1,6 @@
 //! A workload's pods, and the container that the program stands in for.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use apimachinery::{
@@ -11,6 +11,7 @@ use apimachinery::{
     object,
 };
 use http::Method;
+use kube_core::simulated::Takeover;
 
 use crate::{
     api::{Api, escaped, items, text},
@@ -24,16 +25,19 @@ const KINDS: [(&str, &str); 5] =
 const TOKEN_SECONDS: i64 = 365 * 24 * 3600;
 
 pub(crate) struct Workload {
-    /// The path and query of its pods.
-    list: String,
-    /// Its name, unless it is a pod. A chart's other pods often match the selector too.
-    owner: Option<String>,
-    /// Its pods that have not ended, from the oldest.
+    /// What the simulated kubelets are told.
+    pub(crate) takeover: Takeover,
+    path: String,
+    /// The query for its pods.
+    query: String,
+    /// Its pods, from the oldest.
     pub(crate) pods: Vec<Value>,
+    /// The number of each revision of a Deployment, by its hash. A rollback makes an old one the newest.
+    revisions: BTreeMap<String, u64>,
 }
 
 impl Workload {
-    pub(crate) async fn find(api: &Api, RunAs { workload, namespace, .. }: &RunAs) -> Result<Self> {
+    pub(crate) async fn find(api: &Api, RunAs { workload, container, .. }: &RunAs) -> Result<Self> {
         let (kind, name) = workload.split_once('/').unwrap_or_default();
         let kind = kind.trim_end_matches(".apps").to_lowercase();
         let known =
@@ -49,25 +53,46 @@ impl Workload {
             api.server
         );
         let collection = api.collection(if resource == "pods" { "api/v1" } else { "apis/apps/v1" }, resource);
-        let found = api.get(&format!("{collection}/{}", escaped(name))).await?;
+        let (path, namespace) = (format!("{collection}/{}", escaped(name)), api.namespace.clone());
+        let found = api.get(&path).await?;
         ensure!(!found.is_null(), "there is no {workload} in the namespace {namespace}");
         let query = match found.at(&["spec", "selector"]) {
             Some(selector) => format!("labelSelector={}", escaped(&LabelSelector::from_value(selector)?.to_string())),
             None => format!("fieldSelector=metadata.name%3D{}", escaped(name)),
         };
-        Ok(Workload {
-            owner: (resource != "pods").then(|| name.to_owned()),
-            list: format!("{}?{query}", api.collection("api/v1", "pods")),
-            pods: Vec::new(),
-        })
+        let template = found.at(&["spec", "template"]).unwrap_or(&found);
+        let chosen = container.as_deref().or(Meta::of(template).annotation("kubectl.kubernetes.io/default-container"));
+        let mut names = items(template, &["spec", "containers"]).iter().map(|spec| text(spec, &["name"]));
+        let container = names.find(|name| chosen.is_none_or(|chosen| chosen == *name));
+        let container =
+            container.with_context(|| format!("{workload} has no container {:?}", chosen.unwrap_or_default()))?;
+        let takeover = Takeover {
+            namespace,
+            kind: text(&found, &["kind"]).to_owned(),
+            name: name.to_owned(),
+            uid: Meta::of(&found).uid().to_owned(),
+            container: container.to_owned(),
+            ..Takeover::default()
+        };
+        Ok(Workload { takeover, path, query, pods: Vec::new(), revisions: BTreeMap::new() })
+    }
+
+    async fn list(&self, api: &Api, version: &str, resource: &str) -> Result<Vec<Value>> {
+        Ok(items(&api.get(&format!("{}?{}", api.collection(version, resource), self.query)).await?, &["items"])
+            .to_vec())
     }
 
     pub(crate) async fn refresh(&mut self, api: &Api) -> Result<()> {
-        let mut pods = items(&api.get(&self.list).await?, &["items"]).to_vec();
-        pods.retain(|pod| {
-            !Meta::of(pod).is_terminating() && !["Succeeded", "Failed"].contains(&text(pod, &["status", "phase"]))
-        });
-        pods.retain(|pod| self.owner.as_ref().is_none_or(|owner| belongs_to(pod, owner)));
+        let mut pods = self.list(api, "api/v1", "pods").await?;
+        pods.retain(|pod| self.takeover.covers(pod));
+        if let Some(uid) = api.get(&self.path).await?.str_at(&["metadata", "uid"]) {
+            uid.clone_into(&mut self.takeover.uid);
+        }
+        if self.takeover.kind == "Deployment" && pods.iter().any(|pod| revision(pod) != revision(&pods[0])) {
+            let sets = self.list(api, "apis/apps/v1", "replicasets").await?;
+            let number = |set: &Value| Meta::of(set).annotation("deployment.kubernetes.io/revision")?.parse().ok();
+            self.revisions = sets.iter().filter_map(|set| Some((revision(set).to_owned(), number(set)?))).collect();
+        }
         // Within one second, only the order of their appearance tells which is newer.
         let known: BTreeMap<&str, usize> = self.pods.iter().map(|pod| Meta::of(pod).uid()).zip(0..).collect();
         pods.sort_by_cached_key(|pod| {
@@ -78,30 +103,63 @@ impl Workload {
         Ok(())
     }
 
-    /// Returns the container in the oldest running pod of the newest revision that runs.
-    pub(crate) fn container(&self, name: Option<&str>) -> Result<Option<Container>> {
-        let mut running = Vec::new();
-        for pod in &self.pods {
-            let name = name.or(Meta::of(pod).annotation("kubectl.kubernetes.io/default-container"));
-            let spec =
-                items(pod, &["spec", "containers"]).iter().find(|c| name.is_none_or(|name| text(c, &["name"]) == name));
-            let spec = spec.with_context(|| {
-                format!("pod {} has no container {:?}", Meta::of(pod).name(), name.unwrap_or_default())
-            })?;
-            let runs = items(pod, &["status", "containerStatuses"]).iter().any(|status| {
-                status.get("name") == spec.get("name") && text(status, &["containerID"]).starts_with("simulated://")
-            });
-            running.extend(runs.then(|| Container { pod: pod.clone(), spec: spec.clone() }));
+    /// Returns the container in each pod that is not ending.
+    fn containers(&self) -> impl DoubleEndedIterator<Item = Container> {
+        let has_ended = |pod: &Value| ["Succeeded", "Failed"].contains(&text(pod, &["status", "phase"]));
+        self.pods.iter().filter(move |pod| !Meta::of(pod).is_terminating() && !has_ended(pod)).filter_map(|pod| {
+            let spec = items(pod, &["spec", "containers"])
+                .iter()
+                .find(|spec| text(spec, &["name"]) == self.takeover.container)?;
+            Some(Container { pod: pod.clone(), spec: spec.clone() })
+        })
+    }
+
+    /// Returns where the program belongs: in the newest revision that can run, and there in its own or the oldest pod.
+    pub(crate) fn wanted(&self) -> Option<Container> {
+        let able: Vec<_> = self.containers().filter(Container::can_run).collect();
+        let newest =
+            able.iter().map(|container| revision(&container.pod)).max_by_key(|hash| self.revisions.get(*hash))?;
+        let candidates = able.iter().filter(|container| revision(&container.pod) == newest);
+        candidates.min_by_key(|container| Meta::of(&container.pod).uid() != self.takeover.own_pod).cloned()
+    }
+
+    /// Returns the grace period, if the program must leave this container.
+    pub(crate) fn notice(&self, own: &Container) -> Option<Duration> {
+        let is_own = |pod: &Value| Meta::of(pod).uid() == Meta::of(&own.pod).uid();
+        if self.wanted().is_some_and(|wanted| is_own(&wanted.pod) && wanted.spec.get("image") == own.spec.get("image"))
+        {
+            return None;
         }
-        let newest = running.last().map(Container::revision);
-        Ok(running.iter().find(|container| Some(container.revision()) == newest).cloned())
+        let Some(pod) = self.pods.iter().find(|pod| is_own(pod)) else { return Some(Duration::ZERO) };
+        let given = Meta::of(pod).deletion_grace_period_seconds();
+        Some(given.map_or(own.grace(), |seconds| Duration::from_secs(seconds.unsigned_abs())))
+    }
+
+    /// Lets the program answer for the pods that can run. None of them is of a newer revision than the wanted one.
+    pub(crate) fn serve_all(&mut self) {
+        let able = self.containers().filter(Container::can_run);
+        self.takeover.pods = able.map(|container| Meta::of(&container.pod).uid().to_owned()).collect();
+    }
+
+    pub(crate) fn has_running_container(&self) -> bool {
+        self.containers().any(|container| container.status().at(&["state", "running"]).is_some())
+    }
+
+    /// Returns why the newest pod cannot run, if its status says so.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let newest = self.containers().next_back();
+        let (pod, state) = match &newest {
+            Some(container) => (&container.pod, container.status().at(&["state", "waiting"])?),
+            None => self.pods.last().and_then(|pod| Some((pod, pod.get("status")?)))?,
+        };
+        Some(format!("pod {}: {}: {}", Meta::of(pod).name(), text(state, &["reason"]), state.str_at(&["message"])?))
     }
 }
 
-/// Returns whether a workload controls a pod, by itself or through one of a Deployment's ReplicaSets.
-fn belongs_to(pod: &Value, workload: &str) -> bool {
-    let set = format!("{workload}-{}", text(pod, &["metadata", "labels", "pod-template-hash"]));
-    Meta::of(pod).controller().is_some_and(|owner| owner.name() == workload || owner.name() == set)
+/// Returns the hash of a pod's or a ReplicaSet's template.
+fn revision(object: &Value) -> &str {
+    let label = |name| object.str_at(&["metadata", "labels", name]);
+    label("pod-template-hash").or(label("controller-revision-hash")).unwrap_or_default()
 }
 
 #[derive(Clone)]
@@ -111,8 +169,21 @@ pub(crate) struct Container {
 }
 
 impl Container {
-    fn revision(&self) -> [&str; 2] {
-        ["pod-template-hash", "controller-revision-hash"].map(|label| text(&self.pod, &["metadata", "labels", label]))
+    pub(crate) fn status(&self) -> &Value {
+        let mut statuses = items(&self.pod, &["status", "containerStatuses"]).iter();
+        statuses.find(|status| status.get("name") == self.spec.get("name")).unwrap_or(&Value::Null)
+    }
+
+    /// Returns whether a simulated kubelet has started it, or would but for the program.
+    fn can_run(&self) -> bool {
+        let status = self.status();
+        text(status, &["state", "waiting", "reason"]) == Takeover::WAITING
+            || status.at(&["state", "running"]).is_some() && text(status, &["containerID"]).starts_with("simulated://")
+    }
+
+    pub(crate) fn grace(&self) -> Duration {
+        let seconds = self.pod.at(&["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64);
+        Duration::from_secs(seconds.unwrap_or(0).unsigned_abs())
     }
 
     /// Resolves a port's number or name.

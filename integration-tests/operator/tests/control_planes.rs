@@ -206,6 +206,17 @@ async fn simulated_nodes_run_a_deployment() {
     let [client] = &control_plane.activity().clients[..] else { panic!("{}", control_plane.activity()) };
     assert!(client.writes == 0 && client.sufficient_roles.contains("deployments"), "{client}");
     control_plane.assert_at_rest(&client.user, Duration::from_millis(50), timeout).await;
+
+    let script = r#"until [ -e "$POD_ROOT/crash" ]; do sleep 0.1; done; exit 3"#;
+    let crashing = RunAs::new("deployment/web", "demo", ["sh", "-c", script]);
+    drop(control_plane.run_as(crashing.clone(), timeout).await.expect("ready"));
+    let program = control_plane.run_as(crashing, timeout).await.expect("ready");
+    fs::write(program.root().join("crash"), "").expect("written");
+    while program.root().exists() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| drop(program))).expect_err("the test fails");
+    assert_eq!(panic.downcast_ref::<String>().expect("a message"), "run-as: the program exited with code 3");
 }
 
 #[tokio::test]

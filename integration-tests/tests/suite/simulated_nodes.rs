@@ -1,6 +1,7 @@
 //! `--simulate-nodes`: nodes, scheduling, kubelets, volumes and load balancers. The messages are upstream's.
 
 mod local_programs;
+mod program_life;
 mod rules;
 mod scheduling;
 

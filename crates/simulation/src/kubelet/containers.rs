@@ -10,10 +10,12 @@ use apimachinery::{
 };
 use registry::fields::{flag, int, items};
 
-use super::dependencies::Missing;
+use super::{dependencies::Missing, local::Program};
 use crate::{annotations::Behavior, controller::time_at, rules::Rules};
 
-const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// The exit code of a process that SIGKILL has ended.
+pub(super) const KILLED: u8 = 137;
+pub(super) const CRASH_LOOP: &str = "CrashLoopBackOff";
 /// The longest wait before a restart, as a kubelet's. The first is a second and not ten, for the sake of tests.
 const MAX_BACKOFF_SECONDS: i64 = 300;
 
@@ -91,6 +93,8 @@ pub(super) struct Step<'a> {
     /// The number of attempts that other pods have made at the same work.
     pub(super) earlier_attempts: i64,
     pub(super) missing: &'a Missing,
+    /// The local programs that stand in for its containers.
+    pub(super) programs: &'a [Program],
     pub(super) clock: Clock,
     pub(super) report: Report,
 }
@@ -114,7 +118,7 @@ pub(super) fn has_completed(status: &Value) -> bool {
     status.at(&["state", "terminated", "exitCode"]).and_then(Value::as_i64) == Some(0)
 }
 
-fn name(status: &Value) -> &str {
+pub(super) fn name(status: &Value) -> &str {
     status.str_at(&["name"]).unwrap_or_default()
 }
 
@@ -125,14 +129,22 @@ fn backoff_seconds(status: &Value) -> i64 {
     }
 }
 
-fn wait(status: &mut Value, reason: &str, message: String) {
+pub(super) fn wait(status: &mut Value, reason: &str, message: String) {
     status.set(&["state"], object! { "waiting" => object! { "reason" => reason, "message" => message } });
 }
 
 /// Makes a terminated container's state its last one, to run it again.
-fn retire(status: &mut Value) {
+pub(super) fn retire(status: &mut Value) {
     let ended = std::mem::replace(status.at_mut(&["state"]), object! { "waiting" => object! {} });
     status.set(&["lastState"], ended);
+}
+
+/// Gives a running container what it asks for, so a resize is granted at once.
+pub(super) fn grant_resources(container: &Value, status: &mut Value) {
+    status.set(&["resources"], container.get("resources").cloned().unwrap_or_else(Value::object));
+    if let Some(requests) = container.at(&["resources", "requests"]) {
+        status.set(&["allocatedResources"], requests.clone());
+    }
 }
 
 impl Step<'_> {
@@ -166,7 +178,7 @@ impl Step<'_> {
     }
 
     /// Returns whether a container is restarted after an exit: by one of its rules, by its policy, or by the pod's.
-    fn restarts(&self, container: &Value, code: u8) -> bool {
+    pub(super) fn restarts(&self, container: &Value, code: u8) -> bool {
         let has_rule = items(container, &["restartPolicyRules"]).iter().any(|rule| {
             let is_listed = items(rule, &["exitCodes", "values"]).iter().any(|it| it.as_i64() == Some(code.into()));
             is_listed == (rule.str_at(&["exitCodes", "operator"]) == Some("In"))
@@ -188,6 +200,9 @@ impl Step<'_> {
     pub(super) fn advance(&mut self, container: &Value, status: &mut Value, role: Role) {
         let behavior = self.rules.behavior(self.pod, &[container]);
         let lacks_image = role == Role::Main && behavior.lacks_image;
+        if let Some(program) = self.program_in(status) {
+            return self.follow(program, container, status, lacks_image);
+        }
         let mut exit = self.exit(container, &behavior, role, int(status, &["restartCount"]));
         if is(status, "running") {
             if status.get("image") != container.get("image") || lacks_image {
@@ -230,11 +245,7 @@ impl Step<'_> {
                 let message = "Readiness probe failed: the annotation simulation.test/ready is false";
                 self.report.warnings.push(("Unhealthy", message.to_owned()));
             }
-            // A resize is granted at once.
-            status.set(&["resources"], container.get("resources").cloned().unwrap_or_else(Value::object));
-            if let Some(requests) = container.at(&["resources", "requests"]) {
-                status.set(&["allocatedResources"], requests.clone());
-            }
+            grant_resources(container, status);
         } else if role == Role::Init {
             status.set(&["ready"], has_completed(status));
         }
@@ -254,7 +265,7 @@ impl Step<'_> {
     }
 
     /// Returns whether a container lacks its image or its environment, and says so in its status.
-    fn is_blocked(&mut self, container: &Value, status: &mut Value, lacks_image: bool) -> bool {
+    pub(super) fn is_blocked(&mut self, container: &Value, status: &mut Value, lacks_image: bool) -> bool {
         if lacks_image {
             let image = container.str_at(&["image"]).unwrap_or_default();
             let why = format!(
@@ -281,7 +292,7 @@ impl Step<'_> {
         true
     }
 
-    fn start(&mut self, container: &Value, status: &mut Value) {
+    pub(super) fn start(&mut self, container: &Value, status: &mut Value) {
         let restarts = int(status, &["restartCount"]) + i64::from(status.at(&["lastState", "terminated"]).is_some());
         let image = container.str_at(&["image"]).unwrap_or_default();
         let id = format!("simulated://{}-{}-{restarts}", Meta::of(self.pod).uid(), name(status));
@@ -326,6 +337,7 @@ impl Step<'_> {
     pub(super) fn stop(&mut self, status: &mut Value, code: u8) {
         if is(status, "running") {
             self.report.routine.push(("Killing", format!("Stopping container {}", name(status))));
+            let code = self.program_exit_code(status).unwrap_or(code);
             self.terminate(status, code);
         } else if is(status, "waiting") && status.at(&["lastState", "terminated"]).is_some() {
             let last = std::mem::replace(status.at_mut(&["lastState"]), Value::object());

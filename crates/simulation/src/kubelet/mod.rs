@@ -3,6 +3,7 @@
 
 mod containers;
 mod dependencies;
+mod local;
 mod status;
 
 use std::{
@@ -25,6 +26,7 @@ use controllers::framework::{
 use dependencies::{Dependency, Missing};
 use http::Method;
 use kube_core::simulated::is_simulated;
+use local::Programs;
 use registry::{Lister, fields::items};
 use status::Host;
 use storage::cache::Object;
@@ -46,6 +48,7 @@ struct Kubelets {
     allowance: Allowance,
     queue: Queue<Key>,
     rules: Arc<Rules>,
+    programs: Programs,
     nodes: Mutex<HashMap<Str, Node>>,
     addresses: Mutex<Pool>,
     /// What is remembered of each pod. Only the pod's worker changes its entry.
@@ -83,6 +86,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, rules: Arc
         client,
         allowance: Allowance::new(),
         queue: Queue::new("simulated_kubelets", Backoff::default(), &shared.metrics),
+        programs: Programs::default(),
         nodes: Mutex::default(),
         addresses: Mutex::new(Pool::new(addresses::OF_PODS)),
         notes: Mutex::default(),
@@ -97,6 +101,9 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, rules: Arc
         sources = sources.follow(this.shared.lister("", resource), move |key, _, _| this.wake((resource, key)));
     }
     let sources = sources.follow(&this.pods, |key, old, new| this.pod_changed(key, old, new));
+    let sources = sources.follow(this.shared.lister("coordination.k8s.io", "leases"), |key, _, new| {
+        this.programs.lease_changed(key, new, &this.pods).into_iter().for_each(|pod| this.queue.add(pod));
+    });
     sources.run(work(this, &this.queue, ready, Kubelets::sync)).await;
 }
 
@@ -163,6 +170,9 @@ impl Kubelets {
         let Some((pod, node)) = pod.as_ref().and_then(|pod| Some((pod, node_of(pod)?))) else {
             return Ok(Outcome::Done);
         };
+        if !self.programs.is_empty() {
+            notes.up_to_date = None;
+        }
         let node = lock(&self.nodes).get(&node).copied();
         let Some(node) = node.filter(|node| notes.up_to_date != Some((pod.revision(), *node))) else {
             return Ok(Outcome::Done);
@@ -195,14 +205,20 @@ impl Kubelets {
             missing = dependencies::missing(&self.shared, &pod, &behavior).await?;
             let is_on_host = pod.at(&["spec", "hostNetwork"]) == Some(&Value::from(true));
             let pod_address = if is_on_host { address } else { lock(&self.addresses).take(key)?.into() };
+            let programs = &self.programs.of(&self.shared, &pod).await?;
             let clock = Clock { now: Timestamp::now(), written: notes.written };
             let (rules, report) = (&*self.rules, Report::default());
-            let step = Step { pod: &pod, rules, behavior, earlier_attempts, missing: &missing, clock, report };
+            let step =
+                Step { pod: &pod, rules, behavior, earlier_attempts, missing: &missing, programs, clock, report };
             let (status, report) = status::next(step, &Host { address, is_ready, pod_address });
             has_ended = is_final(status.str_at(&["phase"]));
             if pod.get("status") != Some(&status) {
                 revision = self.write(key, &pod, status).await?;
                 notes.written = Some(clock.now);
+            }
+            if !programs.is_empty() {
+                // The status also depends on their Leases.
+                revision = None;
             }
             due = report.due;
             self.record(&pod, report, notes).await;

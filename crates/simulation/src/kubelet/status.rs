@@ -6,15 +6,14 @@ use apimachinery::{Value, array, meta::Meta, object};
 use kube_core::simulated::{condition, put_condition};
 use registry::fields::{flag, int, items};
 
-use super::containers::{Clock, Report, Role, Step, has_completed, is, untouched};
+use super::containers::{Clock, KILLED, Report, Role, Step, has_completed, is, untouched};
 use crate::{
     annotations,
     controller::{is_final, new_condition, time_at},
 };
 
-/// The exit codes of processes that SIGTERM and SIGKILL have ended.
+/// The exit code of a process that SIGTERM has ended.
 const TERMINATED: u8 = 143;
-const KILLED: u8 = 137;
 /// The lists of containers in a spec, and those of their statuses.
 const LISTS: [(&str, &str); 3] = [
     ("initContainers", "initContainerStatuses"),
@@ -94,6 +93,9 @@ impl Step<'_> {
     /// Returns the exit code of the pod's containers if it must end now, because it is deleted or past its deadline.
     fn interruption(&mut self, status: &mut Value, containers: &Containers<'_>) -> Option<u8> {
         if let Some(deadline) = time_at(self.pod, &["metadata", "deletionTimestamp"]) {
+            if self.awaits_program() {
+                return None;
+            }
             let grace = Meta::of(self.pod).deletion_grace_period_seconds().unwrap_or(0);
             let elapsed = Clock { written: None, ..self.clock }.since(deadline.plus_seconds(-grace));
             let (delay, grace) = (

@@ -106,7 +106,7 @@ fn program_takes_the_place_of_a_pod() {
     admission(server, "admitted");
     patch(server, &format!("{CORE}/secrets/tls"), json!({"stringData": {"quit": "now"}}));
     assert_eq!(program.wait().expect("ended").code(), Some(7));
-    admission(server, "leads to no process");
+    admission(server, "has no ready endpoint");
     assert!(!server.dir().join("root").exists());
 }
 
