@@ -170,19 +170,30 @@ class ControlPlane:
         container: str | None = None,
         ports: Mapping[int, int] | None = None,
         mount: bool = False,
+        host_volumes: Iterable[str] = (),
+        debugger: bool = False,
         timeout: float = 120,
     ) -> LocalProgram:
         """Runs a program in the place of a workload, such as `deployment/operator`, and waits until it is ready.
 
         `ports` has the local ports that it listens on instead of the container's. With `mount`, it sees the pod's
-        volumes at their real paths.
+        volumes at their real paths. At those of `host_volumes`, it has this machine's own files. With `debugger`, no
+        probe ends it.
         """
         flags = [f"--kubeconfig={self.kubeconfig}", f"--namespace={namespace}", f"--mount={str(mount).lower()}"]
         flags += [f"--container={container}"] if container else []
         flags += [f"--local-port={port}={local}" for port, local in (ports or {}).items()]
+        flags += [f"--host-volume={name}" for name in several(host_volumes)]
+        flags += ["--debugger"] if debugger else []
         program = LocalProgram([workload, *flags, "--", *(os.fspath(word) for word in command)], self._cwd, timeout)
         self._programs.append(program)
         return program
+
+    def check_programs(self) -> None:
+        """Raises `AssertionError` if a program of `run_as` has ended without being asked to. So does `close()`."""
+        __tracebackhide__ = True
+        for program in self._programs:
+            program.check()
 
     def activity(self, user: str) -> dict[str, Any]:
         """Returns a user's entry in `/debug/activity`. Raises `LookupError` if it has made no request."""
@@ -242,6 +253,7 @@ class ControlPlane:
         for program in self._programs:
             program.stop()
         self._server.stop()
+        self.check_programs()
 
     def __enter__(self) -> Self:
         return self

@@ -62,6 +62,17 @@ def diagnosis(item: pytest.Item) -> str:
 
 
 @pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    """Makes a crash the failure of the test during which it happened."""
+    try:
+        return (yield)
+    finally:
+        for plane in item.stash.get(FORK, None), item.config.stash.get(PREPARED, None):
+            if plane:
+                plane.check_programs()
+
+
+@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if report.failed and (text := diagnosis(item)):
