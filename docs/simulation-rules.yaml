@@ -33,7 +33,7 @@ rules:
 
   # The next rules are for Kubernetes' own end-to-end specs, some of which count on delays.
   - match: {image: '/e2e-test-images/|/pause:'}
-    behavior: {honor-initial-delay: true, honor-pre-stop: true}
+    behavior: {honor-pre-stop: true}
 
   # They stall a rollout with an image that does not exist.
   - match: {image: ':(non-?existent|404)$'}
@@ -57,5 +57,8 @@ rules:
   - match: {command: '^entrypoint-tester'}
     behavior: {run-for: 2s}
 
-  # A rule without `match` is for every container. This one is for charts whose hooks would create a Secret.
+  # A rule without `match` is for every container. None is ready before its probes' initial delays.
+  - behavior: {honor-initial-delay: true}
+
+  # This one is for charts whose hooks would create a Secret.
   - behavior: {ignore-missing-secrets: true}
