@@ -152,6 +152,10 @@ impl Workload {
             Some(container) => (&container.pod, container.status().at(&["state", "waiting"])?),
             None => self.pods.last().and_then(|pod| Some((pod, pod.get("status")?)))?,
         };
+        // That is the last run's exit, which the kubelet is about to clear.
+        if text(state, &["reason"]) == "CrashLoopBackOff" {
+            return None;
+        }
         Some(format!("pod {}: {}: {}", Meta::of(pod).name(), text(state, &["reason"]), state.str_at(&["message"])?))
     }
 }

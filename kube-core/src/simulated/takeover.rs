@@ -88,17 +88,18 @@ impl Takeover {
 
     /// Returns the Lease, as renewed now.
     pub fn to_lease(&self, holder: &str) -> Value {
-        let state: Value = match self.state {
-            ProgramState::Starting => "Starting".into(),
-            ProgramState::Unready => "Unready".into(),
-            ProgramState::Ready => "Ready".into(),
-            ProgramState::Exited(code) => object! { "exitCode" => i32::from(code) },
+        let (state, exit_code) = match self.state {
+            ProgramState::Starting => ("Starting", None),
+            ProgramState::Unready => ("Unready", None),
+            ProgramState::Ready => ("Ready", None),
+            ProgramState::Exited(code) => ("Exited", Some(i32::from(code))),
         };
         let Takeover { namespace, kind, name, uid, container, id, own_pod, pods, message, stopped, .. } = self.clone();
+        let (stopped_pod, stopped_code) = stopped.unzip();
         let record = object! {
             "namespace" => namespace, "kind" => kind, "name" => name, "uid" => uid, "container" => container,
             "id" => id, "ownPod" => own_pod, "pods" => pods, "state" => state, "message" => message,
-            "stopped" => stopped.map(|(pod, code)| object! { "pod" => pod, "exitCode" => i32::from(code) }),
+            "exitCode" => exit_code, "stoppedPod" => stopped_pod, "stoppedCode" => stopped_code.map(i32::from),
         };
         let metadata = object! {
             "name" => self.lease_name(), "labels" => object! { Self::LABEL => "true" },
@@ -115,7 +116,7 @@ impl Takeover {
     pub fn from_lease(lease: &Value) -> Option<(Self, Timestamp)> {
         let record = json::decode(Meta::of(lease).annotation(ANNOTATION)?.as_bytes()).ok()?;
         let text = |name: &str| record.str_at(&[name]).map(str::to_owned);
-        let code = |name: &str| u8::try_from(record.at(&[name, "exitCode"])?.as_i64()?).ok();
+        let code = |name: &str| u8::try_from(record.get(name)?.as_i64()?).ok();
         let takeover = Takeover {
             namespace: text("namespace")?,
             kind: text("kind")?,
@@ -125,14 +126,14 @@ impl Takeover {
             id: text("id")?,
             own_pod: text("ownPod")?,
             pods: items(&record, &["pods"]).iter().filter_map(Value::as_str).map(str::to_owned).collect(),
-            state: match record.str_at(&["state"]) {
+            state: match text("state").as_deref() {
                 Some("Starting") => ProgramState::Starting,
                 Some("Unready") => ProgramState::Unready,
                 Some("Ready") => ProgramState::Ready,
-                _ => ProgramState::Exited(code("state")?),
+                _ => ProgramState::Exited(code("exitCode")?),
             },
             message: text("message")?,
-            stopped: record.str_at(&["stopped", "pod"]).map(str::to_owned).zip(code("stopped")),
+            stopped: text("stoppedPod").zip(code("stoppedCode")),
         };
         Some((takeover, Timestamp::parse(lease.str_at(&["spec", "renewTime"])?, TimeForm::Micros).ok()?))
     }

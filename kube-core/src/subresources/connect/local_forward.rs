@@ -37,6 +37,9 @@ use super::{
 const PROTOCOL: &str = "portforward.k8s.io";
 const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 const CHANNELS: &str = "v4.channel.k8s.io";
+/// The headers of a SPDY stream.
+const REQUEST_ID: &str = "requestid";
+const STREAM_TYPE: &str = "streamtype";
 /// Each port has two channels, whose number is one byte.
 const MAX_PORTS: usize = 128;
 /// The number of a client's connections, and also of its streams that wait for their other half.
@@ -120,9 +123,9 @@ async fn streams(client: DuplexStream, target: Arc<Target>) {
         if stream.accept().await.is_err() {
             return;
         }
-        let id = stream.headers.get("requestid").unwrap_or_default().to_owned();
+        let id = stream.headers.get(REQUEST_ID).unwrap_or_default().to_owned();
         if let Some(other) = halves.remove(&id) {
-            let is_data = stream.headers.get("streamtype") == Some("data");
+            let is_data = stream.headers.get(STREAM_TYPE) == Some("data");
             let (data, errors) = if is_data { (stream, other) } else { (other, stream) };
             connections.spawn(relay(target.clone(), port, data, errors));
         } else {

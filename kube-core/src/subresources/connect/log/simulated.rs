@@ -101,7 +101,8 @@ impl Reader {
         let mut text = Vec::new();
         for (time, line) in lines.iter().filter(|(time, _)| self.since.is_none_or(|since| *time >= since)) {
             if self.has_timestamps {
-                text.extend(time.text(TimeForm::Micros).bytes().chain([b' ']));
+                text.extend(time.text(TimeForm::Micros).bytes());
+                text.push(b' ');
             }
             text.extend_from_slice(line);
         }
