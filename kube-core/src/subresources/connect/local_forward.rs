@@ -37,9 +37,6 @@ use super::{
 const PROTOCOL: &str = "portforward.k8s.io";
 const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 const CHANNELS: &str = "v4.channel.k8s.io";
-/// The headers of a SPDY stream.
-const REQUEST_ID: &str = "requestid";
-const STREAM_TYPE: &str = "streamtype";
 /// Each port has two channels, whose number is one byte.
 const MAX_PORTS: usize = 128;
 /// The number of a client's connections, and also of its streams that wait for their other half.
@@ -114,7 +111,7 @@ async fn streams(client: DuplexStream, target: Arc<Target>) {
     let (mut halves, mut connections) = (HashMap::<String, Stream>::new(), JoinSet::new());
     while let Some(stream) = opened.next().await {
         while connections.try_join_next().is_some() {}
-        let port = stream.headers.get("port").and_then(|port| port.parse().ok());
+        let port = header(&stream, "port").parse().ok();
         let has_room = halves.len().max(connections.len()) < MAX_STREAMS;
         let (Some(port), true) = (port, has_room) else {
             stream.refuse();
@@ -123,15 +120,19 @@ async fn streams(client: DuplexStream, target: Arc<Target>) {
         if stream.accept().await.is_err() {
             return;
         }
-        let id = stream.headers.get(REQUEST_ID).unwrap_or_default().to_owned();
+        let id = header(&stream, "requestid").to_owned();
         if let Some(other) = halves.remove(&id) {
-            let is_data = stream.headers.get(STREAM_TYPE) == Some("data");
+            let is_data = header(&stream, "streamtype") == "data";
             let (data, errors) = if is_data { (stream, other) } else { (other, stream) };
             connections.spawn(relay(target.clone(), port, data, errors));
         } else {
             halves.insert(id, stream);
         }
     }
+}
+
+fn header<'a>(stream: &'a Stream, name: &str) -> &'a str {
+    stream.headers.get(name).unwrap_or_default()
 }
 
 async fn relay(target: Arc<Target>, port: u16, data: Stream, errors: Stream) {
