@@ -76,3 +76,17 @@ fn memory_limit_has_no_excuse() {
     tree.write("templates/a.yaml", "# {{ repeat 4300000000 `a` | len }}");
     tree.finds("--render", &["Chart.yaml:null error: out of memory"]);
 }
+
+#[test]
+fn deleted_objects_do_not_collide() {
+    let tree = Tree::new("\n== kustomization.yaml\nresources: [a.yaml, base]");
+    let namespace = |name: &str| format!("apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}");
+    let patches =
+        ["a", "remote"].map(|name| format!("{{patch: '{{$patch: delete, {}}}'}}", namespace(name))).join(", ");
+    tree.write("base/kustomization.yaml", &format!("resources: [a.yaml, 'https://a.invalid/b']\npatches: [{patches}]"));
+    for file in ["a.yaml", "base/a.yaml"] {
+        tree.write(file, &format!("{{{}}}", namespace("a")));
+    }
+    let (status, said) = tree.run("validate --render");
+    assert!(status == 0 && said.contains("without what was left out"), "{said}");
+}

@@ -1,11 +1,14 @@
 //! The steps of a kustomization that fail if an object or a field is missing.
 
-use apimachinery::{Value, codec::yaml};
+use apimachinery::{Value, codec::yaml, object};
 
 use crate::{kustomization::folded, render::unit::text};
 
+const DELETION: &str = "{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}";
+
 /// Removes those steps. A malformed patch stays, for kustomize to refuse it.
 pub(super) fn remove_steps(content: &mut Value) {
+    let original = content.clone();
     for (field, steps) in content.make_object().iter_mut() {
         let Some(steps) = steps.as_array_mut() else { continue };
         match folded(field).as_str() {
@@ -15,6 +18,18 @@ pub(super) fn remove_steps(content: &mut Value) {
                 steps.retain(|step| !["merge", "replace"].contains(&text(step, &["behavior"])));
             }
             _ => {}
+        }
+    }
+    // A step may have deleted or renamed an object, which would now collide with another. So none is passed on.
+    if *content != original && text(content, &["kind"]) != "Component" {
+        let fields = content.make_object();
+        let field = fields.keys().find(|field| folded(field) == "patches").cloned().unwrap_or_else(|| "patches".into());
+        let deletion = object! { "patch" => DELETION, "target" => object! { "name" => ".*" } };
+        let patches = fields.entry(&field);
+        if patches.is_null() {
+            *patches = vec![deletion].into();
+        } else if let Some(patches) = patches.as_array_mut() {
+            patches.push(deletion);
         }
     }
 }
