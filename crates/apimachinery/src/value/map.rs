@@ -70,7 +70,7 @@ impl Map {
 
     #[inline]
     fn entries(&self) -> &[(Str, Value)] {
-        self.parsed().map_or(&[], Entries::list)
+        self.parsed().map_or(&[], |entries| &entries.list)
     }
 
     /// Returns the entries for modification, unsharing them first.
@@ -129,7 +129,7 @@ impl Map {
     /// Returns the member `key` mutably. A miss does not unshare the map.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         let i = self.position(key)?;
-        Some(&mut self.entries_mut().values_mut()[i].1)
+        Some(&mut self.entries_mut().list[i].1)
     }
 
     /// Returns whether the map contains `key`.
@@ -140,7 +140,7 @@ impl Map {
     /// Returns the member `key` mutably, inserting `null` if absent.
     pub fn entry(&mut self, key: &str) -> &mut Value {
         match self.position(key) {
-            Some(i) => &mut self.entries_mut().values_mut()[i].1,
+            Some(i) => &mut self.entries_mut().list[i].1,
             None => self.entries_mut().add(key.into(), Value::Null),
         }
     }
@@ -161,13 +161,13 @@ impl Map {
     /// Removes a member. A miss does not unshare the map.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let i = self.position(key)?;
-        Some(self.entries_mut().remove(i))
+        Some(self.entries_mut().list.remove(i).1)
     }
 
     /// Retains the members for which `keep` holds. Copies nothing if none is removed.
     pub fn retain(&mut self, mut keep: impl FnMut(&str, &Value) -> bool) {
         if self.entries().iter().any(|(k, v)| !keep(k, v)) {
-            self.entries_mut().list_mut().retain(|(k, v)| keep(k, v));
+            self.entries_mut().list.retain(|(k, v)| keep(k, v));
         }
     }
 
@@ -177,7 +177,7 @@ impl Map {
     }
 
     fn append(&mut self, mut more: Vec<(Str, Value)>) {
-        let entries = self.entries_mut().list_mut();
+        let entries = &mut self.entries_mut().list;
         let mut all = Vec::with_capacity(entries.len() + more.len());
         all.append(entries);
         all.append(&mut more);
@@ -201,7 +201,7 @@ impl Map {
 
     /// Iterates over the members, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Str, &mut Value)> {
-        self.entries_mut().values_mut().iter_mut().map(|(k, v)| (&*k, v))
+        self.entries_mut().list.iter_mut().map(|(k, v)| (&*k, v))
     }
 
     /// Iterates over the keys in order.
@@ -238,8 +238,8 @@ impl Map {
     /// Returns the entries, copying only if the map is shared.
     pub fn into_entries(self) -> Vec<(Str, Value)> {
         match self.0 {
-            Members::Parsed(entries) => entries.map(Arc::unwrap_or_clone).unwrap_or_default().into_list(),
-            Members::Deferred(deferred) => deferred.members().list().to_vec(),
+            Members::Parsed(entries) => entries.map(Arc::unwrap_or_clone).unwrap_or_default().list,
+            Members::Deferred(deferred) => deferred.members().list.clone(),
         }
     }
 }

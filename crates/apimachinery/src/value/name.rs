@@ -24,7 +24,7 @@ pub(crate) fn is_same(a: &str, b: &str) -> bool {
 
 /// Returns whether two names are equal and have at most 32 bytes.
 #[inline(always)]
-pub(super) fn is_same_short(a: &str, b: &str) -> bool {
+fn is_same_short(a: &str, b: &str) -> bool {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     match a.len() {
         8..=16 => same_ends::<8>(a, b),
