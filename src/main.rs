@@ -4,6 +4,7 @@
 platform::use_jemalloc!();
 
 fn main() -> std::process::ExitCode {
+    storage::embedded::silence_handled_panics();
     let mut arguments = std::env::args_os();
     // A link of this name runs that subcommand.
     let link = arguments.next().filter(|program| std::path::Path::new(program).ends_with("kubeconform"));

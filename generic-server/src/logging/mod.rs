@@ -106,6 +106,7 @@ pub fn start(logging: &Logging) {
     if tracing_subscriber::registry().with(layer.with_filter(filter)).try_init().is_ok() {
         let _ = CURRENT.set((logging.clone(), handle));
         std::panic::set_hook(Box::new(panicked));
+        storage::embedded::silence_handled_panics();
     }
 }
 

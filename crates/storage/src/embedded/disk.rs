@@ -7,7 +7,7 @@ use std::{
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
 use redb::{Database, StorageBackend};
@@ -173,43 +173,27 @@ pub(crate) fn close(database: Option<Database>) {
 
 /// Runs an action on stored data, treating an engine panic as corruption of `what`.
 pub(crate) fn sound<T>(what: &str, act: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    let _quiet = QuietPanics::begin();
-    catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
+    let outer = HANDLES_PANICS.replace(true);
+    let outcome = catch_unwind(AssertUnwindSafe(act));
+    HANDLES_PANICS.set(outer);
+    outcome.unwrap_or_else(|panic| {
         Err(Error::Corrupt(format!("{what}: {}", panic_text(&*panic).unwrap_or("the engine could not read it"))))
     })
 }
 
 thread_local! {
-    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+    static HANDLES_PANICS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Keeps this thread's panics from the panic hook while it exists, because they are reported as errors.
-struct QuietPanics {
-    was_quiet: bool,
-}
-
-impl QuietPanics {
-    fn begin() -> Self {
-        static WRAP_HOOK: Once = Once::new();
-        // The hook cannot be changed during a panic.
-        if !std::thread::panicking() {
-            WRAP_HOOK.call_once(|| {
-                let hook = std::panic::take_hook();
-                std::panic::set_hook(Box::new(move |panic| {
-                    if !IS_QUIET.get() {
-                        hook(panic);
-                    }
-                }));
-            });
+/// Keeps the engine's panics at damaged data from the process's current panic hook, since the store reports them as
+/// errors. The hook belongs to the program, so the store never calls this.
+pub fn silence_handled_panics() {
+    let hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !HANDLES_PANICS.get() {
+            hook(panic);
         }
-        QuietPanics { was_quiet: IS_QUIET.replace(true) }
-    }
-}
-
-impl Drop for QuietPanics {
-    fn drop(&mut self) {
-        IS_QUIET.set(self.was_quiet);
-    }
+    }));
 }
 
 /// Returns a panic's message.

@@ -77,6 +77,7 @@ use self::{
 };
 pub use self::{
     damage::{DamagedValue, is_damaged},
+    disk::silence_handled_panics,
     files::{FileSystem, LocalFiles, UnsyncedFiles},
     multi_key::LogPart,
     repair::{LostWrites, Outcome, Repaired, repair},
