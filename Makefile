@@ -283,7 +283,8 @@ scenarios:
 # Runs the checks that need builds of their own, which CI leaves out.
 release-check: docs public-api outside-crate instructions
 	bash .ci/library
-	tools/unify-features --check
+	tools/hakari generate --diff
+	bash .ci/packager
 	cargo build --locked --workspace --examples
 	bash .ci/fuzz 10
 
