@@ -1,4 +1,4 @@
-//! Backups of a whole installation: the embedded store, certificates and keys. docs/backup.md has the file format.
+//! Backups of a whole installation: the embedded store, certificates and keys. README.md has the file format.
 //!
 //! One function, `archive::write`, produces every backup. The server calls it for its `schedule`, and for the
 //! `backup` subcommand through a `socket`. If the server is stopped, the subcommand calls it on a copy of the store.

@@ -1,5 +1,5 @@
 //! Continuous backup: an encrypted copy of the data directory in S3 or another directory, a few seconds old.
-//! docs/backup.md has the format, and README.md the reasons.
+//! README.md has the format and the reasons.
 //!
 //! This crate is a part of the binary, and not a supported interface.
 

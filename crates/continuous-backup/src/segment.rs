@@ -1,4 +1,4 @@
-//! The content of a segment, before it is encrypted: one Zstandard frame. docs/backup.md has its layout.
+//! The content of a segment, before it is encrypted: one Zstandard frame. README.md has its layout.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 
