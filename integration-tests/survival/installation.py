@@ -98,8 +98,8 @@ class Installation:
         if self.destination.condition == "working":
             self.machine.wait_for_upload()
 
-    def own_fork(self, output: str) -> list[str]:
-        """Returns the flag for the server's fork, if `restore` has offered it."""
+    def own_branch(self, output: str) -> list[str]:
+        """Returns the flag for the server's branch, if `restore` has offered it."""
         position = (self.machine.directory / "data/store/backup-position").read_text(errors="replace")
         stores = [generation[:8] for generation in re.findall(GENERATION, position)[:1]]
         offers = sorted(re.findall(f"--generation=({GENERATION})", output))
@@ -125,10 +125,10 @@ class Installation:
         return Restore(output, self._states[identity], generation, revision)
 
     def restore_own(self, *flags: str) -> Restore:
-        """Like `restore`, and picks the server's fork if asked."""
+        """Like `restore`, and picks the server's branch if asked."""
         restored = self.restore(*flags)
-        if restored.state is None and (fork := self.own_fork(restored.output)):
-            return self.restore(*flags, *fork)
+        if restored.state is None and (branch := self.own_branch(restored.output)):
+            return self.restore(*flags, *branch)
         return restored
 
 

@@ -27,7 +27,7 @@ def healthy_means_restorable(site: Installation) -> None:
     if {} in promised or any(line.lower().startswith("error") for line in found):
         site.counts["alarms"] += 1
         return
-    # A warning excuses a question about forks, and no more.
+    # A warning excuses a question about branches, and no more.
     restored = site.restore_own() if found else site.restore()
     assert restored.state in promised, f"invariant 1: the lag is {lag:.1f} s and check says {found}, but {restored}"
     site.counts["restores"] += 1
@@ -62,7 +62,7 @@ def retained_moment_stays(site: Installation) -> None:
     moment = moments[int(choice**2 * len(moments))]
     if at_is_right(site, moment) or not _is_promised(site, moment):
         return
-    # Its time may have become ambiguous, or it is in another fork by now.
+    # Its time may have become ambiguous, or it is in another branch by now.
     for flag in f"--revision={moment.revision}", _at(moment):
         restored = site.restore(f"--generation={moment.generation}", flag)
         if restored.state is not None:

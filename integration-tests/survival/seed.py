@@ -70,9 +70,9 @@ def _check_recovery(site: Installation) -> None:
 
 
 def _is_calm(site: Installation) -> bool:
-    """Returns whether `check` has no complaint. Deletes the forks that it warns of, as it advises."""
+    """Returns whether `check` has no complaint. Deletes the branches that it warns of, as it advises."""
     found = invariants.complaints(site)
-    for fork in re.findall(GENERATION, " ".join(line for line in found if line.startswith("warning"))):
-        succeeded, output = site.machine.run("prune", site.machine.url, f"--generation={fork}")
+    for branch in re.findall(GENERATION, " ".join(line for line in found if line.startswith("warning"))):
+        succeeded, output = site.machine.run("prune", site.machine.url, f"--generation={branch}")
         assert succeeded, output
     return not found

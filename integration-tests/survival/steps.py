@@ -176,7 +176,7 @@ def _stop(site: Installation) -> None:
 def _restore_to_spare(site: Installation) -> tuple[bool, str]:
     shutil.rmtree(site.spare.directory / "data", ignore_errors=True)
     succeeded, output = site.spare.restore()
-    return (True, output) if succeeded else site.spare.restore(*site.own_fork(output))
+    return (True, output) if succeeded else site.spare.restore(*site.own_branch(output))
 
 
 def _use_copy(site: Installation, *flags: str) -> None:

@@ -55,7 +55,7 @@ pub(super) const COMMAND: Command = Command {
             "generation",
             ValueKind::String,
             "",
-            "With a URL that has forks: the one to use instead of the store's own.",
+            "With a URL that has branches: the one to use instead of the store's own.",
         ),
     ],
     run,

@@ -45,7 +45,12 @@ pub(super) const COMMAND: Command = Command {
         Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of a backup. Repeatable."),
         Flag::new("at", ValueKind::String, "", "With a URL: the time to restore, such as 2026-01-02T15:04:05Z."),
         Flag::new("revision", ValueKind::String, "", "With a URL: the resourceVersion to restore, in place of --at."),
-        Flag::new("generation", ValueKind::String, "", "With a URL that has forks: the one to restore, from --list."),
+        Flag::new(
+            "generation",
+            ValueKind::String,
+            "",
+            "With a URL that has branches: the one to restore, from --list.",
+        ),
         Flag::new(
             "list",
             ValueKind::Bool,

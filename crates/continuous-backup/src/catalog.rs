@@ -22,8 +22,8 @@ pub(crate) struct Catalog {
 #[derive(Default)]
 pub(crate) struct Generation {
     pub(crate) parent: Option<Parent>,
-    /// Whether it has a [`Name::Fork`].
-    pub(crate) is_fork: bool,
+    /// Whether it has a [`Name::Branch`].
+    pub(crate) is_branch: bool,
     pub(crate) chains: BTreeMap<u32, Chain>,
 }
 
@@ -87,7 +87,7 @@ impl Catalog {
         let object = |moment, hash| Object { name, moment, hash, size };
         match name {
             Name::Parent(id, parent) => self.generations.entry(id).or_default().parent = Some(parent),
-            Name::Fork(id) => self.generations.entry(id).or_default().is_fork = true,
+            Name::Branch(id) => self.generations.entry(id).or_default().is_branch = true,
             Name::Clock(id, jump) => {
                 self.entry(id).jump = Some(jump);
                 self.entry(id).others.push(text.to_owned());
@@ -187,10 +187,10 @@ impl Catalog {
     /// Returns the generation whose place a child takes.
     pub(crate) fn replaced_by(&self, child: &Generation) -> Option<GenerationId> {
         let parent = child.parent?;
-        (!child.is_fork && !self.went_on(parent)).then_some(parent.generation)
+        (!child.is_branch && !self.went_on(parent)).then_some(parent.generation)
     }
 
-    /// Returns the generations whose last state no other continues. Several are forks.
+    /// Returns the generations whose last state no other continues. Several are branches.
     pub(crate) fn heads(&self) -> Vec<GenerationId> {
         self.heads_with(None)
     }

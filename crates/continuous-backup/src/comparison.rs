@@ -16,7 +16,7 @@ use crate::{
 
 /// The time beyond an interval after which an upload no longer counts as under way.
 const UPLOAD_TIME: Duration = Duration::from_secs(10);
-/// The number of forks that a message describes.
+/// The number of branches that a message describes.
 const MAX_DESCRIBED: usize = 10;
 
 /// What an operator must know about a destination.
@@ -76,12 +76,12 @@ pub(crate) fn ensure_history(catalog: &Catalog, position: &Position) -> Result<(
     Ok(())
 }
 
-/// Describes the forks beside a generation, if there are any.
-pub(crate) fn describe_forks(catalog: &Catalog, forks: &[GenerationId]) -> Option<String> {
-    if forks.is_empty() {
+/// Describes the branches beside a generation, if there are any.
+pub(crate) fn describe_branches(catalog: &Catalog, branches: &[GenerationId]) -> Option<String> {
+    if branches.is_empty() {
         return None;
     }
-    let described: Vec<_> = forks.iter().take(MAX_DESCRIBED).map(|id| catalog.describe(*id)).collect();
+    let described: Vec<_> = branches.iter().take(MAX_DESCRIBED).map(|id| catalog.describe(*id)).collect();
     Some(format!(
         "the destination also holds the backup of another store or of a copy, so a restore will need --generation: {}. \
          If this server should have that data, stop it and run `kube-apiserver restore`; otherwise use another URL, or \
@@ -153,11 +153,11 @@ fn rivals(catalog: &Catalog, position: &Position) -> Option<Finding> {
     {
         let text = format!(
             "a copy of this store has taken over the backup, and a restore gives its state: {}. This server turns it \
-             into a fork when it next looks",
+             into a branch when it next looks",
             catalog.describe(successor)
         );
         return Some(Finding { is_error: true, text });
     }
     heads.retain(|head| Some(*head) != own);
-    describe_forks(catalog, &heads).map(warning)
+    describe_branches(catalog, &heads).map(warning)
 }

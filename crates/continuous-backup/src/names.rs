@@ -182,7 +182,7 @@ pub(crate) struct Jump {
     pub(crate) to: Time,
 }
 
-/// What tells forks apart for a person.
+/// What tells branches apart for a person.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Writer {
     pub(crate) revision: Revision,
@@ -219,7 +219,7 @@ pub(crate) struct Segment {
 pub(crate) enum Name {
     Parent(GenerationId, Parent),
     /// Says that a generation does not take its parent's place.
-    Fork(GenerationId),
+    Branch(GenerationId),
     Clock(ChainId, Jump),
     Base(ChainId, Base),
     After(ChainId, After),
@@ -232,7 +232,7 @@ impl Name {
     /// Accepts only what `Display` writes.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let name = match text.split('/').collect::<Vec<_>>()[..] {
-            [_, _, generation, "fork.age"] => Name::Fork(GenerationId::parse(generation)?),
+            [_, _, generation, "fork.age"] => Name::Branch(GenerationId::parse(generation)?),
             [_, _, generation, file] => {
                 let parent = Parent::parse(file.strip_prefix("parent_")?.strip_suffix(".age")?)?;
                 let generation = GenerationId::parse(generation)?;
@@ -289,7 +289,7 @@ impl fmt::Display for Name {
             Name::After(chain, After { chain: ChainId { generation, number }, segments, moment, hash }) => {
                 write!(f, "{}/after_{generation}_{number:06}_{segments:06}_{moment}_{hash}.age", chain.directory())
             }
-            Name::Fork(generation) => write!(f, "{}/fork.age", generation.directory()),
+            Name::Branch(generation) => write!(f, "{}/fork.age", generation.directory()),
             Name::Clock(chain, Jump { from, to }) => {
                 write!(f, "{}/clock_{}_{}.age", chain.directory(), from.compact(), to.compact())
             }

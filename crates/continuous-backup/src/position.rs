@@ -1,7 +1,7 @@
 //! The file in which a store remembers its backup: which generation it continues, what has been uploaded, and when.
 //!
 //! It is in the store's directory, and is written before each upload. So a generation has revisions beyond this note
-//! only if the directory was copied or set back, which is a fork. Without the note, a start begins a new lineage.
+//! only if the directory was copied or set back, which is a branch. Without the note, a start begins a new lineage.
 //!
 //! It has two words. The second is the parent. The first has a checksum and the other fields as groups of hexadecimal
 //! numbers; earlier releases wrote `wrote` or `restored` there, and take any other word for the latter.

@@ -15,9 +15,9 @@ use crate::{
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub enum Outdated<'a> {
-    /// What a server with this retention would have expired at each fork's last upload. No clock is read.
+    /// What a server with this retention would have expired at each branch's last upload. No clock is read.
     Beyond(Duration),
-    /// The fork or the replaced store that ends with this generation.
+    /// The branch or the replaced store that ends with this generation.
     Generation(&'a str),
 }
 
@@ -66,7 +66,7 @@ impl Pruning<'_> {
             let is_its_past = head.store == last.store && lineage.contains(&last) && !heads.contains(&last);
             ensure!(
                 !is_its_past,
-                "{last} is no fork, but an earlier run of {head}; prune it by --backup-url-retention"
+                "{last} is no branch, but an earlier run of {head}; prune it by --backup-url-retention"
             );
             linking.extend(lineage);
         }
@@ -76,7 +76,7 @@ impl Pruning<'_> {
         retention::spare_continued(catalog, &mut ids);
         ensure!(
             ids.len() == chains.len(),
-            "another fork builds on a base of {last}; try again when its retention has passed"
+            "another branch builds on a base of {last}; try again when its retention has passed"
         );
         let remains = |chain: &Chain| chain.is_whole() && chain.expired.is_empty() && !ids.contains(&chain.id);
         ensure!(catalog.chains().any(remains), "nothing could be restored without {last}");

@@ -31,7 +31,7 @@ pub(crate) struct Plan<'a> {
 }
 
 /// A chain stays if the window needs it, if it has something that no newer one has, if a server is writing it, or if a
-/// chain that stays continues it. Other stores' chains and those that a fork shares are not touched.
+/// chain that stays continues it. Other stores' chains and those that a branch shares are not touched.
 pub(crate) fn plan(catalog: &Catalog, head: GenerationId, open: Option<ChainId>, window: Window) -> Plan<'_> {
     let own: Vec<_> =
         unshared(catalog, head).iter().flat_map(|id| catalog.generations[id].chains.values().rev()).collect();
@@ -49,10 +49,10 @@ pub(crate) fn plan(catalog: &Catalog, head: GenerationId, open: Option<ChainId>,
     Plan { kept, outdated }
 }
 
-/// Returns a generation, and its ancestors in the same store back to where a fork parted.
+/// Returns a generation, and its ancestors in the same store back to where a branch parted.
 pub(crate) fn unshared(catalog: &Catalog, head: GenerationId) -> Vec<GenerationId> {
-    let forks = catalog.heads_with(Some(head)).into_iter().filter(|id| *id != head && id.store == head.store);
-    let shared: BTreeSet<_> = forks.flat_map(|id| catalog.lineage(id)).map(|(id, _)| id).collect();
+    let branches = catalog.heads_with(Some(head)).into_iter().filter(|id| *id != head && id.store == head.store);
+    let shared: BTreeSet<_> = branches.flat_map(|id| catalog.lineage(id)).map(|(id, _)| id).collect();
     let mut own = Vec::new();
     for (id, generation) in catalog.lineage(head) {
         own.push(id);
@@ -179,7 +179,7 @@ pub(crate) fn delete_emptied(
 pub(crate) fn delete_link(destination: &dyn Destination, catalog: &Catalog, id: GenerationId) -> Result<()> {
     let generation = &catalog.generations[&id];
     let names =
-        [generation.parent.map(|parent| Name::Parent(id, parent)), generation.is_fork.then_some(Name::Fork(id))];
+        [generation.parent.map(|parent| Name::Parent(id, parent)), generation.is_branch.then_some(Name::Branch(id))];
     delete_names(destination, names.iter().flatten().map(Name::to_string).collect())
 }
 

@@ -156,18 +156,18 @@ fn idle_time_is_no_gap_but_a_lost_end_is() {
 }
 
 #[test]
-fn start_without_a_base_is_no_fork() {
+fn start_without_a_base_is_no_branch() {
     let links = [link(COPY, FIRST, 2, 2), link(SECOND, FIRST, 2, 2), link(THIRD, SECOND, 3, 3)].concat();
     assert_eq!(catalog(&[chain(FIRST, 1, &[1, 2]), links.clone()].concat()).heads(), [FIRST]);
     assert_eq!(catalog(&[chain(FIRST, 1, &[1, 2]), links, chain(THIRD, 1, &[4])].concat()).heads(), [THIRD]);
 }
 
 #[test]
-fn forks_need_a_choice_once_they_part() {
+fn branches_need_a_choice_once_they_part() {
     let names = [chain(FIRST, 1, &[1, 3, 6]), link(SECOND, FIRST, 3, 3), chain(SECOND, 1, &[5, 7])].concat();
     assert_eq!(refusal(&names, Some(2)), "");
     for at in [Some(4), Some(5), None] {
-        assert!(refusal(&names, at).contains("2 forks"), "{at:?}");
+        assert!(refusal(&names, at).contains("2 branches"), "{at:?}");
     }
     assert_eq!(times(&catalog(&names), SECOND), [(hour(1), hour(3)), (hour(5), hour(7))]);
 }
@@ -187,7 +187,7 @@ fn retention_keeps_its_window_and_deletes_in_two_steps() {
 }
 
 #[test]
-fn retention_spares_other_stores_forks_and_better_bases() {
+fn retention_spares_other_stores_branches_and_better_bases() {
     let restored = GenerationId { store: 2, ..SECOND };
     let child = |id, from| [link(id, FIRST, from, from), chain(id, 1, &[5])].concat();
     let changed = |unreadable, keys| {
@@ -198,7 +198,7 @@ fn retention_spares_other_stores_forks_and_better_bases() {
         (SECOND, names)
     };
     let copied = [child(SECOND, 3), child(COPY, 3)].concat();
-    let disowned = [child(SECOND, 3), vec![Name::Fork(SECOND)]].concat();
+    let disowned = [child(SECOND, 3), vec![Name::Branch(SECOND)]].concat();
     for (id, rest) in [
         (SECOND, disowned),
         (restored, child(restored, 3)),

@@ -38,7 +38,7 @@ struct Place<'a> {
     not_before: Option<Time>,
     /// The moment that the child continues, for a generation's last chain.
     handed_over: Option<Moment>,
-    /// Where the lineage forked from this generation.
+    /// Where the lineage branched from this generation.
     cut: Option<Moment>,
 }
 
@@ -148,7 +148,7 @@ impl<'a> Place<'a> {
         }
         if let Some(cut) = self.cut.filter(|cut| cut.revision < end.revision) {
             end = Moment { time: end.time.min(cut.time), ..cut };
-            // A chain that begins at the fork may have its times from another clock.
+            // A chain that begins at the branch may have its times from another clock.
             if start.revision == cut.revision && chain.jump.is_some() {
                 end.time = end.time.min(chain.start()?.time);
             }

@@ -151,7 +151,7 @@ fn lost_machine_comes_back_and_goes_on_uploading() {
 }
 
 #[test]
-fn restore_of_an_earlier_time_makes_a_fork() {
+fn restore_of_an_earlier_time_makes_a_branch() {
     let remote = Remote::new();
     let old = remote.start(&[]);
     upload(&old, "both");

@@ -24,12 +24,12 @@ pub(super) fn run(flags: &Parsed, url: &str, data_dir: &Path) -> Result<()> {
     if !flags.bool("verify-only")
         && let Err(error) = fetched.note_origin(data_dir)
     {
-        warning(&format!("{error:#}; this server's backups will be a fork"));
+        warning(&format!("{error:#}; this server's backups will be a branch"));
     }
     Ok(())
 }
 
-/// Returns the revocations in the newest state of each fork. Damage there must not prevent an earlier restore.
+/// Returns the revocations in the newest state of each branch. Damage there must not prevent an earlier restore.
 fn later_revocations(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Revocations {
     let mut later = Revocations::default();
     for generation in remote.generations_beyond(fetched) {

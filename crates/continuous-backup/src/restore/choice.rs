@@ -1,4 +1,4 @@
-//! Finds the chains that have a moment, and refuses gaps, forks and ambiguous times.
+//! Finds the chains that have a moment, and refuses gaps, branches and ambiguous times.
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use storage::Revision;
@@ -53,7 +53,7 @@ pub(crate) struct Choice<'a> {
 pub(crate) fn choose(catalog: &Catalog, generation: Option<GenerationId>, target: Target) -> Result<Choice<'_>> {
     let heads = generation.map_or_else(|| catalog.heads(), |id| vec![id]);
     let mut choices: Vec<_> = heads.iter().map(|head| in_lineage(catalog, *head, target)).collect();
-    // Forks agree on the moments before they parted.
+    // Branches agree on the moments before they parted.
     let outcome = |choice: &Result<Choice<'_>>| {
         choice.as_ref().ok().filter(|it| !it.is_ambiguous).map(|it| (it.spans[0].chain.id, it.target))
     };
@@ -61,7 +61,7 @@ pub(crate) fn choose(catalog: &Catalog, generation: Option<GenerationId>, target
         return choices.pop().context("it holds no backup")?;
     }
     let flags: Vec<_> = heads.iter().map(|id| format!("--generation={}", catalog.describe(*id))).collect();
-    bail!("it has {} forks, which different stores or copies wrote; choose {}", heads.len(), flags.join(" or "))
+    bail!("it has {} branches, which different stores or copies wrote; choose {}", heads.len(), flags.join(" or "))
 }
 
 fn in_lineage(catalog: &Catalog, head: GenerationId, target: Target) -> Result<Choice<'_>> {
@@ -186,7 +186,7 @@ impl<'a> Choice<'a> {
     }
 }
 
-/// Returns a fork that has a time, and that no parent links to `head`. Only their clocks could say which came first, as
+/// Returns a branch that has a time, and that no parent links to `head`. Only their clocks could say which came first, as
 /// after a repair.
 pub(super) fn unrelated_at(catalog: &Catalog, head: GenerationId, time: Time) -> Option<GenerationId> {
     let root = |id| catalog.lineage(id).last().map(|(root, _)| root);

@@ -96,7 +96,7 @@ impl Download<'_> {
         let moment = match until {
             Target::Time(time) if time != end.time => Moment { revision, time },
             Target::Revision(_) => log.replay(until, &mut |_| Ok(()))?,
-            // The rest of a commit that was uploaded in part is no fork.
+            // The rest of a commit that was uploaded in part is no branch.
             _ => end,
         };
         Ok((assemble(&base, log.manifest.as_deref(), &snapshot, moment)?, moment))

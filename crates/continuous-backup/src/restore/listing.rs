@@ -11,7 +11,7 @@ pub(super) fn lines(catalog: &Catalog) -> Vec<String> {
     generations.sort_by_key(|(id, _)| id.number);
     let mut lines = Vec::new();
     for (id, generation) in generations {
-        let verb = if catalog.replaced_by(generation).is_some() { "continues" } else { "is a fork of" };
+        let verb = if catalog.replaced_by(generation).is_some() { "continues" } else { "is a branch of" };
         let parent = generation.parent.map(|it| format!(" {verb} {} from {}", it.generation, it.moment.time));
         lines.push(format!("Generation {}{}", catalog.describe(*id), parent.unwrap_or_default()));
         lines.extend(
@@ -25,8 +25,8 @@ pub(super) fn lines(catalog: &Catalog) -> Vec<String> {
         if timeline.was_clock_set() {
             lines.push("The server's clock was set. A time that it may have shown twice needs --revision.".to_owned());
         }
-        let fork = if heads.len() > 1 { format!(" with --generation={head}") } else { String::new() };
-        lines.extend(times(&timeline).iter().map(|(from, to)| format!("Restorable{fork}: {from} to {to}")));
+        let branch = if heads.len() > 1 { format!(" with --generation={head}") } else { String::new() };
+        lines.extend(times(&timeline).iter().map(|(from, to)| format!("Restorable{branch}: {from} to {to}")));
     }
     lines
 }

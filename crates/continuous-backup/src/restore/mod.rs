@@ -55,7 +55,7 @@ impl Remote {
         self.catalog.lineage(parent.generation).find(|(_, it)| it.end().is_some()).map(|(id, _)| id.to_string())
     }
 
-    /// Returns the newest generation of each fork that has writes which `fetched` lacks.
+    /// Returns the newest generation of each branch that has writes which `fetched` lacks.
     pub fn generations_beyond(&self, fetched: &Fetched) -> Vec<String> {
         let Parent { generation, moment } = fetched.parent;
         let is_fetched = |id: &GenerationId| *id == generation && self.catalog.generations[id].end() == Some(moment);
@@ -151,12 +151,12 @@ impl Remote {
             let advice = if may_pass { "try again, or see --list" } else { "see --list" };
             return anyhow!("{faults}. No earlier moment can be restored; {advice}");
         };
-        let fork = if self.catalog.heads() == [choice.head] {
+        let branch = if self.catalog.heads() == [choice.head] {
             String::new()
         } else {
             format!("--generation={} ", choice.head)
         };
-        let flags = format!("{fork}{}", choice.timeline.flag(good));
+        let flags = format!("{branch}{}", choice.timeline.flag(good));
         if may_pass {
             return anyhow!("{faults}. Try again, or restore the last moment before it: pass {flags}");
         }

@@ -107,7 +107,7 @@ impl Generation {
             *self.is_linked.lock().unwrap_or_else(PoisonError::into_inner) = false;
         }
         own.parent = self.parent;
-        own.is_fork |= self.is_copy;
+        own.is_branch |= self.is_copy;
         Ok(catalog)
     }
 
@@ -136,7 +136,7 @@ impl Generation {
         let mut is_linked = self.is_linked.lock().unwrap_or_else(PoisonError::into_inner);
         if !*is_linked && let Some(parent) = self.parent {
             if self.is_copy {
-                self.mark(&Name::Fork(self.id).to_string())?;
+                self.mark(&Name::Branch(self.id).to_string())?;
             }
             self.mark(&Name::Parent(self.id, parent).to_string())?;
         }
@@ -225,12 +225,12 @@ impl Generation {
 /// Reads the position, unless it is not this store's.
 fn load(backup: &Backup, source: &Source) -> Option<Position> {
     let position = Position::load(&backup.data_dir, &backup.settings.url).unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot read store/backup-position; the backups of this start will be a fork");
+        tracing::warn!(%error, "cannot read store/backup-position; the backups of this start will be a branch");
         None
     })?;
     let noted = position.parent.map(|parent| parent.moment.revision).max(position.tip.map(|tip| tip.read.revision));
     if noted.unwrap_or(0) > source.store().delivered_revision().unwrap_or(u64::MAX) {
-        tracing::warn!("the store is behind its continuous backup; the backups of this start will be a fork");
+        tracing::warn!("the store is behind its continuous backup; the backups of this start will be a branch");
         return None;
     }
     Some(position)

@@ -27,8 +27,8 @@ pub(super) enum Verdict {
 /// What one look passes to the next.
 #[derive(Default)]
 pub(super) struct Survey {
-    /// The forks that have been logged.
-    forks: Vec<GenerationId>,
+    /// The branches that have been logged.
+    branches: Vec<GenerationId>,
     /// The chain of the last full listing, and the number of looks that need only list that chain. On average, full
     /// listings then cost one request for each look.
     brief: Option<(ChainId, usize)>,
@@ -58,20 +58,20 @@ impl Survey {
         self.brief = tip.map(|tip| (tip.chain, catalog.listed / PAGE));
         let loss = tip.and_then(|tip| Some(Verdict::Lost(tip.chain, comparison::path_to(&catalog, tip).err()?)));
         let claimed = claim(generation, &mut catalog);
-        self.warn_of_forks(generation, &catalog);
+        self.warn_of_branches(generation, &catalog);
         tell(loss.or(claimed.err().map(Verdict::Unknown)).unwrap_or(Verdict::Intact));
         clean(generation, &catalog).context("cannot delete old chains")
     }
 
-    pub(super) fn warn_of_forks(&mut self, generation: &Generation, catalog: &Catalog) {
-        let mut forks = catalog.heads_with(Some(generation.id));
-        forks.retain(|id| *id != generation.id);
-        if forks != self.forks
-            && let Some(warning) = comparison::describe_forks(catalog, &forks)
+    pub(super) fn warn_of_branches(&mut self, generation: &Generation, catalog: &Catalog) {
+        let mut branches = catalog.heads_with(Some(generation.id));
+        branches.retain(|id| *id != generation.id);
+        if branches != self.branches
+            && let Some(warning) = comparison::describe_branches(catalog, &branches)
         {
             tracing::warn!(warning, "continuous backup needs attention");
         }
-        self.forks = forks;
+        self.branches = branches;
     }
 }
 
@@ -88,14 +88,14 @@ fn has_ends(generation: &Generation, base: Object, tip: Tip) -> Result<bool> {
     Ok(is_listed && last_byte.is_some_and(|bytes| !bytes.is_empty()))
 }
 
-/// Turns the generations that claim to have replaced this one into forks: it was only quiet.
+/// Turns the generations that claim to have replaced this one into branches: it was only quiet.
 fn claim(generation: &Generation, catalog: &mut Catalog) -> Result<()> {
     let claimants = catalog.generations.iter().filter(|(_, it)| catalog.replaced_by(it) == Some(generation.id));
     for id in claimants.map(|(id, _)| *id).collect::<Vec<_>>() {
         // After a shutdown, the successor may be this server's next start.
         if !generation.canceled.is_cancelled() {
-            generation.mark(&Name::Fork(id).to_string()).context("a copy of this store has taken over its backup")?;
-            catalog.generations.entry(id).or_default().is_fork = true;
+            generation.mark(&Name::Branch(id).to_string()).context("a copy of this store has taken over its backup")?;
+            catalog.generations.entry(id).or_default().is_branch = true;
         }
     }
     Ok(())

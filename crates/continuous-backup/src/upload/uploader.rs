@@ -191,7 +191,7 @@ impl Uploader {
         let generation = self.generation.clone();
         let (catalog, position) = (generation.list()?, generation.position());
         if let Some(survey) = &mut self.survey {
-            survey.warn_of_forks(&generation, &catalog);
+            survey.warn_of_branches(&generation, &catalog);
         }
         if let Err(error) = comparison::ensure_history(&catalog, &position) {
             if position.is_home(&generation.backup.settings.url) {
@@ -205,7 +205,7 @@ impl Uploader {
         }
         let Some(tip) = position.tip else { return Ok(Current::Missing("the store has no chain to continue")) };
         if position.parent.is_some_and(|parent| catalog.went_on(parent)) {
-            return Ok(Current::Missing("the store is a fork"));
+            return Ok(Current::Missing("the store is a branch"));
         }
         let (manifest, files) = generation.source.manifest()?;
         if generation.keys(&files) != tip.keys {

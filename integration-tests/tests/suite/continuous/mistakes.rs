@@ -94,10 +94,10 @@ fn quiet_original_keeps_its_backup() {
     original.in_the_end("a warning", || original.log().contains("another store or of a copy"));
     assert_has(&remote.command(&["--verify-only"]).unwrap_err(), " objects, up to ");
 
-    let (fork, before) = (last_generation(&remote), remote.objects(""));
-    assert_has(&run(&["prune", &remote.url(), &fork, "--dry-run"]).unwrap(), "Would delete v1/");
+    let (branch, before) = (last_generation(&remote), remote.objects(""));
+    assert_has(&run(&["prune", &remote.url(), &branch, "--dry-run"]).unwrap(), "Would delete v1/");
     assert!(before.iter().all(|path| path.exists()));
-    run(&["prune", &remote.url(), &fork]).unwrap();
+    run(&["prune", &remote.url(), &branch]).unwrap();
     assert_has(&run(&["prune", &remote.url(), &own]).unwrap_err(), "nothing could be restored");
     assert_eq!(remote.restored_maps(&[]), ["real"]);
 }
@@ -120,7 +120,7 @@ fn sleeping_original_keeps_its_backup() {
     remote.configure(&mut copy, &[]);
     copy.run();
     wait_for_upload(&copy);
-    assert_has(&remote.command(&["--verify-only"]).unwrap_err(), "2 forks");
+    assert_has(&remote.command(&["--verify-only"]).unwrap_err(), "2 branches");
     assert_has(&remote.start(&[]).log(), "another store or of a copy");
 }
 
