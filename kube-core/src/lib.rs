@@ -40,3 +40,6 @@ pub use groups::{
     resources,
 };
 pub use server::{BuildError, CoreOptions, KubeCore, Reloads, build, build_reloading};
+
+/// The label of an object whose owner was lost to damage, and the annotation with its references to such owners.
+pub const LOST_OWNER: &str = "kube-apiserver/lost-owner";

@@ -10,3 +10,6 @@ pub use crate::{
         NODE_LABEL, NODE_PREFIX, has_simulated_containers, is_numbered, is_simulated, node_number, provider_id,
     },
 };
+
+/// The most nodes that can be simulated, which is the most that Kubernetes supports.
+pub const MAX_NODES: u32 = 5000;

@@ -81,8 +81,8 @@ fn run(flags: &Parsed) -> Result<()> {
     let (user, server) = (user(flags)?, server(flags)?);
     PemFiles::check(flags)?;
     let config = Config::from_flags(flags)?;
-    let (credentials, not_after) = user.issue(&config)?;
-    let (pki, _) = Pki::inspect(&config);
+    let (credentials, not_after) = user.issue_with(&config.pki())?;
+    let (pki, _) = Pki::inspect_with(&config.pki());
     let mut cluster = cluster(flags, &config, &pki)?;
     if let Some((url, host)) = server {
         // A server name means that the operator's certificate is served, and a generated one is a leftover.

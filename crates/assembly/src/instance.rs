@@ -110,9 +110,9 @@ impl Files {
 /// Loads the certificates, and generates those that are missing.
 fn certificates(config: &Config, environment: &Environment) -> Result<Pki> {
     if !environment.is_dry_run() {
-        return Ok(Pki::ensure(config)?);
+        return Ok(Pki::ensure_with(&config.pki())?);
     }
-    let (pki, errors) = Pki::inspect(config);
+    let (pki, errors) = Pki::inspect_with(&config.pki());
     for error in errors {
         environment.step::<()>(Err(error.into()))?;
     }
@@ -160,10 +160,10 @@ impl Instance {
         let Files { lock, pki, tls, socket, report } = Files::open(config, environment)?;
         let tls = tls.expect("only a dry run goes without it");
         let prepared = chain::assemble(config, &pki, lifecycle, environment).await?.prepare().await?;
-        let expiry = Box::new(Expiry::new(config, &pki));
+        let expiry = Box::new(Expiry::with_options(&config.pki(), &pki));
         prepared.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
         let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());
-        let mut renewal = Renewal::new(config.clone(), pki, address);
+        let mut renewal = Renewal::with_options(config.pki(), pki, address);
         let kubeconfig = renewal.write_kubeconfig()?;
         if environment.socket.is_some() {
             // The client that caused this start has no way to wait for /readyz first.

@@ -70,7 +70,7 @@ impl Manifest {
             format: FORMAT,
             version: configuration::VERSION.to_owned(),
             created: format!("{created:.0}"),
-            host: configuration::host::name().to_owned(),
+            host: platform::host::name().to_owned(),
             flags: record.shown(),
             record: Some(record),
             listing,

@@ -12,9 +12,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use configuration::{
     config,
     flags::Parsed,
-    owner::Owner,
     record::{ENCRYPTION, RECORD, Record},
 };
+use platform::owner::Owner;
 use storage::{
     Store as _,
     embedded::{self, Embedded, EmbeddedOptions, UnsyncedFiles},

@@ -16,12 +16,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use configuration::{
-    owner::Owner,
-    record::{CERTIFICATE_FILES, RECORD, Record},
-};
+use configuration::record::{CERTIFICATE_FILES, RECORD, Record};
 use jiff::Timestamp;
 use pki::{DataDirLock, Revocations};
+use platform::owner::Owner;
 use storage::{
     Store as _,
     embedded::{self, Embedded, EmbeddedOptions},

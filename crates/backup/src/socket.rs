@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use configuration::owner::Owner;
+use platform::owner::Owner;
 use tempfile::TempDir;
 use tokio::sync::Notify;
 

@@ -5,10 +5,10 @@
 pub mod config;
 pub mod files;
 pub mod flags;
-pub mod host;
 pub mod owner;
 pub mod pem_files;
 pub mod record;
 mod version;
 
+pub use platform::host;
 pub use version::VERSION;

@@ -8,10 +8,10 @@ use apimachinery::{
 };
 use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers, features::Features};
+use settings::authorities::Authorities;
 use tokio::sync::watch;
 
 use crate::{
-    authorities::Authorities,
     client::{Client, PipelineSlot},
     events::Events,
     families::Families,

@@ -5,6 +5,10 @@ use std::sync::{Arc, Weak};
 use apimachinery::Str;
 use generic_server::tasks::Task;
 use kube_core::service_accounts::KeySource;
+use settings::{
+    controllers::{Controller, NAMES},
+    selection::Selection,
+};
 use tokio::sync::watch;
 
 pub use crate::{
@@ -14,9 +18,9 @@ pub use crate::{
     follow::{Changes, follow},
     kinds::collection,
     leadership::Office,
-    names::Work,
     ready::Ready,
     term::Leadership,
+    work::Work,
     workqueue::{Backlog, Backoff, Key as QueueKey, Metrics, Outcome, Queue},
 };
 use crate::{
@@ -24,11 +28,9 @@ use crate::{
     kinds::Kinds,
     leadership::{self, Election},
     migrations::automatic,
-    names::NAMES,
     options::ControllerOptions,
     runner,
-    selection::Selection,
-    token_secrets,
+    work::entry_point,
 };
 
 /// Keys, the loop of a per-object controller, and writes that must not overwrite concurrent changes.
@@ -71,9 +73,11 @@ impl Framework {
             return None;
         }
         let (election, leadership) = self.election(leadership::CONTROLLERS);
-        let can_run = |name: &str| name != token_secrets::NAME || self.shared.token_keys.is_some();
-        let selected = NAMES.iter().filter(|known| self.selection.has(known.name) && can_run(known.name));
-        let tasks = selected.map(|known| self.controller(known.name, known.account, &leadership, known.work));
+        let can_run =
+            |controller: Controller| controller != Controller::ServiceAccountToken || self.shared.token_keys.is_some();
+        let selected = NAMES.iter().filter(|known| self.selection.has(known.name) && can_run(known.controller));
+        let tasks = selected
+            .map(|known| self.controller(known.name, known.account, &leadership, entry_point(known.controller)));
         Some((std::iter::once(election).chain(tasks).collect(), leadership))
     }
 

@@ -12,7 +12,6 @@
 //! ```
 
 mod attributes_class_protection;
-mod authorities;
 mod bootstrap_tokens;
 mod certificates;
 mod client;
@@ -29,7 +28,6 @@ mod kinds;
 mod leadership;
 mod legacy_tokens;
 mod migrations;
-mod names;
 mod namespace;
 mod objects;
 mod options;
@@ -40,7 +38,6 @@ mod resource_quota;
 mod role_aggregation;
 mod root_ca;
 mod runner;
-mod selection;
 mod service_accounts;
 mod storage_versions;
 mod term;
@@ -48,18 +45,21 @@ mod token_secrets;
 mod ttl_after_finished;
 mod unused_claims;
 mod volume_protection;
+mod work;
 mod workqueue;
 
 use apimachinery::Str;
-pub use authorities::{Authorities, AuthorityError, AuthorityFiles};
 pub use client::PipelineSlot;
 use framework::Framework;
 use generic_server::tasks::Task;
+pub use kube_core::LOST_OWNER;
 use kube_core::service_accounts::KeySource;
-pub use names::names;
-pub use objects::LOST_OWNER;
 pub use options::ControllerOptions;
-pub use selection::{Selection, UnknownController};
+pub use settings::{
+    authorities::{Authorities, AuthorityError, AuthorityFiles},
+    controllers::names,
+    selection::{Selection, UnknownController},
+};
 use tokio::sync::watch;
 
 /// Builds the tasks for the selected controllers. Returns an empty list if none are selected. The token

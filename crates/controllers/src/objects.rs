@@ -6,6 +6,7 @@ use apimachinery::{
     Str, Value,
     meta::{GrRef, GvrRef, Meta, MetaMut, status::Status},
 };
+use kube_core::LOST_OWNER;
 use registry::Lister;
 use storage::cache::{Object, Snapshot};
 
@@ -87,9 +88,6 @@ pub async fn read(shared: &ControllerContext, resource: GrRef<'static>, key: &Ke
 pub fn all<'a>(lister: &'a Lister, snapshot: &'a Snapshot, namespace: &str) -> Result<Vec<&'a Arc<Object>>, Status> {
     lister.objects(snapshot, namespace).collect()
 }
-
-/// The label of an object whose owner was lost to damage, and the annotation with its references to such owners.
-pub const LOST_OWNER: &str = "kube-apiserver/lost-owner";
 
 /// Deletes an object whose service or account is gone, unless `repair` has marked it to be kept.
 pub(crate) async fn delete_leftover(client: &Client, path: &str, object: &Value) -> Result<Outcome, Status> {

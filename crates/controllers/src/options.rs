@@ -6,8 +6,9 @@ use apimachinery::Str;
 use arc_swap::ArcSwap;
 use generic_server::table::ResourceTable;
 use registry::{Lister, Listers};
+use settings::{authorities::Authorities, selection::Selection};
 
-use crate::{authorities::Authorities, client::PipelineSlot, selection::Selection};
+use crate::client::PipelineSlot;
 
 /// The settings and dependencies of the controllers.
 pub struct ControllerOptions<'a> {

@@ -9,9 +9,9 @@ use generic_server::{
 
 use crate::{
     context::ControllerContext,
-    names::Work,
     ready::Ready,
     term::{Leadership, Role, Term},
+    work::Work,
 };
 
 /// A controller's entry point, called again each time it takes over.

@@ -22,8 +22,6 @@ use crate::{
     workqueue::{Backoff, Outcome, Queue},
 };
 
-/// The controller's name.
-pub(crate) const NAME: &str = "serviceaccount-token-controller";
 /// The type of the Secrets.
 pub(crate) const TOKEN: &str = "kubernetes.io/service-account-token";
 /// The annotation that names a Secret's account.

@@ -63,7 +63,7 @@ impl KubeconfigWebhook {
             allows_http2: true,
             accepts_gzip: !disables_compression,
         };
-        let webhook = Webhook::with_access(WebhookTarget::Url(config.server.as_str().into()), access, None);
+        let webhook = Webhook::with_access(WebhookTarget::Url(config.server.as_str().into()), access);
         let webhook = webhook.authenticated(authenticator, cluster_info);
         webhook.check()?;
         Ok(KubeconfigWebhook(webhook))

@@ -24,6 +24,8 @@
 //! # });
 //! ```
 
+#![cfg_attr(not(feature = "resolver"), allow(dead_code, reason = "some helpers serve only the resolver"))]
+
 mod answer;
 mod authenticator;
 mod backoff;
@@ -48,8 +50,10 @@ mod loopback;
 mod metrics;
 mod redirect;
 mod reloading;
+#[cfg(feature = "resolver")]
 mod resolve;
 mod rotation;
+mod service;
 mod tcp;
 mod tls;
 mod webhook;
@@ -75,7 +79,9 @@ pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, Ku
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use metrics::register_requests;
 pub use reloading::ReloadingClient;
-pub use resolve::{ResolveError, Resolver, ServiceRef, Unavailable};
+#[cfg(feature = "resolver")]
+pub use resolve::{ResolveError, Resolver, Unavailable};
+pub use service::ServiceRef;
 pub use tls::{ClientError, Identity, Trust};
 pub use webhook::{Call, Webhook, WebhookHealth, WebhookTarget};
 pub use webhook_users::WebhookUsers;

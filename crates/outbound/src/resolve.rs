@@ -3,30 +3,15 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, codec::json};
+use futures_util::future::BoxFuture;
 use storage::cache::{Cache, CacheError, Object};
+use tower::BoxError;
 
 use crate::{
     balancer::{AddressSource, Balancer},
     egress::Egress,
+    service::{ServiceRef, Services},
 };
-
-/// A reference to a service and port.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ServiceRef {
-    /// The service's namespace.
-    pub namespace: Str,
-    /// The service's name.
-    pub name: Str,
-    /// The port of the service.
-    pub port: u16,
-}
-
-impl ServiceRef {
-    /// Returns the name required in the server's certificate.
-    pub fn server_name(&self) -> String {
-        format!("{}.{}.svc", self.name, self.namespace)
-    }
-}
 
 /// The reason a service is unavailable, as reported in the `Available` condition.
 #[derive(Clone, Debug, PartialEq)]
@@ -214,6 +199,24 @@ impl Resolver {
             .filter(|o| o.labels().get("kubernetes.io/service-name") == Some(&service.name))
             .cloned()
             .collect()
+    }
+}
+
+impl Services for Resolver {
+    fn egress(&self) -> &Egress {
+        &self.egress
+    }
+
+    fn loaded(&self) -> BoxFuture<'_, Result<(), BoxError>> {
+        Box::pin(async { Ok(self.ready().await?) })
+    }
+
+    fn fault(&self, service: &ServiceRef) -> Option<String> {
+        if self.egress.router.is_some() {
+            self.route(service).err()
+        } else {
+            self.check(service).err().map(|why| why.message)
+        }
     }
 }
 

@@ -6,7 +6,6 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use configuration::config::Config;
 use generic_server::transport::CertificateFiles;
 use histograms::families::{describe, family, labels, number};
 use prometheus::{
@@ -16,7 +15,7 @@ use prometheus::{
 use reload::Stamp;
 use x509::pem::{Bundle, Pem};
 
-use super::Pki;
+use super::{Options, Pki};
 
 /// Reports the expiry of each certificate in use. A scrape reads only the files that have changed.
 pub struct Expiry {
@@ -36,38 +35,29 @@ struct Source {
 
 impl Expiry {
     /// Makes the collector for a server's certificates.
-    pub fn new(config: &Config, pki: &Pki) -> Self {
-        let etcd = config.storage.etcd.as_ref();
+    pub fn with_options(options: &Options, pki: &Pki) -> Self {
         let pairs = [
             ("serving", Some(&pki.tls.default)),
             ("loopback", pki.loopback.as_ref()),
             ("admin", pki.admin.as_ref()),
             ("kubelet-client", Some(&pki.kubelet_client)),
             ("front-proxy-client", Some(&pki.proxy_client)),
-            ("etcd-client", etcd.and_then(|etcd| etcd.certificate.as_ref())),
+            ("etcd-client", options.etcd_client.as_ref()),
         ];
         let bundles = [
             ("ca", pki.own_ca.as_ref()),
             ("client-ca", Some(&pki.client_ca)),
             ("front-proxy-ca", Some(&pki.front_proxy_ca)),
-            ("etcd-ca", etcd.and_then(|etcd| etcd.ca.as_ref())),
-            ("kubelet-ca", config.kubelet.ca.as_ref()),
-            ("peer-ca", config.peers.authorities.as_ref()),
             ("root-ca", pki.root_ca_file.as_ref()),
         ];
-        let by_flag = config.flags.iter().filter_map(|(flag, path)| match *flag {
-            "oidc-ca-file" => Some(Source::bundle("oidc-ca", Path::new(path))),
-            _ if flag.starts_with("cluster-signing") => {
-                Some(Source::bundle(flag.strip_suffix("-cert-file")?, Path::new(path)))
-            }
-            _ => None,
-        });
-        let sni = config.serving.sni.iter().enumerate().map(|(at, sni)| Source::pair(&format!("sni-{at}"), &sni.files));
+        let others = options.other_bundles.iter().map(|(name, path)| Source::bundle(name, path));
+        let sni =
+            options.serving.sni.iter().enumerate().map(|(at, sni)| Source::pair(&format!("sni-{at}"), &sni.files));
         let sources = pairs
             .into_iter()
             .filter_map(|(name, files)| Some(Source::pair(name, files?)))
             .chain(bundles.into_iter().filter_map(|(name, path)| Some(Source::bundle(name, path?))))
-            .chain(by_flag)
+            .chain(others)
             .chain(sni);
         let desc = describe(
             "apiserver_certificate_expiration_timestamp_seconds",

@@ -2,6 +2,8 @@
 //! reused, and renewed before they expire. With etcd and flags for them all, nothing is written.
 
 mod authority;
+#[cfg(feature = "deprecated")]
+mod deprecated;
 mod expiry;
 mod issued;
 mod kubeconfig;
@@ -21,7 +23,6 @@ use std::{
 };
 
 use authority::Authority;
-use configuration::config::{Config, RequestHeader};
 pub use expiry::Expiry;
 use generic_server::transport::{CertificateFiles, SniCertificate, TlsOptions};
 pub use issued::{ClientCertificate, ISSUED, Issued};
@@ -32,6 +33,7 @@ use pass::{Pass, Phase};
 pub use renewal::Renewal;
 pub use revocations::{DamagedList, REVOKED_KEY, Revocations, UserRevocations};
 pub use root_keys::{ROOT_KEYS, RootKey};
+pub use settings::pki::{Options, RequestHeader, Serving};
 use store::Folder;
 pub use store::{PkiError, REVOKED, skip_syncs, write_if_changed};
 use trust::Trust;
@@ -54,7 +56,7 @@ pub struct Pki {
     /// The client certificate for kubelets.
     pub kubelet_client: CertificateFiles,
     /// The service account signing key; `None` if only verification keys were given. A generated key does not exist
-    /// until [`Pki::make_service_account_key`] runs, because it takes longer than everything else.
+    /// until [`Pki::make_service_account_key_with`] runs, because it takes longer than everything else.
     pub service_account_signing_key: Option<PathBuf>,
     /// Service account verification keys (public keys, or private keys to derive them from).
     pub service_account_keys: Vec<PathBuf>,
@@ -80,23 +82,23 @@ impl Pki {
     ///
     /// # Errors
     /// A directory or file cannot be read or written, or has invalid contents.
-    pub fn ensure(config: &Config) -> Result<Self, PkiError> {
-        Self::ensure_in(config, Pass::now(Phase::Start))
+    pub fn ensure_with(options: &Options) -> Result<Self, PkiError> {
+        Self::ensure_in(options, Pass::now(Phase::Start))
     }
 
-    /// Returns what [`Pki::ensure`] would, and why it would fail, without writing anything. Files that it would
+    /// Returns what [`Pki::ensure_with`] would, and why it would fail, without writing anything. Files that it would
     /// generate have empty paths.
-    pub fn inspect(config: &Config) -> (Self, Vec<PkiError>) {
-        match Self::ensure_in(config, Pass::now(Phase::DryRun)) {
+    pub fn inspect_with(options: &Options) -> (Self, Vec<PkiError>) {
+        match Self::ensure_in(options, Pass::now(Phase::DryRun)) {
             Ok(pki) => (pki, Vec::new()),
-            Err(error) => (Self::given(config), vec![error]),
+            Err(error) => (Self::given_with(options), vec![error]),
         }
     }
 
-    fn ensure_in(config: &Config, pass: Pass) -> Result<Self, PkiError> {
-        let mut pki = Self::given(config);
-        if let Err(error) = pki.generate_missing(config, pass) {
-            pki = Self::without_generated(config, error)?;
+    fn ensure_in(options: &Options, pass: Pass) -> Result<Self, PkiError> {
+        let mut pki = Self::given_with(options);
+        if let Err(error) = pki.generate_missing(options, pass) {
+            pki = Self::without_generated(options, error)?;
         }
         pki.tls.client_ca_files =
             [&pki.client_ca, &pki.front_proxy_ca].into_iter().filter(|path| !is_unset(path)).cloned().collect();
@@ -104,29 +106,29 @@ impl Pki {
     }
 
     /// Returns the files that flags name, with empty paths for the others.
-    pub fn given(config: &Config) -> Self {
+    pub fn given_with(options: &Options) -> Self {
         let or_unset = |files: Option<CertificateFiles>| {
             files.unwrap_or(CertificateFiles { certificate: PathBuf::new(), key: PathBuf::new() })
         };
-        let default = or_unset(given_serving_certificate(config));
-        let request_header = config.authentication.request_header.clone();
-        let (service_account_signing_key, service_account_keys) = service_account_keys(config);
+        let default = or_unset(given_serving_certificate(options));
+        let request_header = options.request_header.clone();
+        let (service_account_signing_key, service_account_keys) = service_account_keys(options);
         Self {
             server_ca: default.certificate.clone(),
             tls: TlsOptions {
                 default,
-                sni: config.serving.sni.clone(),
+                sni: options.serving.sni.clone(),
                 client_ca_files: Vec::new(),
-                only_tls13: config.serving.only_tls13,
-                cipher_suites: config.serving.cipher_suites.clone(),
-                curves: config.serving.curves.clone(),
-                http2: config.serving.http2,
+                only_tls13: options.serving.only_tls13,
+                cipher_suites: options.serving.cipher_suites.clone(),
+                curves: options.serving.curves.clone(),
+                http2: options.serving.http2,
             },
-            client_ca: config.authentication.client_ca.clone().unwrap_or_default(),
+            client_ca: options.client_ca.clone().unwrap_or_default(),
             front_proxy_ca: request_header.client_ca.clone().unwrap_or_default(),
             request_header,
-            proxy_client: or_unset(config.proxying.certificate.clone()),
-            kubelet_client: or_unset(config.kubelet.certificate.clone()),
+            proxy_client: or_unset(options.proxy_client.clone()),
+            kubelet_client: or_unset(options.kubelet_client.clone()),
             service_account_signing_key,
             service_account_keys,
             signer: None,
@@ -134,20 +136,20 @@ impl Pki {
             loopback: None,
             own_ca: None,
             has_generated: false,
-            root_ca_file: config.controllers.root_ca.clone(),
-            kubeconfig: config.data_dir.join("admin.kubeconfig"),
+            root_ca_file: options.root_ca.clone(),
+            kubeconfig: options.data_dir.join("admin.kubeconfig"),
         }
     }
 
     /// Handles a failure to generate files. Upstream runs without them, so a read-only directory is no error if flags
     /// give all that upstream requires and no generated CA is in use.
-    fn without_generated(config: &Config, error: PkiError) -> Result<Self, PkiError> {
-        let given = Self::given(config);
-        let accounts = &config.authentication.service_accounts;
-        let has_token_keys =
-            accounts.signing_key.is_some() || !accounts.keys.is_empty() || !accounts.signing_endpoint.is_empty();
-        let has_generated = ["ca.crt", "front-proxy-ca.crt"].iter().any(|name| folder(config).join(name).exists());
-        let suffices = config.storage.etcd.is_some() && !is_unset(&given.server_ca) && has_token_keys;
+    fn without_generated(options: &Options, error: PkiError) -> Result<Self, PkiError> {
+        let given = Self::given_with(options);
+        let has_token_keys = options.service_account_signing_key.is_some()
+            || !options.service_account_keys.is_empty()
+            || options.has_external_signer;
+        let has_generated = ["ca.crt", "front-proxy-ca.crt"].iter().any(|name| folder(options).join(name).exists());
+        let suffices = options.uses_etcd && !is_unset(&given.server_ca) && has_token_keys;
         if !error.is_read_only || !suffices || has_generated {
             return Err(error);
         }
@@ -156,19 +158,19 @@ impl Pki {
     }
 
     /// Fills in the empty paths. Each CA is loaded or generated only if something depends on it.
-    fn generate_missing(&mut self, config: &Config, pass: Pass) -> Result<(), PkiError> {
+    fn generate_missing(&mut self, options: &Options, pass: Pass) -> Result<(), PkiError> {
         let needs_ca =
             [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path));
         let needs_front_proxy = is_unset(&self.front_proxy_ca) || is_unset(&self.proxy_client.certificate);
         self.has_generated = needs_ca || needs_front_proxy;
-        if !self.has_generated && config.storage.etcd.is_some() {
+        if !self.has_generated && options.uses_etcd {
             return Ok(());
         }
         // The embedded store holds secrets too, so its directory is for the owner alone.
-        let folder = pass.folder(&folder(config))?;
+        let folder = pass.folder(&folder(options))?;
         let _lock = folder.lock()?;
         if needs_ca {
-            self.generate_with_ca(config, &folder, pass)?;
+            self.generate_with_ca(options, &folder, pass)?;
         }
         if pass.phase == Phase::Start {
             authority::ensure_service_account_public_key(&folder);
@@ -179,13 +181,13 @@ impl Pki {
         Ok(())
     }
 
-    fn generate_with_ca(&mut self, config: &Config, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
+    fn generate_with_ca(&mut self, options: &Options, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
         let ca = Authority::ensure(folder, "ca", "kubernetes", pass)?;
         self.own_ca = Some(ca.certificate_path());
         if is_unset(&self.server_ca) {
-            let elsewhere = config.serving.certificate_dir.as_ref().map(|dir| pass.folder(dir)).transpose()?;
+            let elsewhere = options.serving.certificate_dir.as_ref().map(|dir| pass.folder(dir)).transpose()?;
             self.tls.default =
-                serving_leaf(config).ensure(elsewhere.as_ref().unwrap_or(folder), "apiserver", &ca, pass)?;
+                serving_leaf(options).ensure(elsewhere.as_ref().unwrap_or(folder), "apiserver", &ca, pass)?;
             self.server_ca = ca.certificate_path();
         } else if is_unset(&self.client_ca) {
             self.generate_loopback(folder, &ca, pass)?;
@@ -239,8 +241,8 @@ impl Pki {
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub fn make_service_account_key(config: &Config) -> Result<(), PkiError> {
-        authority::ensure_service_account_key(&Folder::open(&folder(config))?)
+    pub fn make_service_account_key_with(options: &Options) -> Result<(), PkiError> {
+        authority::ensure_service_account_key(&Folder::open(&folder(options))?)
     }
 
     /// Writes the admin kubeconfig for a server listening on this address. Returns `None` if `--client-ca-file` names
@@ -308,8 +310,8 @@ const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 
 /// Returns the directory for generated files.
-fn folder(config: &Config) -> PathBuf {
-    config.data_dir.join("pki")
+fn folder(options: &Options) -> PathBuf {
+    options.data_dir.join("pki")
 }
 
 /// Gives a new `pki` directory its service account signing key, which a server then does not generate.
@@ -331,44 +333,43 @@ pub fn is_unset(path: &Path) -> bool {
 }
 
 /// Returns the certificate from the flags, or one placed in `--cert-dir` (as test environments do).
-fn given_serving_certificate(config: &Config) -> Option<CertificateFiles> {
-    if let Some(given) = &config.serving.certificate {
+fn given_serving_certificate(options: &Options) -> Option<CertificateFiles> {
+    if let Some(given) = &options.serving.certificate {
         return Some(given.clone());
     }
-    let dir = config.serving.certificate_dir.as_ref()?;
+    let dir = options.serving.certificate_dir.as_ref()?;
     let files = CertificateFiles { certificate: dir.join("apiserver.crt"), key: dir.join("apiserver.key") };
     let is_theirs = files.key.exists() && authority::common_name(&files.certificate).is_some_and(|name| name != SERVER);
     is_theirs.then_some(files)
 }
 
 /// Describes the serving certificate: it has every name and address that the server publishes or listens on.
-fn serving_leaf(config: &Config) -> Leaf {
-    let serving = &config.serving;
+fn serving_leaf(options: &Options) -> Leaf {
+    let serving = &options.serving;
     let mut names: Vec<String> = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"]
         .into_iter()
         .chain(["kubernetes.default.svc.cluster.local"])
         .map(str::to_owned)
         .collect();
-    names.extend(configuration::host::dns_name());
-    names.extend(Some(serving.external_hostname.clone()).filter(|name| !name.is_empty()));
-    names.extend(config.tls_sans());
+    names.extend(platform::host::dns_name());
+    names.extend_from_slice(&serving.names);
     let mut addresses: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-    addresses.extend(config.services.cluster_ip_ranges.iter().filter_map(|range| range.nth(1)));
-    addresses.extend(serving.public_address());
-    addresses.extend(Some(serving.bind.address).filter(|address| !address.is_unspecified()));
+    addresses.extend(&serving.service_addresses);
+    addresses.extend(serving.advertise_address.or_else(|| platform::host::public_address(serving.bind_address)));
+    addresses.extend(Some(serving.bind_address).filter(|address| !address.is_unspecified()));
     let sans = names.iter().map(|name| San::parse(name)).chain(addresses.into_iter().map(San::address));
     // Replicas on etcd may share the file, each with names of its own.
-    Leaf { is_shared: config.storage.etcd.is_some(), ..Leaf::server(SERVER, sans.collect()) }
+    Leaf { is_shared: options.uses_etcd, ..Leaf::server(SERVER, sans.collect()) }
 }
 
-fn service_account_keys(config: &Config) -> (Option<PathBuf>, Vec<PathBuf>) {
-    let given = &config.authentication.service_accounts;
-    let signing = match &given.signing_key {
+fn service_account_keys(options: &Options) -> (Option<PathBuf>, Vec<PathBuf>) {
+    let given = &options.service_account_keys;
+    let signing = match &options.service_account_signing_key {
         Some(key) => Some(key.clone()),
-        None if given.keys.is_empty() => Some(folder(config).join(authority::SERVICE_ACCOUNT_KEY)),
+        None if given.is_empty() => Some(folder(options).join(authority::SERVICE_ACCOUNT_KEY)),
         None => None,
     };
-    let keys = if given.keys.is_empty() { signing.clone().into_iter().collect() } else { given.keys.clone() };
+    let keys = if given.is_empty() { signing.clone().into_iter().collect() } else { given.clone() };
     (signing, keys)
 }
 

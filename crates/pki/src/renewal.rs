@@ -2,20 +2,19 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
-use configuration::config::Config;
 use reload::Stamp;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Pki, PkiError, REVOKED, folder,
+    Options, Pki, PkiError, REVOKED, folder,
     pass::{Pass, Phase},
     store::Folder,
 };
 
 /// Renews certificates at their paths, from which they are reloaded like any others.
 pub struct Renewal {
-    config: Config,
+    options: Options,
     pki: Pki,
     /// The address that the server listens on.
     address: SocketAddr,
@@ -25,8 +24,8 @@ pub struct Renewal {
 
 impl Renewal {
     /// Prepares the renewal for a server that listens on `address`.
-    pub fn new(config: Config, pki: Pki, address: SocketAddr) -> Self {
-        Renewal { config, pki, address, kubeconfig: None }
+    pub fn with_options(options: Options, pki: Pki, address: SocketAddr) -> Self {
+        Renewal { options, pki, address, kubeconfig: None }
     }
 
     /// Writes the admin kubeconfig if it has changed, and then returns its path.
@@ -36,7 +35,7 @@ impl Renewal {
         }
         let text = {
             // Another replica may be between writing a key and its certificate.
-            let _lock = Folder::existing(&folder(&self.config)).lock()?;
+            let _lock = Folder::existing(&folder(&self.options)).lock()?;
             self.pki.admin_kubeconfig(self.address)?
         };
         let Some(text) = text.filter(|text| self.kubeconfig.as_ref() != Some(text)) else { return Ok(None) };
@@ -55,7 +54,7 @@ impl Renewal {
         let mut paths = self.pki.server_trust().paths();
         paths.push(self.pki.tls.default.certificate.clone());
         paths.extend(self.pki.admin.iter().map(|admin| admin.certificate.clone()));
-        paths.push(self.config.data_dir.join(REVOKED));
+        paths.push(self.options.data_dir.join(REVOKED));
         let due = Arc::new(Notify::new());
         let notify = due.clone();
         let _subscription = reload::on_change(move || Stamp::of(&paths), move || notify.notify_one());
@@ -72,7 +71,7 @@ impl Renewal {
     }
 
     pub(super) fn check(&mut self, pass: Pass) -> Result<(), PkiError> {
-        let renewed = Pki::given(&self.config).generate_missing(&self.config, pass);
+        let renewed = Pki::given_with(&self.options).generate_missing(&self.options, pass);
         if let Some(path) = self.write_kubeconfig()?.filter(|_| self.kubeconfig.is_some()) {
             tracing::info!(path = %path.display(), "updated the admin kubeconfig");
         }

@@ -8,7 +8,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use configuration::owner::Owner;
+use platform::owner::Owner;
 use server_local::ServerLocal;
 
 /// The path of the revocation list in a data directory and in a backup.

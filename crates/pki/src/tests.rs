@@ -1,16 +1,16 @@
 use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use configuration::flags;
+use configuration::{config::Config, flags};
 use generic_server::transport::Tls;
 use x509::pem::Pem;
 
 use super::{pass::DAY, *};
 
-fn config(folder: &Path, more: &[&str]) -> Config {
+fn options(folder: &Path, more: &[&str]) -> Options {
     let data_dir = format!("--data-dir={}", folder.display());
     let arguments = std::iter::once(data_dir.as_str()).chain(more.iter().copied());
     let flags = flags::parse(arguments.map(OsString::from)).expect("parses");
-    Config::from_flags(&flags).expect("is valid")
+    Config::from_flags(&flags).expect("is valid").pki()
 }
 
 /// Returns every file under the directory, with its content.
@@ -40,11 +40,11 @@ fn alternative_names(path: &Path) -> Vec<String> {
 fn everything_is_made_once_for_the_owner_alone_and_reused() {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");
-    let config = config(&data, &[]);
-    let pki = Pki::ensure(&config).expect("is made");
-    Pki::make_service_account_key(&config).expect("is made");
+    let options = options(&data, &[]);
+    let pki = Pki::ensure_with(&options).expect("is made");
+    Pki::make_service_account_key_with(&options).expect("is made");
     let kubeconfig =
-        pki.write_kubeconfig(config.serving.bind.address, 6443).expect("is written").expect("there is one");
+        pki.write_kubeconfig(options.serving.bind_address, 6443).expect("is written").expect("there is one");
     assert!(kubeconfig.is_absolute());
     Tls::load(pki.tls.clone()).expect("can be served with");
     let first = files(&data);
@@ -57,16 +57,16 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
         assert_eq!(fs::metadata(&path).expect("is there").permissions().mode() & 0o777, 0o700, "{}", path.display());
     }
 
-    let pki = Pki::ensure(&config).expect("is found");
-    Pki::make_service_account_key(&config).expect("is found");
-    pki.write_kubeconfig(config.serving.bind.address, 6443).expect("is written");
+    let pki = Pki::ensure_with(&options).expect("is found");
+    Pki::make_service_account_key_with(&options).expect("is found");
+    pki.write_kubeconfig(options.serving.bind_address, 6443).expect("is written");
     assert!(files(&data) == first, "a second start changes nothing");
 }
 
 #[test]
 fn the_serving_certificate_has_the_names_that_clients_use() {
     let folder = tempfile::tempdir().expect("a folder");
-    let pki = Pki::ensure(&config(folder.path(), &["--advertise-address=192.0.2.7"])).expect("is made");
+    let pki = Pki::ensure_with(&options(folder.path(), &["--advertise-address=192.0.2.7"])).expect("is made");
     let names = alternative_names(&pki.tls.default.certificate).join("\n");
     for name in [
         "localhost",
@@ -77,41 +77,41 @@ fn the_serving_certificate_has_the_names_that_clients_use() {
     ] {
         assert!(names.contains(&format!("DNSName({name})")), "{name}: {names}");
     }
-    assert!(configuration::host::dns_name().is_none_or(|host| names.contains(&format!("DNSName({host})"))), "{names}");
+    assert!(platform::host::dns_name().is_none_or(|host| names.contains(&format!("DNSName({host})"))), "{names}");
     assert_eq!(names.matches("IPAddress(").count(), 4, "loopback twice, the service, the advertised one: {names}");
 }
 
 #[test]
 fn a_certificate_that_no_longer_fits_is_made_anew_by_the_same_authority() {
     let folder = tempfile::tempdir().expect("a folder");
-    let before = Pki::ensure(&config(folder.path(), &[])).expect("is made");
+    let before = Pki::ensure_with(&options(folder.path(), &[])).expect("is made");
     let authority = fs::read(&before.client_ca).expect("a file");
     let serving = fs::read(&before.tls.default.certificate).expect("a file");
-    let other_network = config(folder.path(), &["--service-cluster-ip-range=10.96.0.0/16"]);
-    let after = Pki::ensure(&other_network).expect("is renewed");
+    let other_network = options(folder.path(), &["--service-cluster-ip-range=10.96.0.0/16"]);
+    let after = Pki::ensure_with(&other_network).expect("is renewed");
     assert_eq!(fs::read(&after.client_ca).expect("a file"), authority);
     assert_ne!(fs::read(&after.tls.default.certificate).expect("a file"), serving);
 
     // A key that does not match its certificate, as after a crash between two writes.
     fs::copy(&after.proxy_client.key, &after.tls.default.key).expect("copies");
-    let mended = Pki::ensure(&other_network).expect("is mended");
+    let mended = Pki::ensure_with(&other_network).expect("is mended");
     Tls::load(mended.tls).expect("can be served with");
 
     // A new CA reissues everything.
     fs::remove_file(folder.path().join("pki/ca.crt")).expect("removes");
     fs::remove_file(folder.path().join("pki/ca.key")).expect("removes");
     let admin = fs::read(folder.path().join("pki/admin.crt")).expect("a file");
-    Pki::ensure(&other_network).expect("is made");
+    Pki::ensure_with(&other_network).expect("is made");
     assert_ne!(fs::read(folder.path().join("pki/admin.crt")).expect("a file"), admin);
 }
 
 #[test]
 fn flags_replace_the_pieces_that_they_name() {
     let given = tempfile::tempdir().expect("a folder");
-    let given = Pki::ensure(&config(given.path(), &[])).map(|pki| (given, pki)).expect("is made");
+    let given = Pki::ensure_with(&options(given.path(), &[])).map(|pki| (given, pki)).expect("is made");
     let (certificate, key) = (&given.1.tls.default.certificate, &given.1.tls.default.key);
     let folder = tempfile::tempdir().expect("a folder");
-    let pki = Pki::ensure(&config(
+    let pki = Pki::ensure_with(&options(
         folder.path(),
         &[
             &format!("--tls-cert-file={}", certificate.display()),
@@ -134,7 +134,7 @@ fn flags_replace_the_pieces_that_they_name() {
 #[test]
 fn a_certificate_that_somebody_put_into_the_cert_dir_is_used_and_one_of_our_own_is_kept_there() {
     let theirs = tempfile::tempdir().expect("a folder");
-    let made = Pki::ensure(&config(theirs.path(), &[])).expect("is made");
+    let made = Pki::ensure_with(&options(theirs.path(), &[])).expect("is made");
     let dir = tempfile::tempdir().expect("a folder");
     // Any certificate other than our serving certificates stands in for an externally provided one.
     fs::copy(&made.proxy_client.certificate, dir.path().join("apiserver.crt")).expect("copies");
@@ -142,14 +142,14 @@ fn a_certificate_that_somebody_put_into_the_cert_dir_is_used_and_one_of_our_own_
     let before = files(dir.path());
     let folder = tempfile::tempdir().expect("a folder");
     let cert_dir = format!("--cert-dir={}", dir.path().display());
-    let pki = Pki::ensure(&config(folder.path(), &[&cert_dir])).expect("is found");
+    let pki = Pki::ensure_with(&options(folder.path(), &[&cert_dir])).expect("is found");
     assert_eq!(pki.tls.default.certificate, dir.path().join("apiserver.crt"));
     assert!(files(dir.path()) == before);
     Tls::load(pki.tls).expect("can be served with");
 
     fs::remove_file(dir.path().join("apiserver.crt")).expect("removes");
     for _ in 0..2 {
-        let pki = Pki::ensure(&config(folder.path(), &[&cert_dir])).expect("is made");
+        let pki = Pki::ensure_with(&options(folder.path(), &[&cert_dir])).expect("is made");
         assert_eq!(pki.tls.default.certificate, dir.path().join("apiserver.crt"));
         assert!(pki.server_ca.ends_with("ca.crt"));
     }
@@ -160,28 +160,28 @@ fn a_folder_that_cannot_be_used_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("file");
     fs::write(&file, "").expect("writes");
-    let error = Pki::ensure(&config(&file, &[])).expect_err("is refused").to_string();
+    let error = Pki::ensure_with(&options(&file, &[])).expect_err("is refused").to_string();
     assert!(error.starts_with(&format!("{}: ", file.join("pki").display())), "{error}");
 
-    Pki::ensure(&config(folder.path(), &[])).expect("is made");
+    Pki::ensure_with(&options(folder.path(), &[])).expect("is made");
     fs::write(folder.path().join("pki/ca.crt"), "rubbish").expect("writes");
-    let error = Pki::ensure(&config(folder.path(), &[])).expect_err("is refused").to_string();
+    let error = Pki::ensure_with(&options(folder.path(), &[])).expect_err("is refused").to_string();
     assert!(error.contains("pki/ca.crt: "), "an authority is never replaced silently: {error}");
 }
 
 /// Returns a configuration for etcd with a serving certificate, token keys and these other files from `given`.
-fn on_etcd(data: &Path, given: &Pki, more: &[(&str, &PathBuf)]) -> Config {
+fn on_etcd(data: &Path, given: &Pki, more: &[(&str, &PathBuf)]) -> Options {
     let CertificateFiles { certificate, key } = &given.tls.default;
     let usual = [("tls-cert-file", certificate), ("tls-private-key-file", key), ("service-account-key-file", key)];
     let flags = usual.iter().chain(more).map(|(flag, path)| format!("--{flag}={}", path.display()));
     let flags: Vec<_> = flags.chain(["--etcd-servers=http://127.0.0.1:2379".to_owned()]).collect();
-    config(data, &flags.iter().map(String::as_str).collect::<Vec<_>>())
+    options(data, &flags.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 #[test]
 fn only_needed_files_are_generated() {
     let folder = tempfile::tempdir().expect("a folder");
-    let given = Pki::ensure(&config(&folder.path().join("given"), &[])).expect("is made");
+    let given = Pki::ensure_with(&options(&folder.path().join("given"), &[])).expect("is made");
     let all = [
         ("client-ca-file", &given.client_ca),
         ("kubelet-client-certificate", &given.kubelet_client.certificate),
@@ -191,9 +191,9 @@ fn only_needed_files_are_generated() {
         ("proxy-client-key-file", &given.proxy_client.key),
     ];
     let data = folder.path().join("data");
-    Pki::ensure(&on_etcd(&data, &given, &all)).expect("is given");
+    Pki::ensure_with(&on_etcd(&data, &given, &all)).expect("is given");
     assert!(!data.exists());
-    Pki::ensure(&on_etcd(&data, &given, &all[..3])).expect("is made");
+    Pki::ensure_with(&on_etcd(&data, &given, &all[..3])).expect("is made");
     let names: Vec<_> = files(&data).into_iter().filter_map(|(path, _)| path.file_name().map(OsString::from)).collect();
     assert_eq!(names, ["front-proxy-ca.crt", "front-proxy-ca.key", "front-proxy-client.crt", "front-proxy-client.key"]);
 }
@@ -203,14 +203,14 @@ fn read_only_directory_omits_optional_files() {
     use std::io::ErrorKind::{ReadOnlyFilesystem, StorageFull};
     let folder = tempfile::tempdir().expect("a folder");
     let (used, unused) = (folder.path().join("used"), folder.path().join("unused"));
-    let given = Pki::ensure(&config(&used, &[])).expect("is made");
+    let given = Pki::ensure_with(&options(&used, &[])).expect("is made");
     let after =
-        |config: Config, kind| Pki::without_generated(&config, PkiError::io(&unused, &std::io::Error::from(kind)));
+        |options: Options, kind| Pki::without_generated(&options, PkiError::io(&unused, &std::io::Error::from(kind)));
     let pki = after(on_etcd(&unused, &given, &[]), ReadOnlyFilesystem).expect("suffices");
     assert!([&pki.client_ca, &pki.front_proxy_ca, &pki.proxy_client.certificate].iter().all(|path| is_unset(path)));
     assert!(after(on_etcd(&unused, &given, &[]), StorageFull).is_err());
     assert!(after(on_etcd(&used, &given, &[]), ReadOnlyFilesystem).is_err(), "its generated CA is in use");
-    assert!(after(config(&unused, &[]), ReadOnlyFilesystem).is_err(), "nothing is given");
+    assert!(after(options(&unused, &[]), ReadOnlyFilesystem).is_err(), "nothing is given");
 }
 
 fn now() -> i64 {
@@ -218,10 +218,10 @@ fn now() -> i64 {
 }
 
 /// Starts as a server would under a clock that shows `now`, and returns the certificates that clients then hold.
-fn start_at(config: &Config, now: i64) -> Held {
-    let pki = Pki::ensure_in(config, Pass { phase: Phase::Start, now }).expect("starts");
+fn start_at(options: &Options, now: i64) -> Held {
+    let pki = Pki::ensure_in(options, Pass { phase: Phase::Start, now }).expect("starts");
     Tls::load(pki.tls).expect("can be served with");
-    Held::of(config)
+    Held::of(options)
 }
 
 /// A copy of the certificates in a data directory.
@@ -232,8 +232,8 @@ struct Held {
 }
 
 impl Held {
-    fn of(config: &Config) -> Self {
-        let read = |name| fs::read(folder(config).join(name)).expect("a file");
+    fn of(options: &Options) -> Self {
+        let read = |name| fs::read(folder(options).join(name)).expect("a file");
         let leaf = |name| Pem::parse(&read(name)).chain().expect("PEM").1;
         let roots = x509::Roots::from_pem(&read("ca.crt")).expect("a CA");
         Held { roots, admin: leaf("admin.crt"), serving: leaf("apiserver.crt") }
@@ -250,8 +250,8 @@ impl Held {
     }
 }
 
-fn ca_keys(config: &Config) -> [Vec<u8>; 2] {
-    ["ca.key", "front-proxy-ca.key"].map(|name| fs::read(folder(config).join(name)).expect("a key"))
+fn ca_keys(options: &Options) -> [Vec<u8>; 2] {
+    ["ca.key", "front-proxy-ca.key"].map(|name| fs::read(folder(options).join(name)).expect("a key"))
 }
 
 #[test]
@@ -260,13 +260,13 @@ fn wrong_clock_does_no_lasting_harm() {
     for wrong in [now + 7200, now + 400 * DAY, now + 3700 * DAY, now - 400 * DAY, 0] {
         for is_first_start in [false, true] {
             let dir = tempfile::tempdir().expect("a directory");
-            let config = config(dir.path(), &[]);
-            let before = start_at(&config, if is_first_start { wrong } else { now });
-            let keys = ca_keys(&config);
-            let during = start_at(&config, wrong);
+            let options = options(dir.path(), &[]);
+            let before = start_at(&options, if is_first_start { wrong } else { now });
+            let keys = ca_keys(&options);
+            let during = start_at(&options, wrong);
             assert!(during.works_with(&during, wrong), "{wrong}");
-            let after = start_at(&config, now);
-            assert_eq!(ca_keys(&config), keys);
+            let after = start_at(&options, now);
+            assert_eq!(ca_keys(&options), keys);
             assert!(after.works_with(&after, now), "{wrong}");
             assert!(after.admin.not_after() <= now + 366 * DAY, "{wrong}");
             assert!(wrong < now || during.works_with(&after, now), "{wrong}");
@@ -278,49 +278,49 @@ fn wrong_clock_does_no_lasting_harm() {
 #[test]
 fn renewed_ca_keeps_old_kubeconfigs() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (config, now) = (config(dir.path(), &[]), now());
-    start_at(&config, now);
-    let (old, keys) = (start_at(&config, now + 3250 * DAY), ca_keys(&config));
-    let renewed = start_at(&config, now + 3260 * DAY);
+    let (options, now) = (options(dir.path(), &[]), now());
+    start_at(&options, now);
+    let (old, keys) = (start_at(&options, now + 3250 * DAY), ca_keys(&options));
+    let renewed = start_at(&options, now + 3260 * DAY);
     assert!(old.works_with(&renewed, now + 3600 * DAY));
-    let later = start_at(&config, now + 3640 * DAY);
+    let later = start_at(&options, now + 3640 * DAY);
     assert!(
         !old.trusts(&later, "localhost", now + 3700 * DAY) && renewed.trusts(&later, "localhost", now + 3700 * DAY)
     );
-    assert_eq!(ca_keys(&config), keys);
+    assert_eq!(ca_keys(&options), keys);
 }
 
 #[test]
 fn future_ca_is_made_valid() {
     let dir = tempfile::tempdir().expect("a directory");
-    let config = config(dir.path(), &[]);
+    let options = options(dir.path(), &[]);
     let (key, mut params) = (rcgen::KeyPair::generate().expect("a key"), rcgen::CertificateParams::default());
     let name = rcgen::DnValue::PrintableString("other".try_into().expect("printable"));
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Constrained(0));
     params.not_before = rcgen::date_time_ymd(3000, 1, 1);
-    let pki = Folder::open(&folder(&config)).expect("opens");
+    let pki = Folder::open(&folder(&options)).expect("opens");
     pki.write("ca.key", &key.serialize_pem()).expect("writes");
     pki.write("ca.crt", &params.self_signed(&key).expect("a CA").pem()).expect("writes");
-    let held = start_at(&config, now());
+    let held = start_at(&options, now());
     assert!(held.works_with(&held, now()));
-    assert_eq!(ca_keys(&config)[0], key.serialize_pem().as_bytes());
+    assert_eq!(ca_keys(&options)[0], key.serialize_pem().as_bytes());
 }
 
 #[test]
 fn half_a_ca_is_not_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
-    let config = config(dir.path(), &[]);
-    let (before, keys) = (start_at(&config, now()), ca_keys(&config));
+    let options = options(dir.path(), &[]);
+    let (before, keys) = (start_at(&options, now()), ca_keys(&options));
     fs::remove_file(dir.path().join("pki/ca.crt")).expect("removes");
-    assert!(before.works_with(&start_at(&config, now()), now()));
-    assert_eq!(ca_keys(&config), keys);
+    assert!(before.works_with(&start_at(&options, now()), now()));
+    assert_eq!(ca_keys(&options), keys);
 
     fs::remove_file(dir.path().join("pki/ca.key")).expect("removes");
     let all = files(dir.path());
-    assert!(before.works_with(&start_at(&config, now() + 350 * DAY), now()));
+    assert!(before.works_with(&start_at(&options, now() + 350 * DAY), now()));
     let error =
-        Pki::ensure_in(&config, Pass { phase: Phase::Start, now: now() + 400 * DAY }).expect_err("cannot renew");
+        Pki::ensure_in(&options, Pass { phase: Phase::Start, now: now() + 400 * DAY }).expect_err("cannot renew");
     assert!(error.to_string().contains("ca.crt is missing; restore it"), "{error}");
     let ca = |all: Vec<(PathBuf, Vec<u8>)>| all.into_iter().filter(|(path, _)| path.file_stem() == Some("ca".as_ref()));
     assert!(ca(files(dir.path())).eq(ca(all)));
@@ -329,35 +329,40 @@ fn half_a_ca_is_not_replaced() {
 #[test]
 fn running_server_renews_kubeconfig() {
     let dir = tempfile::tempdir().expect("a directory");
-    let config = config(dir.path(), &[]);
-    let mut renewal = Renewal::new(config.clone(), Pki::ensure(&config).expect("is made"), ([127, 0, 0, 1], 1).into());
+    let options = options(dir.path(), &[]);
+    let mut renewal = Renewal::with_options(
+        options.clone(),
+        Pki::ensure_with(&options).expect("is made"),
+        ([127, 0, 0, 1], 1).into(),
+    );
     let path = renewal.write_kubeconfig().expect("is written").expect("there is one");
     let in_days = |days| Pass { phase: Phase::Running, now: now() + days * DAY };
     fs::write(&path, "edited").expect("writes");
     renewal.check(in_days(300)).expect("checks");
     assert_eq!(fs::read(&path).expect("a file"), b"edited");
     renewal.check(in_days(340)).expect("renews");
-    let held = Held::of(&config);
+    let held = Held::of(&options);
     assert!(held.works_with(&held, now() + 700 * DAY));
     let admin = fs::read(dir.path().join("pki/admin.crt")).expect("a file");
     let admin = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, admin);
     assert!(fs::read_to_string(&path).expect("a file").contains(&admin));
 
-    fs::remove_dir_all(folder(&config)).expect("removes");
-    assert!(renewal.check(in_days(340)).is_err() && !folder(&config).exists(), "no new CA appears");
+    fs::remove_dir_all(folder(&options)).expect("removes");
+    assert!(renewal.check(in_days(340)).is_err() && !folder(&options).exists(), "no new CA appears");
 }
 
 #[test]
 fn sans_follow_flags() {
     let dir = tempfile::tempdir().expect("a directory");
-    let start = |flags: &[&str]| start_at(&config(dir.path(), flags), now());
+    let start = |flags: &[&str]| start_at(&options(dir.path(), flags), now());
     let covers = |held: &Held, host: &str| held.trusts(held, host, now());
     let held = start(&[
         "--tls-san=A.example,*.b.example",
         "--tls-san=2001:db8::5",
         "--service-cluster-ip-range=10.9.0.0/24,fd00::/112",
     ]);
-    let published = config(dir.path(), &[]).serving.public_address().map(|address| address.to_string());
+    let published = platform::host::public_address(options(dir.path(), &[]).serving.bind_address)
+        .map(|address| address.to_string());
     for host in
         ["a.example", "x.b.example", "2001:db8::5", "10.9.0.1", "fd00::1"].into_iter().chain(published.as_deref())
     {
@@ -376,9 +381,9 @@ fn replicas_share_a_new_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let hosts = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"];
     let replica =
-        |host| config(dir.path(), &["--etcd-servers=http://127.0.0.1:2379", &format!("--advertise-address={host}")]);
+        |host| options(dir.path(), &["--etcd-servers=http://127.0.0.1:2379", &format!("--advertise-address={host}")]);
     let seen = std::thread::scope(|scope| {
-        let started = hosts.map(replica).map(|config| scope.spawn(move || start_at(&config, now())));
+        let started = hosts.map(replica).map(|options| scope.spawn(move || start_at(&options, now())));
         started.map(|thread| thread.join().expect("starts"))
     });
     let last = Held::of(&replica(hosts[0]));
@@ -390,21 +395,21 @@ fn replicas_share_a_new_directory() {
 #[test]
 fn inspection_writes_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
-    let config = config(&dir.path().join("data"), &[]);
-    let (pki, errors) = Pki::inspect(&config);
+    let options = options(&dir.path().join("data"), &[]);
+    let (pki, errors) = Pki::inspect_with(&options);
     assert!(
-        errors.is_empty() && is_unset(&pki.client_ca) && is_unset(&pki.tls.default.key) && !config.data_dir.exists()
+        errors.is_empty() && is_unset(&pki.client_ca) && is_unset(&pki.tls.default.key) && !options.data_dir.exists()
     );
-    let made = Pki::ensure(&config).expect("is made");
-    assert_eq!(Pki::inspect(&config).0.tls.default, made.tls.default);
+    let made = Pki::ensure_with(&options).expect("is made");
+    assert_eq!(Pki::inspect_with(&options).0.tls.default, made.tls.default);
     fs::write(&made.client_ca, "rubbish").expect("writes");
-    assert_eq!(Pki::inspect(&config).1.len(), 1);
+    assert_eq!(Pki::inspect_with(&options).1.len(), 1);
 }
 
 #[test]
 fn flipped_ca_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
-    Pki::ensure(&config(dir.path(), &[])).expect("is made");
+    Pki::ensure_with(&options(dir.path(), &[])).expect("is made");
     let ca = &ROOT_KEYS[0];
     let [key, pem] = [ca.private, ca.public].map(|name| fs::read(dir.path().join(name)).expect("a file"));
     let fingerprint = ca.private_fingerprint(&key, None);
@@ -421,12 +426,12 @@ fn flipped_ca_is_detected() {
 #[test]
 fn failed_renewal_keeps_the_pair() {
     let dir = tempfile::tempdir().expect("a directory");
-    let config = config(dir.path(), &[]);
-    start_at(&config, now());
+    let options = options(dir.path(), &[]);
+    start_at(&options, now());
     let before = files(dir.path());
     // The key can be written, and its certificate cannot.
     fs::create_dir(dir.path().join("pki/apiserver.crt.new")).expect("is made");
-    assert!(start_at(&config, now() + 350 * DAY).serving.not_after() < now() + 366 * DAY);
+    assert!(start_at(&options, now() + 350 * DAY).serving.not_after() < now() + 366 * DAY);
     let serving = |(path, _): &(PathBuf, Vec<u8>)| path.to_string_lossy().contains("/apiserver.");
     assert!(files(dir.path()).into_iter().filter(serving).eq(before.into_iter().filter(serving)));
 }

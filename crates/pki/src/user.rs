@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use configuration::config::Config;
 use generic_server::transport::CertificateFiles;
 use rcgen::{KeyPair, PublicKeyData as _, SigningKey as _};
 use x509::{
@@ -13,7 +12,7 @@ use x509::{
 use x509_parser::asn1_rs::{Any, Tag, ToDer as _};
 
 use super::{
-    Credentials, folder,
+    Credentials, Options, folder,
     issued::BACKDATE,
     pass::{Pass, Phase},
     store::read,
@@ -35,10 +34,10 @@ pub struct User {
 impl User {
     /// Issues a certificate with a new key, and returns it with its expiry in Unix seconds. That is earlier than asked
     /// for if the CA expires first.
-    pub fn issue(&self, config: &Config) -> Result<(Credentials, i64)> {
-        let dir = folder(config);
+    pub fn issue_with(&self, options: &Options) -> Result<(Credentials, i64)> {
+        let dir = folder(options);
         let own = CertificateFiles { certificate: dir.join("ca.crt"), key: dir.join("ca.key") };
-        let Some(client_ca) = &config.authentication.client_ca else {
+        let Some(client_ca) = &options.client_ca else {
             // A server that trusts its own CA for clients has issued the administrator's certificate.
             let exists = dir.join("admin.crt").try_exists();
             ensure!(
@@ -51,13 +50,11 @@ impl User {
                  --client-ca-file with --cluster-signing-cert-file and --cluster-signing-key-file",
                 dir.display()
             );
-            return self.issue_with(&own, &Roots::from_pem(&read(&own.certificate)?)?);
+            return self.issue_by(&own, &Roots::from_pem(&read(&own.certificate)?)?);
         };
         let roots = Roots::from_pem(&read(client_ca)?)?;
-        let given = config.controllers.authorities.as_ref().and_then(|signers| signers.api_server_client.clone());
-        let given = given.map(|files| CertificateFiles { certificate: files.certificate, key: files.key });
-        match (given, self.issue_with(&own, &roots)) {
-            (Some(given), by_own) => self.issue_with(&given, &roots).or_else(|error| by_own.map_err(|_| error)),
+        match (&options.client_signer, self.issue_by(&own, &roots)) {
+            (Some(given), by_own) => self.issue_by(given, &roots).or_else(|error| by_own.map_err(|_| error)),
             (None, Ok(issued)) => Ok(issued),
             (None, Err(_)) => bail!(
                 "no key for a CA in --client-ca-file; pass one with --cluster-signing-cert-file and \
@@ -67,7 +64,7 @@ impl User {
     }
 
     /// Issues a certificate, and verifies it as the server will.
-    fn issue_with(&self, ca: &CertificateFiles, roots: &Roots) -> Result<(Credentials, i64)> {
+    fn issue_by(&self, ca: &CertificateFiles, roots: &Roots) -> Result<(Credentials, i64)> {
         let path = ca.certificate.display();
         let (chain, _) = Pem::parse(&read(&ca.certificate)?).chain().with_context(|| path.to_string())?;
         let ca_key = read(&ca.key).context("cannot read the CA's key")?;

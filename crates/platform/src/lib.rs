@@ -2,8 +2,10 @@
 //!
 //! `linux.rs` and `portable.rs` define the same items. The second uses only POSIX, and is tested on Linux too.
 
+pub mod host;
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod owner;
 mod port;
 #[cfg(any(test, not(target_os = "linux")))]
 #[cfg_attr(target_os = "linux", allow(unreachable_pub, reason = "only its tests use it here"))]

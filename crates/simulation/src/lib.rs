@@ -22,11 +22,9 @@ use std::sync::Arc;
 use controller::Controller;
 use controllers::framework::{Framework, Leadership, Office};
 use generic_server::tasks::Task;
+pub use kube_core::simulated::MAX_NODES;
 pub use routes::Routes;
 pub use rules::{Rules, RulesError};
-
-/// The most nodes that can be simulated, which is the most that Kubernetes supports.
-pub const MAX_NODES: u32 = 5000;
 
 /// The election of what kube-controller-manager would do. It is not that of the built-in controllers, which a server
 /// without simulated nodes may win.

@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 20] = [
+const LAYERS: [&[&str]; 18] = [
     &["workspace-hack"],
     &["boxed", "platform", "sandbox", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
@@ -20,17 +20,23 @@ const LAYERS: [&[&str]; 20] = [
     &["auth"],
     &["authn", "authz", "registry"],
     &["generic-server"],
-    &["admission"],
+    &["admission", "settings"],
     &["kube-core", "apiextensions", "aggregator", "samples"],
-    &["controllers", "validate"],
-    &["simulation", "activity", "run-as", "status", "manifests"],
-    &["configuration"],
-    &["pki"],
+    &["controllers", "validate", "configuration"],
+    &["simulation", "activity", "run-as", "status", "manifests", "pki"],
     &["backup", "revocation"],
     &["continuous-backup"],
     &["assembly"],
     &["kube-apiserver", "integration-tests"],
     &["bench", "operator-tests"],
+];
+
+/// Crates, and what they must build without once their own default features are off.
+const INDEPENDENT: [(&[&str], &[&str]); 4] = [
+    (&["outbound", "authn", "authz"], &["storage"]),
+    (&["pki"], &["configuration", "kube-core"]),
+    (&["revocation", "controllers", "simulation"], &["configuration"]),
+    (&["configuration", "pki", "revocation", "backup", "continuous-backup"], &["controllers", "simulation"]),
 ];
 
 fn layer_of(name: &str) -> Option<usize> {
@@ -57,6 +63,32 @@ fn crates_depend_only_downwards() {
             let on = dependency["name"].as_str().expect("a name");
             let below = layer_of(on).is_some_and(|other| other < layer);
             assert!(!dependency["path"].is_string() || below, "{name} must not depend on {on}");
+        }
+    }
+}
+
+/// Returns the names of all crates that a crate needs, directly or not, without its default features.
+fn needed_by(name: &str) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--frozen", "--no-default-features", "--edges=no-dev", "--prefix=none", "--package", name])
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+        .output()
+        .expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let tree = String::from_utf8_lossy(&output.stdout);
+    tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+#[test]
+fn independent_crates_stay_apart() {
+    for (names, others) in INDEPENDENT {
+        for name in names {
+            let needed = needed_by(name);
+            assert!(needed.contains(*name), "cargo's tree lacks {name}");
+            for other in others {
+                assert!(layer_of(other).is_some(), "there is no crate {other}");
+                assert!(!needed.contains(*other), "{name} must not need {other}; see `cargo tree -p {name}`");
+            }
         }
     }
 }

@@ -188,9 +188,9 @@ fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>, environme
     if environment.is_dry_run() {
         return writable(&config.data_dir.join("pki"), true).context("--data-dir");
     }
-    let config = config.clone();
+    let options = config.pki();
     tokio::task::spawn_blocking(move || {
-        let made = Pki::make_service_account_key(&config).map_err(anyhow::Error::from);
+        let made = Pki::make_service_account_key_with(&options).map_err(anyhow::Error::from);
         match made.and_then(|()| Ok(read_keys()?)) {
             Ok(made) => drop(keys.set(made)),
             Err(error) => {

@@ -30,7 +30,7 @@ pub async fn start(config: &Config) -> Result<Cluster> {
     }
     let environment =
         Environment { dry_run: Some(Mutex::default()), collector: Some(collector.clone()), ..Environment::default() };
-    let (pki, lifecycle) = (Pki::given(config), Lifecycle::new(config.serving.shutdown.clone()));
+    let (pki, lifecycle) = (Pki::given_with(&config.pki()), Lifecycle::new(config.serving.shutdown.clone()));
     let assembly = Assembly::new(config, &pki, &lifecycle, &environment)?;
     let storage = assembly.storage().await?;
     // The other steps can only complain of the data directory, which is not used.

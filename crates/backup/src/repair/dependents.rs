@@ -16,7 +16,7 @@ use apimachinery::{
     codec::{json, protobuf},
     meta::Meta,
 };
-use controllers::LOST_OWNER;
+use kube_core::LOST_OWNER;
 use storage::{
     Expect, KeyValue, Range, Store,
     embedded::{Embedded, EmbeddedOptions, Repaired},

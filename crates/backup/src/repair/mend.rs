@@ -8,11 +8,9 @@ use std::{
 };
 
 use anyhow::Result;
-use configuration::{
-    owner::Owner,
-    record::{ENCRYPTION, RECORD, Record},
-};
+use configuration::record::{ENCRYPTION, RECORD, Record};
 use pki::{REVOKED, Revocations};
+use platform::owner::Owner;
 
 use super::Repair;
 use crate::{

@@ -12,6 +12,7 @@ use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
 use outbound::KubeconfigWebhook;
 use registry::features::GateState;
+use settings::pki::RequestHeader;
 
 use super::{Authorization, Findings, IdentityProviders, values};
 use crate::flags::Parsed;
@@ -48,23 +49,6 @@ pub struct TokenWebhook {
     pub version: &'static str,
     /// How long responses are cached; zero disables caching.
     pub cache_ttl: Duration,
-}
-
-/// Request header authentication settings: the trusted proxies and the headers that identify the user.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestHeader {
-    /// `--requestheader-client-ca-file`, the CA for proxy certificates; `None` uses the server's own.
-    pub client_ca: Option<PathBuf>,
-    /// Allowed common names. Empty allows any or, with the server's own CA, only its own proxy client.
-    pub allowed_names: Vec<String>,
-    /// Headers with the user's name.
-    pub username_headers: Vec<String>,
-    /// Headers with the user's uid.
-    pub uid_headers: Vec<String>,
-    /// Headers with the user's groups.
-    pub group_headers: Vec<String>,
-    /// Prefixes of headers with extra attributes.
-    pub extra_header_prefixes: Vec<String>,
 }
 
 /// Service account token settings.

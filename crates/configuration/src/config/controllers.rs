@@ -2,7 +2,11 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use controllers::{Authorities, AuthorityFiles, Selection};
+use kube_core::simulated::MAX_NODES;
+use settings::{
+    authorities::{Authorities, AuthorityFiles},
+    selection::Selection,
+};
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -32,8 +36,8 @@ fn is_standalone(flags: &Parsed) -> bool {
 impl Controllers {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
         let simulated_nodes = findings.count(flags, "simulate-nodes");
-        if simulated_nodes > u64::from(simulation::MAX_NODES) {
-            findings.error(format!("--simulate-nodes can be at most {}", simulation::MAX_NODES));
+        if simulated_nodes > u64::from(MAX_NODES) {
+            findings.error(format!("--simulate-nodes can be at most {MAX_NODES}"));
         }
         if findings.file(flags, "simulation-rules-file").is_some() && simulated_nodes == 0 {
             findings.error("--simulation-rules-file needs --simulate-nodes");

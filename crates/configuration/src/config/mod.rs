@@ -19,6 +19,7 @@ mod manifests;
 mod metrics;
 mod network;
 mod peers;
+mod pki;
 mod plugin_files;
 mod requests;
 mod serving;
@@ -27,7 +28,7 @@ mod storage;
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub use admission::Admission;
-pub use authentication::{Authentication, RequestHeader, ServiceAccounts, TokenWebhook};
+pub use authentication::{Authentication, ServiceAccounts, TokenWebhook};
 pub use authorization::Authorization;
 pub use backup::{Backups, ContinuousBackup};
 pub use cidr::Cidr;
@@ -50,6 +51,7 @@ pub use peers::Peers;
 use registry::features::{GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
+pub use settings::pki::RequestHeader;
 pub use storage::{Etcd, Override, Storage};
 
 use crate::{flags::Parsed, version};

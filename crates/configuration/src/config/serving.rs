@@ -72,10 +72,7 @@ impl Serving {
     /// Returns the address at which cluster members reach this server: the advertise address, else the bind address,
     /// else the host's. `None` if unknown.
     pub fn public_address(&self) -> Option<IpAddr> {
-        let is_public = |address: &IpAddr| !address.is_unspecified() && !address.is_loopback();
-        self.advertise_address
-            .or_else(|| Some(self.bind.address).filter(is_public))
-            .or_else(|| host_address(self.bind.address))
+        self.advertise_address.or_else(|| platform::host::public_address(self.bind.address))
     }
 
     pub(super) fn from_flags(flags: &Parsed, requests: &Requests, findings: &mut Findings) -> Self {
@@ -147,18 +144,6 @@ fn split_port(text: &str) -> (String, Option<u16>) {
     let split = split.and_then(|(host, port)| Some((host, Some(port.parse::<u16>().ok()?))));
     let (host, port) = split.unwrap_or((text, None));
     (host.trim_matches(['[', ']']).to_owned(), port)
-}
-
-/// Returns this host's source address for outbound traffic, without sending packets. It prefers the family of `bound`.
-fn host_address(bound: IpAddr) -> Option<IpAddr> {
-    let from = |own: &str, other: &str| {
-        let socket = std::net::UdpSocket::bind((own, 0)).ok()?;
-        socket.connect((other, 9)).ok()?;
-        let address = socket.local_addr().ok()?.ip();
-        (!address.is_unspecified() && !address.is_loopback()).then_some(address)
-    };
-    let (v4, v6) = (from("0.0.0.0", "203.0.113.1"), from("::", "2001:db8::1"));
-    if bound.is_ipv6() { v6.or(v4) } else { v4.or(v6) }
 }
 
 fn sni(flags: &Parsed, findings: &mut Findings) -> Vec<SniCertificate> {

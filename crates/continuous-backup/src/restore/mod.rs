@@ -8,7 +8,7 @@ use std::{io, path::Path};
 
 use anyhow::{Context as _, Error, Result, anyhow};
 use backup::ScratchFile;
-use configuration::owner::Owner;
+use platform::owner::Owner;
 
 use self::{
     choice::{Choice, Target},

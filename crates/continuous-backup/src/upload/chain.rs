@@ -238,7 +238,7 @@ impl OpenChain {
         match &mut self.counted {
             Some((at, known)) if known.abs_diff(objects) <= *known / 20 => *at = revision,
             counted => {
-                let writer = Writer { revision, objects, host: configuration::host::name().to_owned() };
+                let writer = Writer { revision, objects, host: platform::host::name().to_owned() };
                 generation.mark(&writer.name(self.id))?;
                 *counted = Some((revision, objects));
             }

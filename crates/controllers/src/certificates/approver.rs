@@ -7,10 +7,10 @@ use apimachinery::{
     meta::{Meta, status::Status},
     object,
 };
+use settings::authorities::KUBELET_CLIENT;
 
 use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, parsed, signer_of, usages};
 use crate::{
-    authorities::KUBELET_CLIENT,
     client::Client,
     context::ControllerContext,
     objects,

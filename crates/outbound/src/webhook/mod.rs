@@ -1,6 +1,8 @@
 //! Calls webhooks with JSON requests and responses.
 
 mod health;
+#[cfg(feature = "resolver")]
+mod registered;
 mod target;
 
 use std::{
@@ -15,7 +17,6 @@ use std::{
 use apimachinery::{
     Value,
     meta::{duration::GoDuration, go_text},
-    object,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -34,14 +35,12 @@ use crate::{
     certificates::{Asker, ServerCertificates},
     client::{self, Direct, HttpsClient, Kind},
     client_span::ClientSpan,
-    egress::Network,
     environment::Environment,
     failure::{self, CallError},
     forward_proxy::{Proxies, ProxyUrl},
     metrics, redirect,
-    resolve::Resolver,
+    service::Services,
     tls::{ClientError, Identity, Trust},
-    webhook_users::WebhookUsers,
 };
 
 /// The maximum retries when a webhook asks to retry later (same as client-go).
@@ -59,7 +58,7 @@ pub struct Webhook {
     _series: Owner,
     access: Access,
     authenticator: Authenticator,
-    services: Option<Arc<Resolver>>,
+    services: Option<Arc<dyn Services>>,
     /// The endpoints of its Service, if it has one.
     balancer: Option<Balancer>,
     /// Whether calls propagate the trace context.
@@ -112,33 +111,11 @@ impl Webhook {
         RESOLVES_FIRST.get().store(true, Relaxed);
     }
 
-    /// Creates a webhook. `bundle` holds the CAs for its certificate.
-    pub fn new(target: WebhookTarget, bundle: Vec<u8>, services: Arc<Resolver>) -> Self {
-        let (network, server_name) = match &target {
-            WebhookTarget::Service { service, .. } => (Network::Cluster, Some(service.server_name())),
-            WebhookTarget::Url(_) => (Network::ControlPlane, None),
-        };
-        let access = Access {
-            bundle: Watched::fixed(bundle),
-            insecure: false,
-            server_name,
-            dial: services.egress.to(network).cloned(),
-            proxy: None,
-            allows_http2: target.is_on_localhost(),
-            accepts_gzip: true,
-        };
-        Webhook { is_traced: true, ..Webhook::with_access(target, access, Some(services)) }
-    }
-
-    pub(crate) fn with_access(target: WebhookTarget, access: Access, services: Option<Arc<Resolver>>) -> Self {
+    pub(crate) fn with_access(target: WebhookTarget, access: Access) -> Self {
         let (origin, path) = target.origin_and_path();
         let shown_host = target.shown_host();
-        let balancer = match (&target, &services) {
-            (WebhookTarget::Service { service, .. }, Some(services)) => Some(services.balancer(service.clone())),
-            _ => None,
-        };
         Webhook {
-            balancer,
+            balancer: None,
             _series: metrics::owner(&shown_host),
             shown_host,
             target,
@@ -146,7 +123,7 @@ impl Webhook {
             path,
             access,
             authenticator: Authenticator::default(),
-            services,
+            services: None,
             is_traced: false,
             client: Mutex::default(),
             last_call: health::LastCall::default(),
@@ -162,28 +139,6 @@ impl Webhook {
             cluster.set(&["certificate-authority-data"], STANDARD.encode(&*bundle));
         }
         Webhook { authenticator: authenticator.for_cluster(cluster), ..self }
-    }
-
-    /// Creates a webhook from the `clientConfig` of a webhook configuration or custom resource definition.
-    pub fn of_config(config: &Value, services: Arc<Resolver>) -> Self {
-        let bundle =
-            apimachinery::codec::base64::decode(config.str_at(&["caBundle"]).unwrap_or_default()).unwrap_or_default();
-        Webhook::new(WebhookTarget::of(config), bundle, services)
-    }
-
-    /// Creates a webhook from its configuration, authenticating as the user that matches its host.
-    pub fn of_config_as(config: &Value, services: Arc<Resolver>, users: Option<&WebhookUsers>) -> Self {
-        let webhook = Webhook::of_config(config, services);
-        let user = users.and_then(|users| {
-            let (host, port) = webhook.target.host()?;
-            users.of(&host, port)
-        });
-        let Some(user) = user else { return webhook };
-        let mut cluster = object! { "server" => webhook.origin.as_str() };
-        if let Some(name) = &webhook.access.server_name {
-            cluster.set(&["tls-server-name"], name.as_str());
-        }
-        webhook.authenticated(user.clone(), cluster)
     }
 
     /// Sends a document and returns the response body, following redirects. Retries when the webhook asks to, as time
@@ -223,12 +178,7 @@ impl Webhook {
     pub fn health(&self) -> WebhookHealth {
         self.last_call.health(|| match (&self.target, &self.services) {
             _ if self.target.is_api_server() => None,
-            (WebhookTarget::Service { service, .. }, Some(services)) if services.egress.router.is_some() => {
-                services.route(service).err()
-            }
-            (WebhookTarget::Service { service, .. }, Some(services)) => {
-                services.check(service).err().map(|why| why.message)
-            }
+            (WebhookTarget::Service { service, .. }, Some(services)) => services.fault(service),
             _ => None,
         })
     }
@@ -321,7 +271,7 @@ impl Webhook {
         // Headers that identify the caller do not follow a redirect to another server.
         let is_own = hop.url.strip_prefix(&self.origin).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         let services = self.services.as_deref().filter(|_| is_own);
-        if let Some(loopback) = services.filter(|_| self.target.is_api_server()).and_then(|s| s.egress.loopback()) {
+        if let Some(loopback) = services.filter(|_| self.target.is_api_server()).and_then(|s| s.egress().loopback()) {
             return loopback.send(request).await.map_err(|why| hop.failed(why));
         }
         let presented = self.authenticator.present().await.map_err(|why| hop.failed(why))?;
@@ -336,12 +286,12 @@ impl Webhook {
         // Otherwise a forward proxy is chosen by the service's name, and resolves that name itself.
         let resolves_first = RESOLVES_FIRST.get().load(Relaxed);
         if let (Some(balancer), Some(services)) = (&self.balancer, services)
-            && (resolves_first || services.egress.router.is_some() || !client.is_proxied(request.uri()))
+            && (resolves_first || services.egress().router.is_some() || !client.is_proxied(request.uri()))
         {
-            services.ready().await.map_err(|error| hop.failed(format!("cannot read services: {error}")))?;
+            services.loaded().await.map_err(|error| hop.failed(format!("cannot read services: {error}")))?;
             resolve(balancer, &mut request).map_err(|why| hop.failed(why))?;
             endpoints = Some(balancer);
-            if !resolves_first || services.egress.router.is_some() {
+            if !resolves_first || services.egress().router.is_some() {
                 request.extensions_mut().insert(Direct);
             }
         }

@@ -6,7 +6,7 @@ use apimachinery::{
 };
 use http::Uri;
 
-use crate::{resolve::ServiceRef, tcp::unbracketed};
+use crate::{service::ServiceRef, tcp::unbracketed};
 
 /// The address of a webhook.
 #[derive(Clone, Debug, PartialEq)]

@@ -5,10 +5,14 @@ use std::{path::PathBuf, time::Duration};
 use apimachinery::go_text::quote;
 use x509::{Issuer, IssuerError};
 
-pub(crate) const API_SERVER_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
-pub(crate) const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
-pub(crate) const KUBELET_SERVING: &str = "kubernetes.io/kubelet-serving";
-pub(crate) const LEGACY: &str = "kubernetes.io/legacy-unknown";
+/// The signer of client certificates.
+pub const API_SERVER_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
+/// The signer of kubelets' client certificates.
+pub const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
+/// The signer of kubelets' serving certificates.
+pub const KUBELET_SERVING: &str = "kubernetes.io/kubelet-serving";
+/// The signer of requests from before signers had names.
+pub const LEGACY: &str = "kubernetes.io/legacy-unknown";
 
 /// The PEM files of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +81,7 @@ impl Authorities {
     }
 
     /// Returns the CA for a signer.
-    pub(crate) fn of(&self, signer: &str) -> Option<&AuthorityFiles> {
+    pub fn of(&self, signer: &str) -> Option<&AuthorityFiles> {
         self.each().into_iter().find(|(name, _)| *name == signer)?.1.as_ref()
     }
 
@@ -92,7 +96,7 @@ impl Authorities {
 
 impl AuthorityFiles {
     /// Reads the current files, so that rotation needs no notification.
-    pub(crate) fn read(&self) -> Result<Issuer, AuthorityError> {
+    pub fn read(&self) -> Result<Issuer, AuthorityError> {
         let of_certificate = |why: String| AuthorityError::Certificate { path: self.certificate.clone(), why };
         let of_key = |why: String| AuthorityError::Key { path: self.key.clone(), why };
         let certificate = std::fs::read(&self.certificate).map_err(|error| of_certificate(error.to_string()))?;

@@ -2,7 +2,7 @@
 
 use apimachinery::go_text::quote;
 
-use crate::names::{NAMES, Name};
+use crate::controllers::{NAMES, Name};
 
 /// An unknown controller name. The message matches kube-controller-manager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

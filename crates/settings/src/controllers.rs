@@ -1,28 +1,47 @@
 //! Controller names as in kube-controller-manager, including its legacy aliases.
 
-use std::{future::Future, pin::Pin, sync::Arc};
+/// A controller that `--controllers` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`NAMES` describes each")]
+pub enum Controller {
+    Namespace,
+    ServiceAccount,
+    ServiceAccountToken,
+    RootCaPublisher,
+    GarbageCollector,
+    ResourceQuota,
+    Endpoints,
+    EndpointSlice,
+    EndpointSliceMirroring,
+    Disruption,
+    LegacyTokenCleaner,
+    CsrApproving,
+    CsrSigning,
+    TrustBundlePublisher,
+    CsrCleaner,
+    PodCertificateRequestCleaner,
+    TokenCleaner,
+    ClusterRoleAggregation,
+    ClaimProtection,
+    VolumeProtection,
+    AttributesClassProtection,
+    StorageVersionMigrator,
+    StorageVersionCollector,
+    TtlAfterFinished,
+}
 
-use crate::{
-    attributes_class_protection, bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints,
-    garbage, legacy_tokens, migrations, namespace, ready::Ready, resource_quota, role_aggregation, root_ca,
-    service_accounts, storage_versions, token_secrets, ttl_after_finished, volume_protection,
-};
-
-/// A controller's future, which runs until it is dropped or its caches stop.
-pub type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
-
-/// A controller.
-pub(crate) struct Name {
+/// The names of a controller.
+pub struct Name {
     /// The controller's name.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// A legacy name, or empty.
     alias: &'static str,
     /// Its service account in kube-system, or empty if it acts as kube-controller-manager itself.
-    pub(crate) account: &'static str,
+    pub account: &'static str,
     /// Whether `*` includes it. Otherwise it must be named explicitly.
-    pub(crate) in_all: bool,
-    /// The entry point, called again each time the controller takes over.
-    pub(crate) work: fn(Arc<ControllerContext>, Ready) -> Work,
+    pub in_all: bool,
+    /// The controller that has this name.
+    pub controller: Controller,
 }
 
 impl Name {
@@ -32,174 +51,174 @@ impl Name {
 }
 
 /// All controllers. Those that create pods or need nodes exist only in kube-controller-manager.
-pub(crate) const NAMES: &[Name] = &[
+pub const NAMES: &[Name] = &[
     Name {
         name: "namespace-controller",
         alias: "namespace",
         account: "namespace-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(namespace::run(shared, ready)),
+        controller: Controller::Namespace,
     },
     Name {
         name: "serviceaccount-controller",
         alias: "serviceaccount",
         account: "service-account-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(service_accounts::run(shared, ready)),
+        controller: Controller::ServiceAccount,
     },
     Name {
-        name: token_secrets::NAME,
+        name: "serviceaccount-token-controller",
         alias: "serviceaccount-token",
         account: "",
         in_all: true,
-        work: |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, token_secrets::run)),
+        controller: Controller::ServiceAccountToken,
     },
     Name {
         name: "root-ca-certificate-publisher-controller",
         alias: "root-ca-cert-publisher",
         account: "root-ca-cert-publisher",
         in_all: true,
-        work: |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, root_ca::run)),
+        controller: Controller::RootCaPublisher,
     },
     Name {
         name: "garbage-collector-controller",
         alias: "garbagecollector",
         account: "generic-garbage-collector",
         in_all: true,
-        work: |shared, ready| Box::pin(garbage::run(shared, ready)),
+        controller: Controller::GarbageCollector,
     },
     Name {
         name: "resourcequota-controller",
         alias: "resourcequota",
         account: "resourcequota-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(resource_quota::run(shared, ready)),
+        controller: Controller::ResourceQuota,
     },
     Name {
         name: "endpoints-controller",
         alias: "endpoint",
         account: "endpoint-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(endpoints::run(shared, ready)),
+        controller: Controller::Endpoints,
     },
     Name {
         name: "endpointslice-controller",
         alias: "endpointslice",
         account: "endpointslice-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(endpoints::slices(shared, ready)),
+        controller: Controller::EndpointSlice,
     },
     Name {
         name: "endpointslice-mirroring-controller",
         alias: "endpointslicemirroring",
         account: "endpointslicemirroring-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(endpoints::mirror(shared, ready)),
+        controller: Controller::EndpointSliceMirroring,
     },
     Name {
         name: "disruption-controller",
         alias: "disruption",
         account: "disruption-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(disruption::run(shared, ready)),
+        controller: Controller::Disruption,
     },
     Name {
         name: "legacy-serviceaccount-token-cleaner-controller",
         alias: "legacy-service-account-token-cleaner",
         account: "legacy-service-account-token-cleaner",
         in_all: true,
-        work: |shared, ready| Box::pin(legacy_tokens::run(shared, ready)),
+        controller: Controller::LegacyTokenCleaner,
     },
     Name {
         name: "certificatesigningrequest-approving-controller",
         alias: "csrapproving",
         account: "certificate-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(certificates::approve(shared, ready)),
+        controller: Controller::CsrApproving,
     },
     Name {
         name: "certificatesigningrequest-signing-controller",
         alias: "csrsigning",
         account: "certificate-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(certificates::sign(shared, ready)),
+        controller: Controller::CsrSigning,
     },
     Name {
         name: "kube-apiserver-serving-clustertrustbundle-publisher-controller",
         alias: "",
         account: "kube-apiserver-serving-clustertrustbundle-publisher",
         in_all: true,
-        work: |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, certificates::publish)),
+        controller: Controller::TrustBundlePublisher,
     },
     Name {
         name: "certificatesigningrequest-cleaner-controller",
         alias: "csrcleaner",
         account: "certificate-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(certificates::clean(shared, ready)),
+        controller: Controller::CsrCleaner,
     },
     Name {
         name: "podcertificaterequest-cleaner-controller",
         alias: "",
         account: "podcertificaterequestcleaner",
         in_all: true,
-        work: |shared, ready| Box::pin(certificates::clean_pod_requests(shared, ready)),
+        controller: Controller::PodCertificateRequestCleaner,
     },
     Name {
         name: "token-cleaner-controller",
         alias: "tokencleaner",
         account: "token-cleaner",
         in_all: false,
-        work: |shared, ready| Box::pin(bootstrap_tokens::run(shared, ready)),
+        controller: Controller::TokenCleaner,
     },
     Name {
         name: "clusterrole-aggregation-controller",
         alias: "clusterrole-aggregation",
         account: "clusterrole-aggregation-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(role_aggregation::run(shared, ready)),
+        controller: Controller::ClusterRoleAggregation,
     },
     Name {
         name: "persistentvolumeclaim-protection-controller",
         alias: "pvc-protection",
         account: "pvc-protection-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(volume_protection::claims(shared, ready)),
+        controller: Controller::ClaimProtection,
     },
     Name {
         name: "persistentvolume-protection-controller",
         alias: "pv-protection",
         account: "pv-protection-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(volume_protection::volumes(shared, ready)),
+        controller: Controller::VolumeProtection,
     },
     Name {
         name: "volumeattributesclass-protection-controller",
         alias: "",
         account: "volumeattributesclass-protection-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(attributes_class_protection::run(shared, ready)),
+        controller: Controller::AttributesClassProtection,
     },
     Name {
         name: "storage-version-migrator-controller",
         alias: "svm",
         account: "storage-version-migrator-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(migrations::run(shared, ready)),
+        controller: Controller::StorageVersionMigrator,
     },
     Name {
         name: "storageversion-garbage-collector-controller",
         alias: "storage-version-gc",
         account: "storage-version-garbage-collector",
         in_all: true,
-        work: |shared, ready| Box::pin(storage_versions::run(shared, ready)),
+        controller: Controller::StorageVersionCollector,
     },
     Name {
         name: "ttl-after-finished-controller",
         alias: "ttl-after-finished",
         account: "ttl-after-finished-controller",
         in_all: true,
-        work: |shared, ready| Box::pin(ttl_after_finished::run(shared, ready)),
+        controller: Controller::TtlAfterFinished,
     },
 ];
 

@@ -1,0 +1,65 @@
+//! Collects the settings that concern certificates and keys.
+
+use std::path::PathBuf;
+
+use generic_server::transport::CertificateFiles;
+use settings::pki::{Options, Serving};
+
+use super::Config;
+
+impl Config {
+    /// Returns the options for the crate `pki`.
+    pub fn pki(&self) -> Options {
+        let etcd = self.storage.etcd.as_ref();
+        let accounts = &self.authentication.service_accounts;
+        let signer = self.controllers.authorities.as_ref().and_then(|signers| signers.api_server_client.clone());
+        Options {
+            data_dir: self.data_dir.clone(),
+            uses_etcd: etcd.is_some(),
+            serving: serving(self),
+            client_ca: self.authentication.client_ca.clone(),
+            client_signer: signer.map(|files| CertificateFiles { certificate: files.certificate, key: files.key }),
+            request_header: self.authentication.request_header.clone(),
+            proxy_client: self.proxying.certificate.clone(),
+            kubelet_client: self.kubelet.certificate.clone(),
+            root_ca: self.controllers.root_ca.clone(),
+            service_account_signing_key: accounts.signing_key.clone(),
+            service_account_keys: accounts.keys.clone(),
+            has_external_signer: !accounts.signing_endpoint.is_empty(),
+            etcd_client: etcd.and_then(|etcd| etcd.certificate.clone()),
+            other_bundles: other_bundles(self),
+        }
+    }
+}
+
+fn serving(config: &Config) -> Serving {
+    let serving = &config.serving;
+    let external = Some(serving.external_hostname.clone()).filter(|name| !name.is_empty());
+    Serving {
+        certificate: serving.certificate.clone(),
+        certificate_dir: serving.certificate_dir.clone(),
+        sni: serving.sni.clone(),
+        only_tls13: serving.only_tls13,
+        cipher_suites: serving.cipher_suites.clone(),
+        curves: serving.curves.clone(),
+        http2: serving.http2,
+        names: external.into_iter().chain(config.tls_sans()).collect(),
+        service_addresses: config.services.cluster_ip_ranges.iter().filter_map(|range| range.nth(1)).collect(),
+        bind_address: serving.bind.address,
+        advertise_address: serving.advertise_address,
+    }
+}
+
+fn other_bundles(config: &Config) -> Vec<(&'static str, PathBuf)> {
+    let by_field = [
+        ("etcd-ca", config.storage.etcd.as_ref().and_then(|etcd| etcd.ca.clone())),
+        ("kubelet-ca", config.kubelet.ca.clone()),
+        ("peer-ca", config.peers.authorities.clone()),
+    ];
+    let by_flag = config.flags.iter().filter_map(|(&flag, path)| match flag {
+        "oidc-ca-file" => Some(("oidc-ca", PathBuf::from(path))),
+        _ if flag.starts_with("cluster-signing") => Some((flag.strip_suffix("-cert-file")?, PathBuf::from(path))),
+        _ => None,
+    });
+    by_field.into_iter().filter_map(|(name, path)| Some((name, path?))).chain(by_flag).collect()
+}

@@ -1,0 +1,37 @@
+//! What a client needs to know about Services, wherever they are stored.
+
+use apimachinery::Str;
+use futures_util::future::BoxFuture;
+use tower::BoxError;
+
+use crate::egress::Egress;
+
+/// A reference to a service and port.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ServiceRef {
+    /// The service's namespace.
+    pub namespace: Str,
+    /// The service's name.
+    pub name: Str,
+    /// The port of the service.
+    pub port: u16,
+}
+
+impl ServiceRef {
+    /// Returns the name required in the server's certificate.
+    pub fn server_name(&self) -> String {
+        format!("{}.{}.svc", self.name, self.namespace)
+    }
+}
+
+/// The Services of a cluster.
+pub(crate) trait Services: Send + Sync {
+    /// Returns the ways into the cluster.
+    fn egress(&self) -> &Egress;
+
+    /// Waits for a limited time until the Services are loaded.
+    fn loaded(&self) -> BoxFuture<'_, Result<(), BoxError>>;
+
+    /// Returns why a Service cannot be reached, if that is known without calling it.
+    fn fault(&self, service: &ServiceRef) -> Option<String>;
+}
