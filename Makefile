@@ -35,6 +35,30 @@ else ifeq ($(USES_RBAC)$(OWN_MODE),)
 endif
 	$(or $(SERVER),cargo run --release --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
 
+.PHONY: build install help
+# Builds the server, as target/release/kube-apiserver.
+build:
+	cargo build --release --locked
+
+# Installs the server of `make build`, its man page and its completions in PREFIX (/usr/local). DESTDIR is a staging
+# directory, and SERVER names another binary. It never builds, so that `sudo make install` does not run cargo as root.
+PREFIX ?= /usr/local
+BUILT = $(or $(SERVER),$(TARGET)/release/kube-apiserver)
+# $(call install_output,ARGUMENTS,FILE) writes what the server prints to FILE in PREFIX/share.
+install_output = umask 022 && mkdir -p "$(DESTDIR)$(PREFIX)/share/$(dir $2)" && "$(BUILT)" $1 >"$(DESTDIR)$(PREFIX)/share/$2"
+install: $(filter build,$(MAKECMDGOALS))
+	@test -x "$(BUILT)" || { echo "$(BUILT) is missing. Run 'make build' first." >&2; exit 1; }
+	umask 022 && mkdir -p "$(DESTDIR)$(PREFIX)/bin"
+	install -m 755 "$(BUILT)" "$(DESTDIR)$(PREFIX)/bin/kube-apiserver"
+	$(call install_output,reference man,man/man1/kube-apiserver.1)
+	$(call install_output,completion bash,bash-completion/completions/kube-apiserver)
+	$(call install_output,completion zsh,zsh/site-functions/_kube-apiserver)
+	$(call install_output,completion fish,fish/vendor_completions.d/kube-apiserver.fish)
+
+# Lists the targets. Each is described by the first sentence of its comment.
+help:
+	@awk -v main='run build install test test-extended lint ci dist help' -f tools/make-help.awk Makefile
+
 # Builds the packages of docs/install.md for this machine. TARGETS names other Rust targets to build, PROFILE the cargo
 # profile, and DIST_URL where the files will be served. Needs Debian.
 dist:
@@ -61,8 +85,8 @@ deps:
 test:
 	tools/run-tests basic
 
-# Runs all that `make test` leaves out. The full-disk tests mount a file system, so they run in namespaces of their own.
-# conda-forge has no promtool.
+# Runs the tests that are slow or need other programs. The full-disk tests mount a file system, so they run in namespaces
+# of their own. conda-forge has no promtool.
 NO_PROMTOOL = $(shell command -v promtool >/dev/null || echo yes)
 test-extended: deps
 	tools/run-tests extended $(if $(NO_PROMTOOL),--skip promtool)
@@ -111,9 +135,9 @@ bench-in-process:
 # PROFILE=dev builds faster but runs slower.
 soak: PROFILE ?= release
 soak: deps
-	SOAK=1 cargo test --profile $(PROFILE) -p storage -p etcd-server
-	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite durability:: -- --nocapture
-	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite envtest:: -- --test-threads=1
+	SOAK=1 cargo test --profile $(PROFILE) -p storage -p etcd-server -- --include-ignored --skip ::child --skip a_full_disk
+	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite durability:: -- --include-ignored --nocapture
+	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite envtest:: -- --include-ignored --test-threads=1
 
 # Runs control planes under load and faults (docs/high-availability.md). A seed takes about a minute.
 SEEDS = 1-100
@@ -155,7 +179,7 @@ survival: deps
 	$(LIFECYCLE) -m survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) \
 		--fault-seeds=$(FAULT_SEEDS) --jobs=$(JOBS) $(ARGS)
 
-# Two short seeds on the debug build: one with MinIO, and one with a directory.
+# Runs two short seeds of `make survival` on the debug build: one with MinIO, and one with a directory.
 survival-short: deps
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=10,17 --steps=3
@@ -168,7 +192,7 @@ aggregation: deps
 	$(LIFECYCLE) -m aggregation "$(TARGET)/release/kube-apiserver" --mistakes --seeds=$(SEEDS) --max-recovery=10 \
 		--rollout="$(TARGET)/release/lamp-apiserver" $(ARGS)
 
-# The same on the debug build, with one seed for each HTTP version, and without the time limit.
+# Runs `make aggregation` on the debug build, with one seed for each HTTP version, and without the time limit.
 aggregation-short: deps
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m aggregation "$(TARGET)/debug/kube-apiserver" --mistakes --seeds=1-2 \
@@ -216,7 +240,7 @@ crd-releases: deps
 	$(if $(SERVER),,cargo build --release)
 	$(LIFECYCLE) -m crd_changes.releases "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(PROJECTS)
 
-# Measures those warnings at 10,000 and 100,000 objects.
+# Measures the warnings on CRD changes at 10,000 and 100,000 objects.
 bench-crd-changes:
 	$(if $(SERVER),,cargo build --release)
 	$(LIFECYCLE) -m crd_changes.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
@@ -247,7 +271,7 @@ ownership-short: deps
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.
 interop: deps
-	cargo test --workspace --test suite -- --ignored stored_objects:: reviews::
+	cargo test --workspace --test suite -- --ignored reviews:: every_member_defaults retired::old_release all_extreme_values
 
 .PHONY: status-page bench-status
 # Tests the page of `kube-apiserver status` in Chromium, and writes its screenshots. Needs `chromium` on PATH.
@@ -287,14 +311,17 @@ release-check: docs public-api outside-crate instructions
 	cargo build --locked --workspace --examples
 	bash .ci/fuzz 10
 
+# Checks the format, and runs clippy and the linters for scripts.
 lint: deps
 	bash .ci/lint-scripts
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 
+# Builds the Rust documentation, with warnings denied.
 docs:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
+# Runs the benchmarks of single functions.
 bench:
 	cargo bench --workspace
 
@@ -318,5 +345,6 @@ instructions:
 allocations:
 	UPDATE_CEILINGS=1 cargo test --workspace --test integration allocations:: -- --nocapture
 
+# Runs the checks that every change must pass.
 ci:
 	bash .ci/run

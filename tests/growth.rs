@@ -128,6 +128,7 @@ fn add_definition(client: &mut Client, group: impl Fn(&str) -> String, n: usize)
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_cost_the_same_among_many_objects() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut client = Client::start(dir.path());

@@ -1,4 +1,4 @@
-"""Tests the time limit of `tools/run-tests`."""
+"""Tests how `tools/run-tests` selects tests, hides programs and limits time."""
 
 import os
 import runpy
@@ -9,6 +9,46 @@ from pathlib import Path
 from unittest import mock
 
 TOOL = Path(__file__).resolve().parents[2] / "tools/run-tests"
+
+SAMPLE = """
+#[test] fn plain() {}
+#[test] #[ignore = "needs etcd, kubectl"] fn needs() { panic!() }
+#[test] #[ignore = "slow"] #[should_panic] fn slow() { panic!() }
+#[test] #[ignore = "takes minutes; `make interop` runs it"] fn long() {}
+#[test] #[ignore = "not a test: a process"] fn child() {}
+#[test] #[ignore] fn bare() {}
+"""
+
+
+class Sets(unittest.TestCase):
+    def setUp(self):
+        self.tool = runpy.run_path(str(TOOL))
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def test_reasons_select_the_set(self):
+        executable = self.directory / "sample"
+        subprocess.run(["rustc", "--test", "-o", executable, "-"], input=SAMPLE, text=True, check=True)
+        binary = self.tool["Job"]("sample", [executable], self.directory)
+        reasons = self.tool["list_tests"](binary, ["--skip", "bare"])
+        sets = {name: self.tool["set_of"](reason) for name, reason in reasons.items()}
+        self.assertEqual(sets, {"plain": "basic", "needs": "extended", "slow": "extended", "long": None, "child": None})
+        jobs = list(self.tool["split"](binary, ["plain", "needs"]))
+        results = {job.title: passed for job, passed, _, _ in self.tool["finished"](jobs, None)}
+        self.assertEqual(results, {"sample plain": True, "sample needs": False})
+        with self.assertRaisesRegex(SystemExit, "needs a reason: bare"):
+            self.tool["list_tests"](binary, [])
+
+    def test_installed_programs_are_hidden(self):
+        basic = self.tool["without_programs"](self.directory)
+
+        def works(script, environment):
+            return (
+                subprocess.run(["sh", "-c", script], env=environment, capture_output=True, check=False).returncode == 0
+            )
+
+        self.assertTrue(works("cargo --version && python3 -c 'import json' && env kill -0 $$", basic))
+        for script in ["etcd --version", "unshare -V", "ls ~/.cache/kube-apiserver-tests", "python3 -c 'import pip'"]:
+            self.assertEqual((works(script, None), works(script, basic)), (True, False), script)
 
 
 class TimeLimit(unittest.TestCase):

@@ -362,6 +362,7 @@ pub fn free_port() -> u16 {
 
 /// Returns this machine's non-loopback source address for outbound traffic. No packets are sent.
 pub fn own_address() -> String {
+    assert!(std::env::var_os("KUBE_TESTS_BASIC").is_none(), "give this test #[ignore = \"needs a network address\"]");
     let socket = std::net::UdpSocket::bind(("0.0.0.0", 0)).expect("a socket");
     socket.connect(("203.0.113.1", 9)).expect("tests need a machine with a network");
     socket.local_addr().expect("bound").ip().to_string()

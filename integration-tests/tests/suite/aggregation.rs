@@ -12,7 +12,7 @@ use std::{
 
 use integration_tests::{Server, raw, switched};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The sample server process, and its CA as base64-encoded PEM.
 struct Sample {
@@ -73,10 +73,9 @@ fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-#[test]
-fn an_aggregated_server_is_part_of_the_api() {
-    let server = Server::start();
-    let mut sample = Sample::start(server.dir().to_owned());
+/// Starts the sample server, and registers it.
+fn register_sample(server: &Server) -> Sample {
+    let sample = Sample::start(server.dir().to_owned());
     let service = json!({
         "metadata": {"name": "sample"}, "spec": {"type": "ExternalName", "externalName": "127.0.0.1"},
     });
@@ -90,16 +89,35 @@ fn an_aggregated_server_is_part_of_the_api() {
     });
     let path = "/apis/apiregistration.k8s.io/v1/apiservices";
     assert_eq!(server.request("POST", path, Some(&api_service)).status, 201);
-    let condition =
-        || server.request("GET", &format!("{path}/v1.sample.test"), None).json()["status"]["conditions"][0].clone();
-    wait_for("available", || condition()["reason"] == "Passed");
+    wait_for("available", || sample_condition(server)["reason"] == "Passed");
+    sample
+}
+
+fn sample_condition(server: &Server) -> Value {
+    let path = "/apis/apiregistration.k8s.io/v1/apiservices/v1.sample.test";
+    server.request("GET", path, None).json()["status"]["conditions"][0].clone()
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn kubectl_discovers_aggregated_resources() {
+    let server = Server::start();
+    let _sample = register_sample(&server);
+    assert_eq!(server.request("GET", "/apis/sample.test/v1/widgets", None).status, 200);
+    assert!(server.kubectl(&["api-resources", "--api-group=sample.test"]).contains("widgets"));
+}
+
+#[test]
+fn an_aggregated_server_is_part_of_the_api() {
+    let server = Server::start();
+    let mut sample = register_sample(&server);
+    let condition = || sample_condition(&server);
     assert_eq!(condition()["status"], "True");
 
     let get = |path: &str| server.request("GET", path, None);
     assert_eq!(get("/apis/sample.test/v1/widgets").json()["items"][0]["metadata"]["name"], "one");
     let groups = get("/apis").json();
     assert!(groups["groups"].as_array().expect("groups").iter().any(|g| g["name"] == "sample.test"));
-    assert!(server.kubectl(&["api-resources", "--api-group=sample.test"]).contains("widgets"));
     identity_goes_along(&server);
     streams_and_upgrades_pass(&server);
 
@@ -158,10 +176,7 @@ fn aggregated_servers_are_told_whom_to_believe() {
     assert_eq!(server.request("DELETE", path, None).status, 200);
     wait_for("published again", || data() == expect);
     let patch = json!({"data": {"requestheader-allowed-names": "[\"other\"]", "client-ca-file": null}});
-    let file = server.dir().join("patch.json");
-    std::fs::write(&file, patch.to_string()).expect("written");
-    let name = file.to_str().expect("a name");
-    server.kubectl(&["-n", "kube-system", "patch", "cm", "extension-apiserver-authentication", "--patch-file", name]);
+    assert_eq!(server.request("PATCH", path, Some(&patch)).status, 200);
     wait_for("joined with what others say", || {
         data()["requestheader-allowed-names"] == json!("[\"other\",\"front-proxy-client\"]")
             && data()["client-ca-file"] == expect["client-ca-file"]

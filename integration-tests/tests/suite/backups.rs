@@ -83,6 +83,7 @@ fn start_encrypted() -> Server {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn lost_machine_comes_back() {
     let (old, mut new) = (start_encrypted(), Server::prepare());
     let accounts = "/api/v1/namespaces/default/serviceaccounts";
@@ -149,6 +150,7 @@ fn stopped_server_is_backed_up_unchanged() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn bad_input_changes_nothing() {
     let mut server = Server::start();
     let (dir, data) = (server.dir().to_owned(), server.data());
@@ -209,6 +211,7 @@ fn interrupted_restore_never_starts() {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn snapshots_of_all_releases_are_restored() {
     for format in 1..=3 {
         let mut server = Server::prepare();

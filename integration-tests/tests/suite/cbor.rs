@@ -60,6 +60,7 @@ fn define_widgets(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn custom_resources_are_stored_as_cbor_and_read_without_the_gate() {
     let etcd = Etcd::start();
     let mut server = Server::prepare();

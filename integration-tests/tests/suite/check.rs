@@ -194,6 +194,7 @@ fn healthy_installation_draws_no_warning() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_is_read_unchanged() {
     let (dir, etcd, events) = (tempfile::tempdir().expect("a directory"), Etcd::start(), Etcd::start());
     let flags = [

@@ -39,21 +39,25 @@ fn java(cases: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn java_reads_and_writes() {
     java(&["authenticates", "writes", "watches", "executes"]);
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn java_expects_continue() {
     java(&["expectsContinue"]);
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn java_cancels_requests() {
     java(&["cancels"]);
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn node_client() {
     let (server, _kubelet) = started(&[]);
     let mut node = Command::new(installed("node"));

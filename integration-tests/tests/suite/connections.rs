@@ -140,6 +140,7 @@ async fn endless_head(server: &Server) -> TlsStream<TcpStream> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn what_silent_strangers_hold_is_bounded_and_others_are_served() {
     const MANY: usize = 500;
     let server = Server::start();

@@ -45,6 +45,7 @@ fn health_follows_the_server() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn health_without_an_administrator() {
     let (etcd, mut server) = (Etcd::start(), Server::prepare());
     let ca = server.dir().join("clients.crt");
@@ -55,6 +56,7 @@ fn health_without_an_administrator() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn base_is_restricted() {
     let server = Server::start();
     server.kubectl(&["label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted"]);

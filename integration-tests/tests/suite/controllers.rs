@@ -47,6 +47,7 @@ pub(crate) fn widgets(server: &Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_namespace_is_whole_and_goes_with_all_that_is_in_it() {
     let server = server();
     widgets(&server);
@@ -223,6 +224,7 @@ fn deleting_a_crd_collects_the_dependents_of_its_objects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn it_is_told_whose_finalizers_an_owner_waits_for() {
     let server = server();
     let owner = map(&server, "owner", &[]);
@@ -289,6 +291,7 @@ fn owners_must_exist_in_the_namespace_of_their_dependents() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_kill_interrupts_is_finished_after_the_next_start() {
     let mut server = server();
     server.made("/api/v1/namespaces", json!({"metadata": {"name": "doomed"}}));
@@ -331,6 +334,7 @@ fn they_stand_down_while_a_controller_manager_holds_its_lease() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn of_several_servers_one_works_and_another_takes_over() {
     let etcd = Etcd::start();
     let start = || {

@@ -112,10 +112,17 @@ fn objects_are_what_the_webhook_makes_of_them() {
     assert_eq!(apply("").status, 409, "{}", apply("").text());
     assert_eq!(apply("&force=true").status, 200);
     assert_eq!(setting.get("v2", "a").json()["spec"], json!({"count": 5}));
-    let table = setting.server.kubectl(&["get", "gadgets.v2.hook.test", "a"]);
-    assert!(table.contains("NUMBER") && table.contains('5'), "{table}");
     let gone = setting.server.request("DELETE", &Setting::path("v2", "a"), None);
     assert_eq!(gone.status, 200, "{}", gone.text());
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn kubectl_prints_converted_columns() {
+    let setting = Setting::new(|request| convert(&request));
+    assert_eq!(setting.create("v1", "a", "size", 5).status, 201);
+    let table = setting.server.kubectl(&["get", "gadgets.v2.hook.test", "a"]);
+    assert!(table.contains("NUMBER") && table.contains('5'), "{table}");
 }
 
 #[test]

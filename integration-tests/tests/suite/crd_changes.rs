@@ -243,6 +243,7 @@ fn flag_protects_objects() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn protection_holds_on_shared_etcd() {
     let etcd = Etcd::start();
     let server = populated(&[&format!("--etcd-servers={}", etcd.url()), "--protect-custom-resources"]);
@@ -279,6 +280,7 @@ fn known_traps_are_warned_of() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn migration_stops_and_resumes() {
     let mut server = populated(&[MIGRATE]);
     patch(&server, CRD, &crd(&[("v1", "colour"), ("v2", "color")]));
@@ -297,6 +299,7 @@ fn migration_stops_and_resumes() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn migration_checks_webhook_on_shared_etcd() {
     let is_mended = Arc::new(AtomicBool::new(false));
     let keeps = is_mended.clone();

@@ -1,6 +1,6 @@
 //! Storage of custom resources that are served in several versions or whose schema changes.
 
-use integration_tests::Server;
+use integration_tests::{Server, send};
 use serde_json::{Value, json};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -106,8 +106,9 @@ fn a_write_that_changes_nothing_is_spared_only_if_the_store_has_the_same() {
         "op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/unit",
         "value": {"type": "string", "default": "km"},
     }]);
-    let changed = server.kubectl(&["patch", "crd", &format!("maps.{GROUP}"), "--type=json", "-p", &added.to_string()]);
-    assert!(changed.contains("patched"), "{changed}");
+    let path = format!("{DEFINITIONS}/maps.{GROUP}");
+    let changed = send(server.port(), "PATCH", &path, "application/json-patch+json", added.to_string().as_bytes());
+    assert_eq!(changed.expect("an answer").status, 200);
     let (patched, written) = patch(&server, "v1", "b", &json!({"spec": {"title": "t"}}));
     assert!(written, "a default that came later is stored with the next write");
     assert_eq!(patched["spec"]["unit"], "km");

@@ -128,6 +128,7 @@ fn contains(text: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn large_definitions_install_and_work_with_kubectl() {
     let server = Server::start();
     let all = [issuers(), routes(), applications()];
@@ -202,6 +203,7 @@ fn large_definitions_install_and_work_with_kubectl() {
 
 /// Changes a CRD kept in a file in every way kubectl supports.
 #[test]
+#[ignore = "needs kubectl"]
 fn large_definitions_are_changed_in_every_way_of_kubectl() {
     let server = Server::start();
     let mut routes = routes();

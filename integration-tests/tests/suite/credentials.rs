@@ -97,6 +97,7 @@ fn exec_config(server: &Server, program: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_is_known_by_every_kind_of_credential() {
     let cluster = Cluster::start();
     let (server, dir) = (&cluster.server, cluster.server.dir());

@@ -86,6 +86,7 @@ fn what_is_in_the_cluster_has_a_proxy_of_its_own() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_is_reached_through_its_proxy() {
     let etcd = Etcd::start();
     let mut server = Server::prepare();

@@ -67,6 +67,7 @@ fn with_headers(server: &Server, path: &str, headers: &str) -> Reply {
 }
 
 #[test]
+#[ignore = "needs etcd, kubectl"]
 fn a_server_of_an_older_version_does_without_what_that_could_do_without() {
     let etcd = Etcd::start();
     let server = start(&[
@@ -186,6 +187,7 @@ fn a_server_of_an_older_version_does_without_what_that_could_do_without() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn addresses_are_written_down_twice_while_older_servers_look_for_them() {
     let etcd = Etcd::start();
     let server = start(&[
@@ -283,6 +285,7 @@ fn now() -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn objects_are_kept_where_and_how_flags_say() {
     let (main, events) = (Etcd::start(), Etcd::start());
     let server = start(&[

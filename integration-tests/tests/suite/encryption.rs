@@ -184,6 +184,7 @@ fn key_removed_too_early_is_noticed_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_rotate_while_the_server_runs_and_a_wrong_file_changes_nothing() {
     let following = ["--encryption-provider-config-automatic-reload=true"];
     let mut encrypted = Encrypted::start_with(&following, &[("secrets", &key("aesgcm", &['a']))]);
@@ -242,6 +243,7 @@ fn a_file_that_is_wrong_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_kms_plugin_sees_no_value_and_may_be_away() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let folder = tempfile::tempdir().expect("a folder");

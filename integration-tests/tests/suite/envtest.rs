@@ -25,6 +25,7 @@ fn kubectl(environment: &Environment, home: &Path, arguments: &[&str]) -> String
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn an_environment_serves_its_administrator_and_ends_when_told() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let environment = Environment::start(&Assets::built(), temp.path(), 0);
@@ -56,6 +57,7 @@ fn environments_in_a_row_leave_nothing_behind() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn environments_at_once_do_not_meet() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let assets = Assets::built();
@@ -80,6 +82,7 @@ fn environments_at_once_do_not_meet() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn one_variable_gives_a_whole_cluster() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let environment = Environment::start_with(&Assets::built(), temp.path(), 0, "--simulate-nodes=2");

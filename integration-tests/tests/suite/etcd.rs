@@ -25,6 +25,7 @@ fn server_on(etcd: &Etcd) -> Server {
 }
 
 #[test]
+#[ignore = "needs etcd, kubectl"]
 fn kubectl_works_and_etcd_may_be_away_for_a_while() {
     let mut etcd = Etcd::start();
     let mut server = server_on(&etcd);
@@ -55,6 +56,7 @@ fn kubectl_works_and_etcd_may_be_away_for_a_while() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
     let mut etcd = Etcd::start();
     etcd.kill();
@@ -163,6 +165,7 @@ fn what_upstreams_server_has_stored_is_served() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn repeated_eviction_writes_nothing() {
     let etcd = Etcd::start();
     let mut server = Server::prepare();

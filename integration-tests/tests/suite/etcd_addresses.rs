@@ -33,6 +33,7 @@ fn run(server: &mut Server, flags: &[String]) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn address_forms() {
     let (mut server, tls, serving) = with_certificates();
     let secure = format!("127.0.0.1:{}", free_port());
@@ -61,6 +62,7 @@ fn address_forms() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn user_limited_to_the_prefix() {
     let (mut server, mut flags, serving) = with_certificates();
     let url = format!("https://127.0.0.1:{}", free_port());

@@ -110,6 +110,7 @@ fn pump(mut from: TcpStream, mut to: TcpStream, is_holding: Arc<AtomicBool>) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn hung_members_leave_and_rejoin() {
     let mut server = Server::prepare();
     let (authority, dir) = (Authority::new("etcd"), server.dir().display().to_string());
@@ -142,6 +143,7 @@ fn hung_members_leave_and_rejoin() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn late_and_lost_answers() {
     let etcd = Etcd::start();
     let (relay, url) = Relay::start(&etcd);
@@ -191,6 +193,7 @@ fn late_and_lost_answers() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watches_end_without_quorum() {
     let mut members = Etcd::cluster(2, |_, _| Vec::new());
     let server = server_on(&members[0].url(), &[]);
@@ -206,6 +209,7 @@ fn watches_end_without_quorum() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn restore_rebuilds_caches() {
     let mut etcd = Etcd::start();
     let (relay, url) = Relay::start(&etcd);
@@ -247,6 +251,7 @@ fn restore_rebuilds_caches() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn list_continues_on_another_server() {
     let etcd = Etcd::start();
     let first = server_on(&etcd.url(), &[]);
@@ -279,6 +284,7 @@ fn list_continues_on_another_server() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn limits_leases_and_alarms() {
     let etcd = Etcd::start_with(|_| vec!["--max-request-bytes=2000000".to_owned()]);
     let server = server_on(&etcd.url(), &[]);

@@ -124,6 +124,7 @@ fn call(words: &[&str]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_makes_lists_and_describes_an_object_of_every_kind() {
     let server = Server::start();
     let served = served(&server);
@@ -177,6 +178,7 @@ fn kubectl_makes_lists_and_describes_an_object_of_every_kind() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_explains_every_resource() {
     let server = Server::start();
     let served = served(&server);

@@ -95,6 +95,7 @@ fn refused_server_leaves_pki_alone() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn issued_kubeconfig_authenticates() {
     let mut server = Server::prepare();
     assert!(text(&issue(&server, &["--user=jane"]).stderr).contains("has no client CA") && !server.data().exists());
@@ -126,6 +127,7 @@ fn issued_kubeconfig_authenticates() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn given_client_ca_needs_its_key() {
     let mut server = Server::prepare();
     let mut params = rcgen::CertificateParams::default();
@@ -150,6 +152,7 @@ fn install(dir: &Path, issued: &Issued, chain: &str) {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn rotation_keeps_kubeconfigs_and_root_ca() {
     let mut server = Server::prepare();
     let (dir, ca) = (server.dir().to_owned(), Authority::new("serving"));

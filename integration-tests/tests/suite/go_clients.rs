@@ -38,6 +38,7 @@ fn widget(name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn typed_clients_delete_with_options_of_the_resources_group_version() {
     let client = with_widgets();
     let policies = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
@@ -62,6 +63,7 @@ fn typed_clients_delete_with_options_of_the_resources_group_version() {
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 #[test]
+#[ignore = "needs kubectl"]
 fn custom_resources_are_json_for_clients_that_would_rather_have_protobuf() {
     let client = with_widgets();
     let one = format!("{WIDGETS}/one");
@@ -97,6 +99,7 @@ fn custom_resources_are_json_for_clients_that_would_rather_have_protobuf() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn metadata_clients_see_custom_resources_as_messages() {
     let client = with_widgets();
     client.0.kubectl_with(&["create", "-f", "-"], &widget("one"));
@@ -119,6 +122,7 @@ fn metadata_clients_see_custom_resources_as_messages() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn a_namespace_is_emptied_and_finalized_as_its_controller_does_it() {
     let client = with_widgets();
     client.call("POST", "/api/v1/namespaces", &envelope("v1", "Namespace", &named("gone")), 201, "Namespace");

@@ -49,6 +49,7 @@ fn ready_with_dead_webhook() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn unready_server_is_live_and_unlisted() {
     let etcd = Etcd::start();
     let on_etcd = format!("--etcd-servers={}", etcd.url());
@@ -77,6 +78,7 @@ fn unready_server_is_live_and_unlisted() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn ready_when_etcd_is_full() {
     let etcd = Etcd::start_with(|_| vec!["--quota-backend-bytes=4000000".to_owned()]);
     let mut server = start(&[&format!("--etcd-servers={}", etcd.url())]);
@@ -108,6 +110,7 @@ fn endpoints_follow_the_ip_family() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn every_etcd_cluster_is_checked() {
     let (main, mut events) = (Etcd::start(), Etcd::start());
     let overrides = format!("--etcd-servers-overrides=/events#{}", events.url());

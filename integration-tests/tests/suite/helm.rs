@@ -14,6 +14,7 @@ fn helm(server: &Server, arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs kubectl, Helm"]
 fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let server = Server::start();
     let data = |name: &str| server.kubectl(&["get", "configmap", name, "-o", "jsonpath={.data}"]);
@@ -46,6 +47,7 @@ fn helm_installs_upgrades_rolls_back_and_uninstalls() {
 }
 
 #[test]
+#[ignore = "needs kubectl, Helm"]
 fn starter_chart_runs_on_simulated_nodes() {
     let mut server = Server::prepare();
     server.use_default_controllers();

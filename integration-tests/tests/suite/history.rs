@@ -45,6 +45,7 @@ fn values(server: &Server, query: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn what_was_at_a_time_is_read_by_get_and_list() {
     let mut server = Server::prepare();
     server.set_arguments(&["--history=1h", "--etcd-compaction-interval=1ms"]);
@@ -98,6 +99,7 @@ fn times_that_are_none_or_not_kept_are_refused() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn what_differs_is_told_with_who_did_it_and_when() {
     let server = Server::start();
     write(&server, "POST", "changed", "1");
@@ -144,6 +146,7 @@ fn what_differs_is_told_with_who_did_it_and_when() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn continue_token_expires_with_compaction() {
     let etcd = integration_tests::Etcd::start();
     for store in ["--etcd-prefix=/registry".to_owned(), format!("--etcd-servers={}", etcd.url())] {

@@ -64,6 +64,7 @@ fn owner(server: &Server, name: &str, propagation: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_was_to_go_is_gone_and_nothing_else_however_often_the_server_is_killed() {
     let rounds = if std::env::var_os("SOAK").is_some() { 40 } else { 2 };
     let mut moments = Moments(20_261_129);

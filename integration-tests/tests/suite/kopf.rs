@@ -65,6 +65,7 @@ fn resize(server: &Server, size: u8) -> Reply {
 }
 
 #[test]
+#[ignore = "needs kopf"]
 fn kopf_operator() {
     let server = Server::start();
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});

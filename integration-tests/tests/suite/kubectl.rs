@@ -9,6 +9,7 @@ fn contains(text: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_looks_around() {
     with_each_kubectl(|server| {
         contains(&server.kubectl(&["version"]), &["Server Version: v1.36"]);
@@ -27,6 +28,7 @@ fn kubectl_looks_around() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_works_with_objects() {
     with_each_kubectl(|server| {
         server.kubectl(&["create", "configmap", "settings", "--from-literal=colour=blue"]);
@@ -63,6 +65,7 @@ fn kubectl_works_with_objects() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_works_with_custom_resources() {
     with_each_kubectl(|server| {
         let manifest = include_str!("widgets.yaml");
@@ -96,6 +99,7 @@ fn kubectl_works_with_custom_resources() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_applies_and_explains() {
     with_each_kubectl(|server| {
         let manifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app}\ndata: {colour: blue}\n";

@@ -43,6 +43,7 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn what_a_manifest_no_longer_says_goes_and_what_others_say_stays() {
     with_each_kubectl(|server| {
         contains(&server.kubectl_with(&["apply", "-f", "-"], DEPLOYMENT), &["deployment.apps/web created"]);
@@ -75,6 +76,7 @@ fn what_a_manifest_no_longer_says_goes_and_what_others_say_stays() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn apply_moves_to_the_server_and_owns_what_it_applies() {
     with_each_kubectl(|server| {
         server.kubectl_with(&["apply", "-f", "-"], DEPLOYMENT);
@@ -120,6 +122,7 @@ fn apply_moves_to_the_server_and_owns_what_it_applies() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn everything_with_replicas_can_be_scaled() {
     with_each_kubectl(|server| {
         let template = "{metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
@@ -182,6 +185,7 @@ spec: {{selector: {{matchExpressions: [{{key: a, operator: In, values: [b, c]}}]
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn statuses_are_edited_apart_and_replacements_may_be_forced() {
     with_each_kubectl(|server| {
         server.kubectl_with(&["create", "-f", "-"], DEPLOYMENT);

@@ -18,6 +18,7 @@ spec: {nodeName: node-1, terminationGracePeriodSeconds: 0, containers: [{name: c
 ";
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_drains_a_node_as_far_as_budgets_allow() {
     with_each_kubectl(|server| {
         // No controller creates the default service account for pods.
@@ -59,6 +60,7 @@ metadata: {name: node-1}
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn a_service_accounts_token_is_good_until_the_account_goes() {
     with_each_kubectl(|server| {
         // No controller creates the default service account for pods.
@@ -84,6 +86,7 @@ fn a_service_accounts_token_is_good_until_the_account_goes() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_approves_a_certificate_once() {
     with_each_kubectl(|server| {
         let mut params = rcgen::CertificateParams::default();
@@ -104,6 +107,7 @@ fn kubectl_approves_a_certificate_once() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_rolls_out_and_back() {
     with_each_kubectl(|server| {
         server.kubectl(&["create", "deployment", "web", "--image=example.com/web:1", "--replicas=2"]);
@@ -156,6 +160,7 @@ fn kubectl_rolls_out_and_back() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_replaces_and_edits() {
     with_each_kubectl(|server| {
         server.kubectl(&["create", "configmap", "app", "--from-literal=colour=blue"]);

@@ -15,6 +15,7 @@ fn words(command: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn deployment_rolls_out_and_back() {
     let server = cluster();
     let kubectl = |command: &str| server.kubectl(&words(command));
@@ -40,6 +41,7 @@ fn deployment_rolls_out_and_back() {
 
 /// kubectl reads the templates of these kinds from their ControllerRevisions.
 #[test]
+#[ignore = "needs kubectl"]
 fn sets_roll_back() {
     let server = cluster();
     let kubectl = |command: &str| server.kubectl(&words(command));
@@ -63,6 +65,7 @@ fn sets_roll_back() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn drain_moves_pods() {
     let server = cluster();
     let kubectl = |command: &str| server.kubectl(&words(command));
@@ -78,6 +81,7 @@ fn drain_moves_pods() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn logs_and_exec_say_simulated() {
     let server = cluster();
     let kubectl = |command: &str| server.kubectl(&words(command));

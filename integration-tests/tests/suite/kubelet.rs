@@ -78,6 +78,7 @@ fn with_node(server: Server, address: &str, port: u16) -> Server {
 }
 
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn logs_and_paths_of_a_node_come_from_its_kubelet() {
     let server = server(kubelet());
     let check = |path: &str, asked: &str| {
@@ -101,12 +102,14 @@ fn logs_and_paths_of_a_node_come_from_its_kubelet() {
 
 /// Object content types are negotiated for logs too, although a log is not an object.
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn a_response_may_end_without_close_notify() {
     let server = server(kubelet());
     assert_eq!(server.kubectl(&["get", "--raw", "/api/v1/nodes/node-1/proxy/abrupt"]), "whole");
 }
 
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn a_log_has_no_other_form() {
     let server = server(kubelet());
     let ask = |path: &str, accept: &str| {
@@ -143,6 +146,7 @@ fn a_log_has_no_other_form() {
 }
 
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn streams_reach_the_kubelet_and_come_back() {
     let server = server(kubelet());
     let exec = "/api/v1/namespaces/default/pods/p/exec?command=ls&stdout=true";
@@ -157,6 +161,7 @@ fn streams_reach_the_kubelet_and_come_back() {
 }
 
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn a_kubelet_that_is_not_there_harms_only_who_asks_for_it() {
     let server = server(integration_tests::free_port());
     let log = server.request("GET", "/api/v1/namespaces/default/pods/p/log", None);
@@ -169,6 +174,7 @@ fn a_kubelet_that_is_not_there_harms_only_who_asks_for_it() {
 }
 
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn a_node_is_not_this_machine_and_none_of_its_links() {
     for address in ["127.0.0.1", "::1", "::ffff:127.0.0.1", "::ffff:169.254.169.254"] {
         let server = with_node(Server::start(), address, kubelet());
@@ -181,6 +187,7 @@ fn a_node_is_not_this_machine_and_none_of_its_links() {
 }
 
 #[test]
+#[ignore = "needs kubectl, a network address"]
 fn who_may_only_read_runs_no_commands() {
     let port = kubelet();
     let upgrade = |server: &Server, method: &str| {

@@ -29,6 +29,7 @@ fn many_errors(client: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn others_are_answered_while_the_largest_documents_are_handled() {
     let server = Server::start();
     let port = server.port();

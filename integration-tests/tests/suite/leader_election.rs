@@ -23,6 +23,7 @@ fn spec(server: &Server) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lease_is_renewed_and_handed_over() {
     let etcd = Etcd::start();
     let mut first = start(&etcd);

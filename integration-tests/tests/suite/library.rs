@@ -30,11 +30,13 @@ fn direct(port: u16, path: &str, identity: Option<&Issued>, headers: &str) -> Re
 }
 
 #[test]
+#[ignore = "needs kubectl, stock Kubernetes"]
 fn samples_work_behind_this_server() {
     samples_work(&Cluster::ours(), false);
 }
 
 #[test]
+#[ignore = "needs etcd, kubectl, stock Kubernetes"]
 fn samples_work_behind_the_go_server() {
     samples_work(&Cluster::go(), true);
 }
@@ -217,6 +219,7 @@ fn lamps_follow_their_owners_and_namespaces(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn replicas_share_etcd_and_an_embedded_store_survives_a_kill() {
     let (cluster, etcd) = (Cluster::ours(), Etcd::start());
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig("lamps", "admintoken"));
@@ -239,6 +242,7 @@ fn replicas_share_etcd_and_an_embedded_store_survives_a_kill() {
 }
 
 #[test]
+#[ignore = "needs kubectl, user namespaces"]
 fn a_pod_uses_its_service_account_and_follows_the_clusters_cas() {
     let cluster = Cluster::ours();
     let (port, token) = cluster.register_lamps();

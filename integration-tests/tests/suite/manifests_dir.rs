@@ -74,6 +74,7 @@ fn stored(server: &Server) -> String {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn unchanged_restart_writes_nothing() {
     let mut server = with_normalized(&["--send-retry-after-while-not-ready-once"]);
     server.run();
@@ -88,6 +89,7 @@ fn unchanged_restart_writes_nothing() {
 }
 
 #[test]
+#[ignore = "needs etcd, kubectl"]
 fn replicas_do_not_fight() {
     let etcd = Etcd::start();
     let flags = [&*format!("--etcd-servers={}", etcd.url()), "--controllers=clusterrole-aggregation-controller"];

@@ -320,6 +320,7 @@ fn exercise(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs etcd, a network address"]
 fn each_family_of_upstream_is_here_or_its_absence_has_a_reason() {
     let (etcd, tokens) = (Etcd::start(), tokens());
     let server = server(&etcd, &tokens);

@@ -87,6 +87,7 @@ fn check_stale(server: &Server, old: &Value) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn cluster_moves_to_etcd_and_back() {
     let (etcd, events, mut server) = (Etcd::start(), Etcd::start(), Server::prepare());
     fs::write(server.dir().join("encryption.json"), ENCRYPTION).expect("written");
@@ -146,6 +147,7 @@ fn cluster_moves_to_etcd_and_back() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn unfinished_migration_blocks_servers_until_repeated() {
     let (etcd, mut server) = (Etcd::start(), Server::start());
     let small = Etcd::start_with(|_| vec!["--max-request-bytes=200000".into()]);

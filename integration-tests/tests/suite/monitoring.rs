@@ -100,6 +100,7 @@ fn check(server: &Server, absent: &[&str]) -> Prometheus {
 }
 
 #[test]
+#[ignore = "needs kubectl, Prometheus"]
 fn embedded_store_is_monitored() {
     let mut server = Server::prepare();
     let backups = server.dir().join("backups");
@@ -125,6 +126,7 @@ fn embedded_store_is_monitored() {
 }
 
 #[test]
+#[ignore = "needs etcd, kubectl, Prometheus"]
 fn etcd_is_monitored() {
     let mut members = Etcd::cluster(3, |_, _| Vec::new());
     let urls: Vec<String> = members.iter().map(Etcd::url).collect();
@@ -150,6 +152,7 @@ fn etcd_is_monitored() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn rules_pass_promtool() {
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/monitoring/rule_tests.yaml");
     for arguments in [["check", "rules", "alerts.yaml"], ["test", "rules", tests]] {

@@ -103,6 +103,7 @@ fn environment_selects_proxy() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_follows_https_proxy() {
     let etcd = Etcd::start();
     let target = etcd.url().replace("http://", "");

@@ -23,6 +23,7 @@ fn versions(server: &Server, group: &str, profile: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn what_only_a_peer_serves_is_asked_of_it() {
     let etcd = Etcd::start();
     let store = format!("--etcd-servers={}", etcd.url());

@@ -219,6 +219,7 @@ fn check_half_close(port: u16, route: &str) -> io::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a network address"]
 async fn bodies_pass_unchanged() {
     let server = Server::start();
     let (port, (routes, log)) = (server.port(), routes(&server));

@@ -129,6 +129,7 @@ fn sees_its_own_writes(servers: &[Server], client: usize) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn with_etcd_writers_win_and_clients_see_their_own_writes() {
     let etcd = Etcd::start();
     let servers: Vec<Server> = ["10.0.0.1", "10.0.0.2"]

@@ -50,6 +50,7 @@ fn run(page: &Path, options: &[&str]) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs user namespaces, kubectl, etcd, Helm"]
 fn commands_work_as_written() {
     let pages: Vec<_> = pages(Path::new(ROOT)).into_iter().filter(|page| has_commands(page)).collect();
     let has_tour = pages.contains(&Path::new(ROOT).join("README.md"));
@@ -64,6 +65,7 @@ fn commands_work_as_written() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn wrong_pages_fail() {
     let dir = tempfile::tempdir().expect("a directory");
     let page = dir.path().join("page.md");

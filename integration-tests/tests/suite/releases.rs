@@ -115,6 +115,7 @@ fn json_survives_an_earlier_release() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn protobuf_survives_an_earlier_release() {
     let etcd = Etcd::start();
     let servers = format!("--etcd-servers={}", etcd.url());

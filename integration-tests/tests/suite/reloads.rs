@@ -107,6 +107,7 @@ fn the_serving_certificate_and_the_token_file_are_followed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn identity_providers_are_followed() {
     let issuer = Issuer::start();
     let head = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n";

@@ -132,6 +132,7 @@ fn register(server: &Server, webhook: &Webhook, resource: &str) {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn every_encoding_is_bounded() {
     let server = Capped::start(384, &["--feature-gates=CBORServingAndStorage=true"]);
     server.refuses(("POST", PODS, JSON), pod(&list("{}", 1_000_000)), 413, TOO_LARGE);
@@ -149,6 +150,7 @@ fn every_encoding_is_bounded() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn every_patch_is_bounded() {
     let server = Capped::start(384, &["--disable-admission-plugins=ServiceAccount"]);
     let valid = pod(r#"[{"name":"a","image":"a"}]"#);
@@ -175,6 +177,7 @@ fn every_patch_is_bounded() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn error_lists_are_bounded() {
     let server = Capped::start(384, &[]);
     let finalizers = format!(r#"{{"metadata":{{"name":"a","finalizers":{}}}}}"#, list(r#""_""#, 500_000));
@@ -195,6 +198,7 @@ fn error_lists_are_bounded() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn storable_objects_are_accepted() {
     let server = Capped::start(384, &[]);
     let deep = format!("{}{}{}", "[".repeat(400), list("0", 700_000), "]".repeat(400));
@@ -214,6 +218,7 @@ fn storable_objects_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn dozens_at_once_are_bounded() {
     let server = Capped::start(512, &[]);
     let body = pod(&list("{}", 1_000_000));
@@ -227,6 +232,7 @@ fn dozens_at_once_are_bounded() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn stalled_senders_block_nobody() {
     let server = Capped::start(384, &[]);
     let port = server.server.port();
@@ -287,6 +293,7 @@ fn webhook_callbacks_do_not_deadlock() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn unicode_patterns_take_little_memory() {
     let capped = Capped::start(100, &[]);
     let pattern = |n: usize| format!(r"^[\p{{L}}\p{{N}} ]{{0,{}}}$", 256 - n);

@@ -112,6 +112,7 @@ impl Hold {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restore_keeps_dependents() {
     let server = start(&[]);
     let empty = server.request("GET", SNAPSHOT, None).body;
@@ -129,6 +130,7 @@ fn restore_keeps_dependents() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restore_cancels_deletions_under_way() {
     let server = start(&[]);
     let hold = Hold::install(&server);
@@ -150,6 +152,7 @@ fn restore_cancels_deletions_under_way() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recreated_namespace_keeps_its_content() {
     let server = start(&[]);
     let (hold, team) = (Hold::install(&server), format!("{NAMESPACES}/team"));
@@ -246,6 +249,7 @@ fn has_event(server: &Server, name: &str, reason: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn unreadable_pod_is_not_an_absent_one() {
     let etcd = Etcd::start();
     let server = start(&[&format!("--etcd-servers={}", etcd.url())]);

@@ -28,6 +28,7 @@ fn run_pod(server: &Server, name: &str, ip: &str, ready: bool) {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn a_service_is_where_its_pods_are() {
     let server = server(&[]);
     server.in_the_end("pods find an account", || {
@@ -76,6 +77,7 @@ fn a_service_is_where_its_pods_are() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn endpoints_made_by_hand_have_slices() {
     let server = server(&[]);
     server.kubectl_with(
@@ -114,6 +116,7 @@ fn certificate_request(organizations: &[&str], common_name: &str) -> (String, St
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn what_is_approved_is_signed_and_believed() {
     let server = server(&[]);
     let requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -170,6 +173,7 @@ fn what_is_approved_is_signed_and_believed() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn the_authority_is_published_where_there_are_bundles() {
     let server =
         server(&["--feature-gates=ClusterTrustBundle=true", "--runtime-config=certificates.k8s.io/v1beta1=true"]);

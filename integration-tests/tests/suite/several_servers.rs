@@ -62,6 +62,7 @@ fn keep_making(port: u16, name: &str, made: &AtomicUsize, stop: &AtomicBool) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn concurrent_node_ports_cost_linear_writes() {
     const COUNT: u64 = 60;
     let etcd = Etcd::start();
@@ -118,6 +119,7 @@ fn check_pools(server: &Server) -> usize {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_address_or_port_is_given_out_once_even_if_a_server_dies() {
     let etcd = Etcd::start();
     let mut first = server_on(&etcd, "192.0.2.1");
@@ -154,6 +156,7 @@ fn make_old(etcd: &Etcd, key: &str) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn addresses_are_brought_into_line_with_services() {
     let etcd = Etcd::start();
     let server = server_on(&etcd, "192.0.2.1");
@@ -199,6 +202,7 @@ fn addresses_are_brought_into_line_with_services() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_map_of_node_ports_is_made_anew_from_the_services() {
     let etcd = Etcd::start();
     let mut server = server_on(&etcd, "192.0.2.1");
@@ -231,6 +235,7 @@ fn endpoints_of(server: &Server) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_service_called_kubernetes_leads_to_the_servers_that_run() {
     let etcd = Etcd::start();
     let first = server_on(&etcd, "192.0.2.1");
@@ -249,6 +254,7 @@ fn the_service_called_kubernetes_leads_to_the_servers_that_run() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_server_has_a_lease_and_removes_those_of_servers_that_are_gone() {
     let etcd = Etcd::start();
     let stale = json!({"kind": "Lease", "apiVersion": "coordination.k8s.io/v1",
@@ -271,6 +277,7 @@ fn a_server_has_a_lease_and_removes_those_of_servers_that_are_gone() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn of_two_servers_one_compacts() {
     const INTERVAL: Duration = Duration::from_millis(500);
     let etcd = Etcd::start();
@@ -306,6 +313,7 @@ fn of_two_servers_one_compacts() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_server_simulates_nodes_while_another_runs_the_controllers() {
     let etcd = Etcd::start();
     let plain = server_with(&etcd, "192.0.2.1", &["--controllers=*"]);

@@ -9,6 +9,7 @@ const EVENTS: usize = 400;
 const SIZE: usize = 150_000;
 
 #[test]
+#[ignore = "slow"]
 fn a_watcher_that_does_not_read_is_ended_and_neither_delays_others_nor_fills_the_memory() {
     let server = Server::start();
     let map = |n: usize| json!({"metadata": {"name": "c"}, "data": {"n": n.to_string(), "k": "x".repeat(SIZE)}});
@@ -49,6 +50,7 @@ fn a_watcher_that_does_not_read_is_ended_and_neither_delays_others_nor_fills_the
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watch_resumes_from_the_stores_history() {
     const UPDATES: usize = 48;
     let etcd = Etcd::start();

@@ -22,6 +22,7 @@ fn value(server: &Server, name: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn a_snapshot_brings_back_what_was_while_watchers_look_on() {
     let server = Server::start();
     for (name, text) in [("changed", "before"), ("deleted", "before"), ("same", "before")] {
@@ -118,6 +119,7 @@ fn a_fork_of_a_running_server_is_what_others_begin_as() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn what_is_no_snapshot_changes_nothing_and_nobody_gets_one_who_may_not() {
     let server = Server::start();
     write(&server, "POST", "here", "x");
@@ -145,6 +147,7 @@ fn what_is_no_snapshot_changes_nothing_and_nobody_gets_one_who_may_not() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn readers_of_everything_get_no_snapshot_without_its_own_verb() {
     let server = Server::start();
     let grant = |name: &str, rules: Value| {
@@ -203,6 +206,7 @@ const PACK: &str = r#"tar -xf "$0" snapshot && mv snapshot store.snapshot &&
     tar --format=ustar -cf backup.tar manifest.json store.snapshot SHA256SUMS"#;
 
 #[test]
+#[ignore = "needs xz"]
 fn earlier_backup_restores_in_every_way() {
     let (live, mut started, mut restored) = (Server::start(), Server::prepare(), Server::prepare());
     let manifest = json!({"kind": "kube-apiserver backup", "format": 1, "version": "", "created": "", "host": "",

@@ -270,6 +270,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn whoever_fails_harms_those_alone_who_need_them() {
     let world = World::start();
     let well = |what: &str, is_so: &dyn Fn() -> bool| {
@@ -321,6 +322,7 @@ fn whoever_fails_harms_those_alone_who_need_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_kms_plugin_that_fails_closes_what_is_encrypted_and_nothing_else() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a folder");
@@ -372,6 +374,7 @@ fn kms_config(socket: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_kms_plugin_and_etcd_may_stop_for_a_while() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a folder");

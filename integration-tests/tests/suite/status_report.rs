@@ -261,6 +261,7 @@ fn report_and_log_name_the_client() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_faults_are_named() {
     let mut members = Etcd::cluster(3, |_, _| Vec::new());
     let urls: Vec<String> = members.iter().map(Etcd::url).collect();
@@ -293,6 +294,7 @@ fn etcd_faults_are_named() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_values_of_other_writers_are_read() {
     let etcd = Etcd::start();
     let metadata = r#""metadata":{"name":"a","resourceVersion":"1",

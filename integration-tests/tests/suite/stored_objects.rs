@@ -50,6 +50,7 @@ fn create_every_kind(go: &Go, served: &[Resource], etcd: &Etcd) -> Vec<(Value, S
 }
 
 #[test]
+#[ignore = "needs etcd, stock Kubernetes"]
 fn every_kind_reads_as_in_go() {
     let mut peers = Peers::start(Etcd::start());
     let served = peers.go.resources();
@@ -102,7 +103,7 @@ fn members(value: &Value, at: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; `make interop` runs it"]
 fn every_member_defaults_as_in_go() {
     let mut peers = Peers::start(Etcd::start());
     let (mut values, mut defaulted) = (0, 0);
@@ -148,6 +149,7 @@ fn start(etcd: &Etcd, flags: &[&str]) -> Server {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn own_values_follow_edits_and_gates() {
     let etcd = Etcd::start();
     let (path, key) = ("/apis/storage.k8s.io/v1/csidrivers/d", "/registry/csidrivers/d");
@@ -168,6 +170,7 @@ fn own_values_follow_edits_and_gates() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn old_headless_service_gets_primary_family() {
     let etcd = Etcd::start();
     let service = json!({

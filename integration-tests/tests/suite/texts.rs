@@ -84,6 +84,7 @@ fn errors_have_it_and_only_compact_ones_end_with_a_line_feed() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn objects_and_lists_end_as_gos_encoder_ends_them() {
     let server = Server::start();
     server.kubectl_with(&["apply", "-f", "-"], include_str!("widgets.yaml").split("---").next().expect("a CRD"));

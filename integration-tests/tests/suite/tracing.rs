@@ -116,6 +116,7 @@ fn a_trusted_clients_trace_goes_on_through_every_step_the_store_and_webhooks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn whose_word_counts_decides_what_is_kept() {
     let collector = Collector::start(0);
     let server = traced(&collector, 0);
@@ -145,6 +146,7 @@ fn whose_word_counts_decides_what_is_kept() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_collector_that_is_gone_costs_spans_alone() {
     let collector = Collector::start(0);
     let server = traced(&collector, 1_000_000);
@@ -158,6 +160,7 @@ fn a_collector_that_is_gone_costs_spans_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_collector_may_listen_at_a_socket() {
     let mut server = Server::prepare();
     let socket = server.dir().join("otel.sock");

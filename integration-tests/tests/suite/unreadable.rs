@@ -82,6 +82,7 @@ fn without_the_feature_gate_the_option_counts_for_nothing() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn with_it_lists_name_what_they_cannot_read_and_who_may_deletes_it() {
     let server = with_lost(2, true);
     let path = format!("{SECRETS}/lost0");
@@ -158,6 +159,7 @@ fn a_list_names_a_hundred() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn what_nobody_can_decode_keeps_no_server_from_starting_and_harms_itself_alone() {
     let etcd = Etcd::start();
     etcd.put("/registry/configmaps/default/garbage", b"\xff\x00 what is this");

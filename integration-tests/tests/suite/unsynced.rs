@@ -38,6 +38,7 @@ fn asks_to_retry(reply: &Reply) -> bool {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn nothing_is_decided_before_etcd_answers() {
     let mut etcd = Etcd::start();
     let (mut server, token) = start(&etcd);
@@ -92,6 +93,7 @@ fn nothing_is_decided_before_etcd_answers() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn unreadable_objects_are_not_absent() {
     let etcd = Etcd::start();
     let (server, token) = start(&etcd);
@@ -130,6 +132,7 @@ fn unreadable_objects_are_not_absent() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn service_range_that_is_unreadable_is_not_full() {
     let etcd = Etcd::start();
     let (server, _) = start(&etcd);
@@ -143,6 +146,7 @@ fn service_range_that_is_unreadable_is_not_full() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watch_does_not_report_an_unreadable_object_as_deleted() {
     let etcd = Etcd::start();
     let (server, _) = start(&etcd);

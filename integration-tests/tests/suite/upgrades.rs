@@ -101,21 +101,25 @@ fn opens_whole(archive: &str, format: u32, stores: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn format_1_opens_whole() {
     opens_whole("format1", 1, &["stopped"]);
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn format_2_opens_whole() {
     opens_whole("format2", 2, &["stopped", "killed"]);
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn format_3_opens_whole() {
     opens_whole("format3", 3, &["stopped", "killed"]);
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn compressed_snapshot_opens_whole() {
     opens_whole("format3-compressed", 3, &["stopped", "killed"]);
 }
@@ -139,16 +143,19 @@ fn restores_whole(archive: &str) {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn backup_restores_whole() {
     restores_whole("backup1");
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn compressed_backup_restores_whole() {
     restores_whole("backup1-compressed");
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn continuous_backup_restores_whole() {
     let dir = unpack("continuous1");
     let url = format!("file://{}/remote", dir.path().display());
@@ -165,6 +172,7 @@ fn continuous_backup_restores_whole() {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn damaged_snapshot_without_trailer_is_refused() {
     let dir = unpack("format2");
     let whole = fs::read(dir.path().join("snapshot")).expect("read");

@@ -35,6 +35,7 @@ fn named(name: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs a network address"]
 fn webhook_requests() {
     // A node's proxy refuses loopback addresses, so it reaches the kubelet by another one.
     let kubelet = Kubelet::start(0);

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use integration_tests::{Answer, Reply, Server, Webhook};
+use integration_tests::{Answer, Reply, Server, Webhook, send};
 use kube::{DynamicObject, Status, admission::AdmissionRequest};
 use serde_json::{Value, json};
 
@@ -276,7 +276,8 @@ fn what_fails_is_a_refusal_unless_failures_are_ignored() {
 
     let path = format!("{CONFIGURATIONS}/mutatingwebhookconfigurations/one");
     let ignore = json!([{"op": "replace", "path": "/webhooks/0/failurePolicy", "value": "Ignore"}]);
-    server.kubectl(&["patch", "mutatingwebhookconfiguration", "one", "--type=json", "-p", &ignore.to_string()]);
+    let changed = send(server.port(), "PATCH", &path, "application/json-patch+json", ignore.to_string().as_bytes());
+    assert_eq!(changed.expect("an answer").status, 200);
     for name in ["hangs", "status", "garbage", "patch", "uid"] {
         assert_eq!(create(&server, name).status, 201, "{name}");
     }

@@ -17,6 +17,7 @@ use tokio::sync::Mutex;
 use crate::support::{Own, config};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_etcd_backend_passes_the_suite_on_our_server() {
     let folder = tempfile::tempdir().unwrap();
     let (count, servers) = (AtomicUsize::new(0), Mutex::new(Vec::new()));

@@ -183,6 +183,7 @@ async fn check_watch(mut session: Session) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_a_server_that_is_killed_has_answered_is_linearizable() {
     let kills = if std::env::var_os("SOAK").is_some() { 100 } else { 6 };
     let folder = tempfile::tempdir().unwrap();

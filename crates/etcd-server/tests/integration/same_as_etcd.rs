@@ -346,6 +346,7 @@ async fn history(steps: &[Step], own: &mut Client, real: &mut Client, compacted:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn histories_of_random_requests_are_answered_alike() {
     let mut runner = TestRunner::default();
     for _ in 0..HISTORIES {
@@ -398,6 +399,7 @@ async fn half_closed(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn half_closed_streams_are_answered_alike() {
     let folder = tempfile::tempdir().unwrap();
     let server = Own::start(config(&folder.path().join("own"))).await;

@@ -35,6 +35,7 @@ async fn queued(client: &mut Client, prefix: &str, count: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_lock_is_one_holders_at_a_time_in_the_order_in_which_it_was_asked_for() {
     both(async |url| {
         let mut first = client(&url).await;
@@ -64,6 +65,7 @@ async fn a_lock_is_one_holders_at_a_time_in_the_order_in_which_it_was_asked_for(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn who_stops_to_wait_leaves_the_queue_and_who_loses_the_lease_loses_the_lock() {
     both(async |url| {
         let mut first = client(&url).await;
@@ -106,6 +108,7 @@ async fn who_loses_the_lease_while_waiting_has_no_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_leader_is_one_at_a_time_and_observed() {
     both(async |url| {
         let mut one = client(&url).await;
@@ -139,6 +142,7 @@ async fn a_leader_is_one_at_a_time_and_observed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn etcdctl_stands_in_the_same_queue() {
     let folder = tempfile::tempdir().unwrap();
     let process = Process::own(folder.path()).await;

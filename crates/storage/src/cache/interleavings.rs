@@ -130,6 +130,7 @@ fn exploring_finds_races() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_watcher_misses_or_repeats_a_change_or_sleeps_on() {
     explore(|| {
         let shared = shared(100);
@@ -151,6 +152,7 @@ fn no_watcher_misses_or_repeats_a_change_or_sleeps_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn who_sees_a_snapshot_finds_its_changes_in_the_window() {
     explore(|| {
         let shared = shared(100);
@@ -173,6 +175,7 @@ fn who_sees_a_snapshot_finds_its_changes_in_the_window() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watcher_hears_all_in_a_row_until_it_falls_behind() {
     explore(|| {
         let shared = shared(2);
@@ -194,6 +197,7 @@ fn a_watcher_hears_all_in_a_row_until_it_falls_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_list_ends_every_watcher() {
     explore(|| {
         let shared = shared(100);

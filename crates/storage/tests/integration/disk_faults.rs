@@ -116,6 +116,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), ..ProptestConfig::default() })]
 
     #[test]
+#[ignore = "slow"]
     fn failed_and_torn_writes_lose_nothing_that_was_answered(
         faults in prop::collection::vec((1u32..60, 0u32..8, prop::sample::select(vec![5, 28])), 1..4),
         writes in prop::collection::vec((0u8..12, 1usize..9000), 5..25),
@@ -316,6 +317,7 @@ async fn crashed(dir: &Path, keys: usize) {
 const FILES: [&str; 4] = ["FORMAT", "store.redb", "store.journal.0", "store.journal.1"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn damage_of_the_journal_is_refused_and_named_unless_it_is_the_last_write() {
     let folder = scratch::folder();
     crashed(folder.path(), 40).await;

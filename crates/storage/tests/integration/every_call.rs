@@ -347,6 +347,7 @@ fn run_and_kill(folder: &Path, faults: &[Fault]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_process_whose_calls_failed_has_lost_nothing_that_was_answered() {
     let template = template();
     let calls = calls(template.path());
@@ -367,6 +368,7 @@ fn a_killed_process_whose_calls_failed_has_lost_nothing_that_was_answered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_power_after_calls_that_failed_loses_nothing_that_was_answered() {
     let template = template();
     let calls = calls(template.path());

@@ -12,6 +12,7 @@ fn bench(arguments: &str, charts: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn cluster_prints_tables() {
     let charts = tempfile::tempdir().unwrap();
     let markdown = bench("cluster operations baseline --nodes=2 --pods=4 --count=4 --rounds=1", charts.path());
@@ -52,6 +53,7 @@ fn scale_runs_without_errors() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn simulation_prints_tables() {
     let charts = tempfile::tempdir().unwrap();
     let markdown = bench("simulation helm deployment --nodes=1 --pods=2 --rounds=1", charts.path());

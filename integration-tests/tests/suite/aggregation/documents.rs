@@ -78,6 +78,7 @@ fn discovered(server: &Server, group: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn documents_follow_their_servers() {
     let mut server = Server::start();
     let service =
@@ -142,6 +143,7 @@ fn kubectl_knows_the_kind(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn stale_registrations_wait_for_all_crds() {
     const UNREADABLE: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/bogus";
     let etcd = Etcd::start();

@@ -99,6 +99,7 @@ fn foreign(dir: &Path, user: u32) -> Vec<PathBuf> {
 
 /// Run by root, it also shows that the files go to the service's user.
 #[test]
+#[ignore = "needs etcd"]
 fn commands_take_server_flags_and_keep_owners() {
     let (etcd, mut server) = (Etcd::start(), Server::prepare());
     let home = server.dir().join("service");

@@ -119,6 +119,7 @@ fn wrong_keys_are_not_verified() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn last_whole_backup_outlives_lost_keys() {
     let mut server = Server::prepare();
     let (data, dir, file) = (server.data(), server.dir().join("backups"), server.dir().join("backup.tar"));

@@ -36,6 +36,7 @@ fn linked_store_stays_on_its_disk() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn empty_mount_needs_no_force() {
     let (mut server, file) = backed_up();
     let script =

@@ -6,6 +6,7 @@ use integration_tests::binary;
 
 /// Runs the quick cases of `make survival`, and one of its fault seeds.
 #[test]
+#[ignore = "needs MinIO, user namespaces"]
 fn minio_keeps_a_backup() {
     let mut command = Command::new("python3");
     command

@@ -31,6 +31,7 @@ fn held_widget(name: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lagging_replica_spares_a_recreated_crd() {
     const OBJECTS: usize = 60;
     let etcd = Etcd::start();
@@ -59,6 +60,7 @@ fn lagging_replica_spares_a_recreated_crd() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lagging_replica_takes_creates_for_a_recreated_crd() {
     let etcd = Etcd::start();
     let lag = Lag::to(&etcd);
@@ -104,6 +106,7 @@ fn delete_definition(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn late_object_does_not_outlive_its_crd() {
     let etcd = Etcd::start();
     let (first, second) = (server_on(&etcd.url()), server_on(&etcd.url()));

@@ -23,6 +23,7 @@ fn watch_after(server: &Server, object: &Value) -> Watch {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn objects_newer_than_the_schema_are_made_to_fit() {
     let (etcd, path) = (Etcd::start(), widgets("a.test"));
     let (mut server, key) = (server_on(&etcd.url()), |name: &str| format!("/registry/a.test/widgets/{name}"));

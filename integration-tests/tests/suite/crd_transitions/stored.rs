@@ -32,6 +32,7 @@ fn apply(server: &Server, path: &str, object: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn preserved_fields_survive_every_write() {
     let typed = |spec: Value| json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
     let structural = typed(json!({"type": "object", "properties": {
@@ -91,6 +92,7 @@ fn preserved_fields_survive_every_write() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn v1beta1_is_converted_and_defaulted() {
     let etcd = Etcd::start();
     store(&etcd, "a.test", &json!({}), &json!({}));
@@ -125,6 +127,7 @@ fn v1beta1_is_converted_and_defaulted() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn shared_schema_is_stored_once() {
     let etcd = Etcd::start();
     let mut server = server_on(&etcd.url());
@@ -145,6 +148,7 @@ fn shared_schema_is_stored_once() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn stored_faults_have_reasons() {
     const APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
     let etcd = Etcd::start();

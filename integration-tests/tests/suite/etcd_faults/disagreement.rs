@@ -35,6 +35,7 @@ fn run(server: &Server, command: &[&str], urls: &str) -> (bool, String) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn stray_member_is_outvoted() {
     let (stray, mut real) = (Etcd::start(), Etcd::cluster(2, |_, _| Vec::new()));
     let urls = [&stray, &real[0], &real[1]].map(Etcd::url).join(",");
@@ -59,6 +60,7 @@ fn stray_member_is_outvoted() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn tie_is_unavailable() {
     let (mut stray, real) = (Etcd::start(), Etcd::start());
     let (urls, both) = ([&stray, &real].map(Etcd::url).join(","), [&stray, &real].map(described));
@@ -81,6 +83,7 @@ fn tie_is_unavailable() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn majority_displaces_a_lone_member() {
     let (stray, mut real) = (Etcd::start(), Etcd::cluster(2, |_, _| Vec::new()));
     server_on(&real[0].url(), &[]).made(MAPS, map("kept", ""));

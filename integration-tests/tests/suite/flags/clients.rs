@@ -52,6 +52,7 @@ fn the_proxy_client_certificate_is_reloaded() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_etcd_client_certificate_is_reloaded() {
     let clients = Authority::new("etcd");
     let url = format!("https://127.0.0.1:{}", free_port());

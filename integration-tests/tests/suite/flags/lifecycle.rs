@@ -35,6 +35,7 @@ fn livez_ignores_unfinished_hooks_during_the_grace_period() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn checks_that_are_not_requested_do_not_run() {
     let etcd = Etcd::start();
     let server = start(&format!("--etcd-servers={}", etcd.url()), &[]);

@@ -221,6 +221,7 @@ fn policies_apply_to_a_backend() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn writes_wait_for_the_configuration() {
     let cluster = Cluster::ours();
     let (port, token) = cluster.register_lamps();

@@ -21,11 +21,13 @@ fn note(metadata: Value, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs kubectl, stock Kubernetes"]
 fn work_behind_this_server() {
     notes_work(&Cluster::ours(), false);
 }
 
 #[test]
+#[ignore = "needs etcd, kubectl, stock Kubernetes"]
 fn work_behind_the_go_server() {
     notes_work(&Cluster::go(), true);
 }

@@ -101,6 +101,7 @@ fn webhook_follows_its_backend() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn object_waits_for_aggregated_server() {
     let mut server = prepare(&[]);
     server.run();

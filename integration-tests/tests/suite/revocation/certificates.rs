@@ -86,6 +86,7 @@ fn single_certificates_are_revoked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn administrator_is_replaced() {
     let mut server = Server::start();
     let first = admin(&server);
@@ -117,6 +118,7 @@ fn own_clients_are_replaced() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn signing_requests_are_covered() {
     const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
     let mut server = Server::prepare();

@@ -23,6 +23,7 @@ fn started(command: &mut Command) -> Child {
 }
 
 #[test]
+#[ignore = "needs kubectl, user namespaces"]
 fn loses_every_stream() {
     if env::var_os(ISOLATED).is_some() {
         return in_own_network();
@@ -30,7 +31,7 @@ fn loses_every_stream() {
     let output = Command::new("unshare")
         .args(["--map-root-user", "--net"])
         .arg(env::current_exe().expect("a path"))
-        .args(["--exact", "revocation::colleague::loses_every_stream"])
+        .args(["--ignored", "--exact", "revocation::colleague::loses_every_stream"])
         .env(ISOLATED, "1")
         .output()
         .expect("unshare runs");

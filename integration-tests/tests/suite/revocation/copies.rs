@@ -44,6 +44,7 @@ fn damaged_file_is_not_empty() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restores_keep_revocations() {
     const SNAPSHOT: &str = "/debug/storage/snapshot";
     let mut server = Server::prepare();
@@ -76,6 +77,7 @@ fn restores_keep_revocations() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn replicas_share_revocations() {
     let (mut first, mut second, mut etcd) = (Server::start(), Server::prepare(), Etcd::start());
     let flag = format!("--etcd-servers={}", etcd.url());

@@ -163,6 +163,7 @@ fn forget_run(value: &mut Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn live_restore_equals_a_start() {
     let mut live = Server::start();
     fill(&live);

@@ -133,6 +133,7 @@ fn write(etcd: &Etcd, objects: &[(String, Value)]) -> u64 {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn decisions_follow_the_restored_history() {
     let mut etcd = Etcd::start();
     let mut server = Server::prepare();

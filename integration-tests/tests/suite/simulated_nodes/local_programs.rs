@@ -112,6 +112,7 @@ fn program_takes_the_place_of_a_pod() {
 
 /// Like `go run`, the outer shell ends at SIGTERM, and does not pass it on.
 #[test]
+#[ignore = "needs ps"]
 fn descendants_end_gracefully() {
     let server = &server(&FLAGS);
     let _webhook = install(server, asking("1"));
@@ -153,6 +154,7 @@ fn run_script(server: &Server, temporary: &str, flags: &[&str], script: &str) ->
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn volumes_hide_the_machines_files() {
     let (server, top) = (&server(&FLAGS), tempfile::tempdir().expect("a directory"));
     let at = |name: &str| format!("{}/{name}", top.path().display());

@@ -51,11 +51,13 @@ fn stores_what_fits_as_protobuf(mut server: Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_objects_fit_embedded_store() {
     stores_what_fits_as_protobuf(Server::start());
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn large_objects_fit_etcd() {
     let (etcd, mut server) = (Etcd::start(), Server::prepare());
     server.set_arguments(&[&format!("--etcd-servers={}", etcd.url())]);
@@ -89,6 +91,7 @@ fn write(server: &Server, method: &str, path: &str, content_type: &str, body: &s
 }
 
 #[test]
+#[ignore = "slow"]
 fn deepest_objects_stay_editable() {
     let mut server = Server::prepare();
     server.set_arguments(&["--feature-gates=CBORServingAndStorage=true"]);

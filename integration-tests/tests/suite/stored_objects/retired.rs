@@ -29,6 +29,7 @@ fn recorded() -> std::path::PathBuf {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn retired_versions_read_as_recorded() {
     let etcd = Etcd::start();
     let server = ours(&etcd);
@@ -75,7 +76,7 @@ fn as_protobuf(old: &Go, served: &[Resource], manifest: &Value) -> Option<Vec<u8
 }
 
 #[test]
-#[ignore = "installs Kubernetes 1.17"]
+#[ignore = "installs Kubernetes 1.17; `make interop` runs it"]
 fn old_release() {
     let etcd = Etcd::start();
     let old = Go::start(Some("1.17"), &etcd, &EVERY_VERSION);

@@ -179,13 +179,14 @@ fn try_every_kind(is_chosen: impl Fn(usize, &Variant) -> bool) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn extreme_values_are_servable() {
     let accepted = try_every_kind(|number, variant| variant.is_temporal && variant.path.len() < 40 || number % 97 == 0);
     assert!(accepted > 60, "{accepted}");
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; `make interop` runs it"]
 fn all_extreme_values_are_servable() {
     let accepted = try_every_kind(|_, _| true);
     assert!(accepted > 2000, "{accepted}");

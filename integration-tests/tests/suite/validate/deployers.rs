@@ -62,6 +62,7 @@ fn sized() -> String {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn leftovers_only_warn() {
     let tree = bootstrapped();
     tree.write("old/web.yaml", &web("-1", ""));
@@ -85,6 +86,7 @@ fn leftovers_only_warn() {
 }
 
 #[test]
+#[ignore = "needs git, Helm"]
 fn deployed_charts_need_no_defaults() {
     let tree = repository();
     add_chart(&tree, "web", -1, &sized());
@@ -95,6 +97,7 @@ fn deployed_charts_need_no_defaults() {
 }
 
 #[test]
+#[ignore = "needs git, Helm"]
 fn environments_are_rendered() {
     let tree = repository();
     add_chart(&tree, "web", 1, &sized());
@@ -110,6 +113,7 @@ fn environments_are_rendered() {
 }
 
 #[test]
+#[ignore = "needs git, Helm, kustomize"]
 fn own_sources_must_be_usable() {
     let tree = bootstrapped();
     add_chart(&tree, "web", 1, &sized());
@@ -142,6 +146,7 @@ fn own_sources_must_be_usable() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn flux_selects_files() {
     let tree = bootstrapped();
     for (name, text) in [("a/b/notes.yaml", "a: b"), ("empty.yaml", "# none"), ("a.json", "{}"), (".sops.yaml", "a: b")]
@@ -175,6 +180,7 @@ fn flux_selects_files() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn flux_patches_before_transformers() {
     let tree = bootstrapped();
     tree.write("web/web.yaml", &placed(&web("1", "")));
@@ -185,6 +191,7 @@ fn flux_patches_before_transformers() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn argo_selects_files() {
     let tree = repository();
     tree.write("a.yaml", &argo("a", "path: web, kustomize: {}, directory: {recurse: true, exclude: '{a,old/*}'}"));
@@ -210,6 +217,7 @@ fn argo_selects_files() {
 }
 
 #[test]
+#[ignore = "needs git, Helm"]
 fn argo_orders_values() {
     let tree = repository();
     add_chart(&tree, "web", 1, &sized());
@@ -237,6 +245,7 @@ fn argo_orders_values() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn one_destination_is_one_cluster() {
     let tree = repository();
     let (refused, platform) = (["web/a.yaml:7 error: PodSecurity"], argo("platform", "path: platform"));
@@ -261,6 +270,7 @@ fn one_destination_is_one_cluster() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn applications_may_apply_each_other() {
     let tree = repository();
     tree.write("setup/root.yaml", &argo("root", "path: apps"));
@@ -271,6 +281,7 @@ fn applications_may_apply_each_other() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn unlisted_applications_are_leftovers() {
     let tree = repository();
     tree.write("root/a.yaml", &argo("root", "path: apps"));
@@ -285,6 +296,7 @@ fn unlisted_applications_are_leftovers() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn moved_files_are_updates() {
     for deployer in [argo, flux] {
         let tree = repository();
@@ -302,6 +314,7 @@ fn moved_files_are_updates() {
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn excuses_cover_no_mistake() {
     let tree = Tree::new(
         "
@@ -332,6 +345,7 @@ metadata:
 }
 
 #[test]
+#[ignore = "needs git"]
 fn generated_manifests_are_judged() {
     let tree = repository();
     tree.write(".gitignore", "*.gen.yaml");
@@ -343,6 +357,7 @@ fn generated_manifests_are_judged() {
 }
 
 #[test]
+#[ignore = "needs git, kustomize"]
 fn flux_needs_names_and_namespaces() {
     let tree = bootstrapped();
     tree.write("cluster/a.yaml", &flux("a", "path: web"));
@@ -358,6 +373,7 @@ fn flux_needs_names_and_namespaces() {
 }
 
 #[test]
+#[ignore = "needs git, kustomize"]
 fn deployers_differ_on_links() {
     let tree = bootstrapped();
     tree.write("base/a.yaml", &placed(&web("1", "")));
@@ -376,6 +392,7 @@ fn deployers_differ_on_links() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn cluster_secrets_join_name_and_url() {
     for url in ["https://live.example.com", "https://kubernetes.default.svc"] {
         let tree = repository();
@@ -395,6 +412,7 @@ fn cluster_secrets_join_name_and_url() {
 }
 
 #[test]
+#[ignore = "needs git, Helm"]
 fn capabilities_are_per_cluster() {
     let tree = repository();
     add_chart(&tree, "web", 1, &web("{{ .Capabilities.APIVersions.Has `example.com/v1` | ternary -1 -2 }}", ""));
@@ -408,6 +426,7 @@ fn capabilities_are_per_cluster() {
 }
 
 #[test]
+#[ignore = "needs git, Helm"]
 fn unset_defaults_excuse_applications() {
     let tree = repository();
     add_chart(&tree, "root", 1, &argo("a", "path: 'apps-{{ .Values.size }}'"));
@@ -417,6 +436,7 @@ fn unset_defaults_excuse_applications() {
 }
 
 #[test]
+#[ignore = "needs git, kustomize"]
 fn unlisted_directories_are_leftovers() {
     let tree = repository();
     tree.write("argo/a.yaml", &argo("root", "path: argo/live"));

@@ -5,6 +5,7 @@ use super::tree::{Tree, job, web};
 const CHART: &str = "\n== Chart.yaml\n{apiVersion: v2, name: a, version: 1.0.0}";
 
 #[test]
+#[ignore = "needs Helm"]
 fn charts_may_demand_values() {
     let tree = Tree::new(CHART);
     for (template, severity) in [
@@ -20,6 +21,7 @@ fn charts_may_demand_values() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn environments_may_only_lack_values() {
     let tree = Tree::new(CHART);
     tree.write("values.schema.json", r#"{"properties": {"a": {"type": "object", "required": ["b"]}}}"#);
@@ -29,6 +31,7 @@ fn environments_may_only_lack_values() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn dependencies_excuse_no_syntax_error() {
     let tree = Tree::new(&CHART.replace('}', ", dependencies: [{name: db, version: 1.0.0, repository: '@a'}]}"));
     tree.write("values.yaml", "db: {a: b}");
@@ -44,6 +47,7 @@ fn dependencies_excuse_no_syntax_error() {
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn remote_bases_excuse_only_targets() {
     let patch = "patches: [{patch: '{apiVersion: v1, kind: Pod, metadata: {name: a}}'}]";
     let tree = Tree::new(&format!("\n== base/web.yaml\n{}", web("1", "")));
@@ -62,6 +66,7 @@ fn remote_bases_excuse_only_targets() {
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn unused_patch_may_have_removed_api() {
     let tree = Tree::new("\n== a.yaml\n{apiVersion: extensions/v1beta1, kind: Ingress, metadata: {name: a}}");
     tree.finds("--render", &["a.yaml:1 error: removed"]);
@@ -71,6 +76,7 @@ fn unused_patch_may_have_removed_api() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs Helm"]
 fn memory_limit_has_no_excuse() {
     let tree = Tree::new(CHART);
     tree.write("templates/a.yaml", "# {{ repeat 4300000000 `a` | len }}");

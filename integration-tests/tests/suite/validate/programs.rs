@@ -7,6 +7,7 @@ use integration_tests::Server;
 use super::tree::{Tree, job, placed, said, web};
 
 #[test]
+#[ignore = "needs kustomize"]
 fn overlays_are_judged_apart() {
     let remote = TcpListener::bind("127.0.0.1:0").expect("a port");
     let tree = Tree::new(&format!(
@@ -44,6 +45,7 @@ spec: {{replicas: -1}}",
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn flux_kustomizations_form_a_cluster() {
     let tree = Tree::new(
         "
@@ -67,6 +69,7 @@ spec:
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn charts_get_their_values() {
     let tree = Tree::new(
         "
@@ -99,6 +102,7 @@ size: -1
 }
 
 #[test]
+#[ignore = "needs git, kustomize"]
 fn revision_is_rendered_alike() {
     let tree = Tree::new("\n== .gitignore\nout\n== out/a.yaml\n{apiVersion: v1, kind: Nothing}");
     for name in ["a", "b"] {
@@ -117,6 +121,7 @@ fn revision_is_rendered_alike() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn export_has_parameters_but_no_secret() {
     let server = Server::start();
     for (kind, name, data) in [("ConfigMap", "open", "data: {most: '2'}"), ("Secret", "shut", "data: {most: OTk5}")] {
@@ -155,6 +160,7 @@ spec: {{policyName: {name}, validationActions: [Deny], paramRef: {{name: a, para
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn export_names_what_is_forbidden() {
     let server = Server::start();
     server.kubectl(&["create", "clusterrole", "a", "--verb=list", "--resource=namespaces"]);
@@ -166,6 +172,7 @@ fn export_names_what_is_forbidden() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn application_sets_are_expanded() {
     let tree = Tree::new(
         "
@@ -203,6 +210,7 @@ spec:
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn first_kustomization_gets_its_own_patch() {
     let tree = Tree::new("
 == new/cluster/sync.yaml
@@ -219,6 +227,7 @@ patches: [{target: {kind: Kustomization}, patch: '[{\"op\": \"add\", \"path\": \
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn what_cannot_be_built_is_no_error() {
     let tree = Tree::new(
         "

@@ -40,6 +40,7 @@ pub(super) fn local(spec: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn values_merge_in_fluxs_order() {
     let tree = shop();
     let data = "data: {values.yaml: 'web: {size: -1}', later: 'web: {size: -2}', size: '-4'}";
@@ -61,6 +62,7 @@ fn values_merge_in_fluxs_order() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn release_has_fluxs_name_and_labels() {
     let tree = shop();
     tree.write(".web/templates/a.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: '{{ .Release.Name }}'}}");
@@ -77,6 +79,7 @@ fn release_has_fluxs_name_and_labels() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn post_renderers_apply_in_order() {
     let tree = shop();
     let step = |op: &str, size: i32| {
@@ -94,6 +97,7 @@ fn post_renderers_apply_in_order() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn secret_values_never_reach_helm() {
     let tree = shop();
     let data = "stringData: {values.yaml: 'web: {size: 86420, policy: hunter2}', word: hunter2}";
@@ -113,6 +117,7 @@ fn secret_values_never_reach_helm() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn missing_values_excuse_only_gaps() {
     let tree = shop();
     tree.write(".web/templates/web.yaml", &web("-1", "env: [{name: '{{ .Values.name }}'}]"));
@@ -129,6 +134,7 @@ fn missing_values_excuse_only_gaps() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn capabilities_have_known_crds() {
     let tree = shop();
     let (wrong, crd) =
@@ -146,6 +152,7 @@ fn capabilities_have_known_crds() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn failure_keeps_its_cause() {
     let tree = shop();
     tree.write("a.yaml", &local(""));
@@ -154,6 +161,7 @@ fn failure_keeps_its_cause() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn repeated_label_leaves_no_gap() {
     let tree = shop();
     tree.write("a.yaml", &local(""));
@@ -165,6 +173,7 @@ fn repeated_label_leaves_no_gap() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn hooks_may_share_a_name() {
     let duplicate = &["a.yaml:3 error: duplicate object"][..];
     for (first, second, expected) in [
@@ -178,6 +187,7 @@ fn hooks_may_share_a_name() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn only_a_flag_assumes_post_build() {
     let tree = shop();
     let spec = "spec: {path: apps, sourceRef: {kind: GitRepository, name: flux-system}}";

@@ -93,6 +93,7 @@ fn pulls(tree: &Tree, expected: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn pulled_once_and_only_if_asked() {
     let (tree, charts, cached) = (shop(), Charts::serve(-1), format!("{RENDER} --cache=.cache"));
     tree.write("a.yaml", &release(&format!("chart: {{spec: {{{FROM_REPOSITORY}}}}}")));
@@ -120,6 +121,7 @@ fn pulled_once_and_only_if_asked() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn servers_share_no_entry() {
     let (tree, one, other) = (shop(), Charts::serve(-1), Charts::serve(-2));
     tree.write("a.yaml", &release("chartRef: {kind: HelmChart, name: web}"));
@@ -135,6 +137,7 @@ fn servers_share_no_entry() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn registry_gives_tags_ranges_and_digests() {
     let (tree, charts, refused) = (shop(), Charts::serve(1), "a.yaml:null error: -3");
     tree.write("a.yaml", &release("chartRef: {kind: OCIRepository, name: web}, values: {web: {size: -3}}"));
@@ -151,6 +154,7 @@ fn registry_gives_tags_ranges_and_digests() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn other_tools_get_remote_charts() {
     let (tree, charts) = (shop(), Charts::serve(-1));
     let url = format!("'http://{}'", charts.address);
@@ -167,6 +171,7 @@ fn other_tools_get_remote_charts() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn archive_has_no_links() {
     let tree = shop();
     tree.write(".private", "{{ fail `it was read` }}");

@@ -55,6 +55,7 @@ fn add_chart(tree: &Tree, path: &str) {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn links_stay_inside() {
     for (name, target) in [("a.yaml", "outer/web.yaml"), ("a", "outer"), ("a.yaml", "repo/.git/web.yaml")] {
         let tree = repository();
@@ -113,6 +114,7 @@ fn found_settings_download_without_writing() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn settings_come_from_the_base() {
     let tree = repository();
     let commit = "cd repo; git add .; git -c user.name=a -c user.email=a@example.com commit -m a";
@@ -135,6 +137,7 @@ fn settings_come_from_the_base() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn tracked_path_cannot_shadow_revision() {
     let tree = repository();
     shell(&tree, "rm -r repo/.git; git init; git add repo; git -c user.name=a -c user.email=a@example.com commit -m a");
@@ -147,6 +150,7 @@ fn tracked_path_cannot_shadow_revision() {
 
 /// Each form must work inside the repository, which shows that kustomize does read the path.
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn kustomizations_stay_inside() {
     let plugin = "apiVersion: builtin\nkind: PatchTransformer\nmetadata: {name: a}\npath: PLACE/web.yaml\n";
     let quote = "replacements: [{source: {name: a, fieldPath: data.a}, targets: [{select: {name: web}, fieldPaths: [metadata.name]}]}]";
@@ -182,6 +186,7 @@ fn kustomizations_stay_inside() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn text_is_no_flag_or_path() {
     let tree = repository();
     add_chart(&tree, "repo/app/charts/web");
@@ -198,6 +203,7 @@ fn text_is_no_flag_or_path() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn charts_stay_inside() {
     let tree = repository();
     add_chart(&tree, "repo/app");
@@ -213,6 +219,7 @@ fn charts_stay_inside() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn helm_downloads_no_schema() {
     let remote = TcpListener::bind("127.0.0.1:0").expect("a port");
     for keyword in ["$ref", "$schema", r"\u0024dynamicRef"] {
@@ -250,6 +257,7 @@ fn with_renderer(tree: &Tree, line: &str, script: &str) -> Command {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "needs Landlock, Helm, kustomize"]
 fn renderers_are_confined() {
     let (tree, remote) = (repository(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     link(&tree, "repo/link", "outer");
@@ -272,6 +280,7 @@ fn renderers_are_confined() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize"]
 fn children_end_with_the_renderer() {
     let (tree, child) = (repository(), "exec 9> lock; flock 9; sleep 600 & touch started; cat repo/app/web.yaml");
     expect(said(&mut with_renderer(&tree, CHECKS_ALONE, child)), 0, "1 valid");
@@ -290,6 +299,7 @@ fn children_end_with_the_renderer() {
 }
 
 #[test]
+#[ignore = "needs Helm, kustomize, kubectl"]
 fn kubectl_renders_while_confined() {
     let tree = repository();
     shell(&tree, r#"mkdir bin; ln -s "$(command -v kubectl)" bin"#);
@@ -298,6 +308,7 @@ fn kubectl_renders_while_confined() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "needs kustomize"]
 fn downloads_are_confined() {
     let tree = Tree::new("\n== a/kustomization.yaml\nhelmCharts: [{name: a, repo: 'https://example.invalid'}]");
     let script = format!("cat {}/a/kustomization.yaml >&2; exit 1", tree.0.path().display());

@@ -95,6 +95,7 @@ async fn well(encryption: &Encryption) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn encrypted_stores_pass_the_suite() {
     for provider in ["aescbc", "aesgcm", "secretbox"] {
         conformance::semantics(async || Setup::new().secrets(&local(provider, &["a"]))).await;

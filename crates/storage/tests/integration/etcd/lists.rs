@@ -78,6 +78,7 @@ async fn start(store: Arc<dyn Store>) -> Arc<Cache> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn list_equals_etcd() {
     let server = Server::start().await;
     let (own, other, gate) = (connect(&server.url()).await, connect(&server.url()).await, Arc::<Mutex<()>>::default());
@@ -109,6 +110,7 @@ async fn list_equals_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn list_after_write_takes_few_messages() {
     const ROUNDS: u64 = 10;
     let server = Server::start().await;

@@ -39,6 +39,7 @@ async fn connect(url: &str) -> Arc<Etcd> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn etcd_passes_the_suite() {
     let server = Server::start().await;
     conformance::run(async || {
@@ -76,6 +77,7 @@ async fn keys(recorder: &Recorder, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn watches_resume_after_etcd_was_killed() {
     let mut server = Server::start().await;
     let store = connect(&server.url()).await;
@@ -99,6 +101,7 @@ async fn watches_resume_after_etcd_was_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn requests_to_a_stalled_etcd_time_out_and_work_again_after() {
     let server = Server::start().await;
     let stalled = EtcdOptions {
@@ -122,6 +125,7 @@ async fn requests_to_a_stalled_etcd_time_out_and_work_again_after() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_watch_that_was_cut_off_until_its_history_was_compacted_ends() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port).await;
@@ -148,6 +152,7 @@ async fn a_watch_that_was_cut_off_until_its_history_was_compacted_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn one_of_three_members_may_die() {
     let mut servers = cluster(3).await;
     let urls: Vec<String> = servers.iter().map(Server::url).collect();
@@ -179,6 +184,7 @@ async fn one_of_three_members_may_die() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn of_several_servers_one_compacts() {
     let server = Server::start().await;
     let interval = Duration::from_millis(400);
@@ -206,6 +212,7 @@ async fn of_several_servers_one_compacts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn long_ranges_are_read_in_parts_at_one_revision() {
     let server = Server::start().await;
     let store = connect(&server.url()).await;
@@ -227,6 +234,7 @@ async fn long_ranges_are_read_in_parts_at_one_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn etcd_is_reached_with_tls_and_client_certificates() {
     let folder = tempfile::tempdir().unwrap();
     let certificates = certificates(folder.path());
@@ -249,6 +257,7 @@ async fn etcd_is_reached_with_tls_and_client_certificates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn updates_in_doubt_apply_once() {
     let servers = cluster(3).await;
     let urls: Vec<String> = servers.iter().map(Server::url).collect();
@@ -282,6 +291,7 @@ async fn updates_in_doubt_apply_once() {
 
 /// A cache watches from the revision that its list reports, and never gets the writes between the two.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn paged_range_reports_the_revision_it_read() {
     let server = Server::start().await;
     let store = connect(&server.url()).await;
@@ -330,6 +340,7 @@ impl Sink for Largest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn backlog_arrives_in_parts() {
     let server = Server::start().await;
     let store = connect(&server.url()).await;

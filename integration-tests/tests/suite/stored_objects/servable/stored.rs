@@ -28,6 +28,7 @@ fn pod(grace: Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn stored_values_are_clamped() {
     let etcd = Etcd::start();
     let mut slow = pod(999_999_999_999i64.into());
@@ -60,6 +61,7 @@ fn stored_values_are_clamped() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn unservable_object_is_named_and_deleted() {
     let etcd = Etcd::start();
     let client = on(&etcd, &["--storage-media-type=application/vnd.kubernetes.protobuf"]);
