@@ -21,6 +21,7 @@ fn equal_findings_are_grouped() {
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn only_deployed_gaps_fail() {
     let (tree, line) = (shop(), format!("validate {RENDER} --fail-on-unchecked"));
     let spec = "spec: {path: live, sourceRef: {kind: GitRepository, name: flux-system}}";
