@@ -148,6 +148,7 @@ fn sigkill_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kubectl_follows_and_forwards() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
     let port = listener.local_addr().expect("an address").port();
