@@ -1,5 +1,5 @@
-//! Determines the build's commit, tree state and time. Packagers building outside a checkout set these in
-//! `KUBE_GIT_COMMIT`, `KUBE_GIT_TREE_STATE` and `SOURCE_DATE_EPOCH`.
+//! Determines the build's release, commit, tree state and time. Packagers building outside a checkout set these in
+//! `KUBE_APISERVER_RELEASE`, `KUBE_GIT_COMMIT`, `KUBE_GIT_TREE_STATE` and `SOURCE_DATE_EPOCH`.
 
 use std::{
     env, fs,
@@ -9,14 +9,16 @@ use std::{
 };
 
 fn main() {
-    for name in ["KUBE_GIT_COMMIT", "KUBE_GIT_TREE_STATE", "SOURCE_DATE_EPOCH"] {
+    for name in ["KUBE_APISERVER_RELEASE", "KUBE_GIT_COMMIT", "KUBE_GIT_TREE_STATE", "SOURCE_DATE_EPOCH"] {
         println!("cargo::rerun-if-env-changed={name}");
     }
     for path in sources() {
         println!("cargo::rerun-if-changed={}", path.display());
     }
-    if let Some(head) = git(&["rev-parse", "--git-path", "logs/HEAD"]) {
-        println!("cargo::rerun-if-changed={head}");
+    for name in ["logs/HEAD", "refs/tags"] {
+        if let Some(path) = git(&["rev-parse", "--git-path", name]) {
+            println!("cargo::rerun-if-changed={path}");
+        }
     }
     let commit = given("KUBE_GIT_COMMIT").or_else(|| git(&["rev-parse", "HEAD"])).unwrap_or_default();
     let state = given("KUBE_GIT_TREE_STATE").or_else(|| {
@@ -24,6 +26,8 @@ fn main() {
         Some(if changes.is_empty() { "clean" } else { "dirty" }.to_owned())
     });
     let state = state.unwrap_or_default();
+    let release = given("KUBE_APISERVER_RELEASE").or_else(|| release_tag(&state)).unwrap_or_default();
+    println!("cargo::rustc-env=BUILD_RELEASE={release}");
     println!("cargo::rustc-env=BUILD_COMMIT={commit}");
     println!("cargo::rustc-env=BUILD_TREE_STATE={state}");
     println!("cargo::rustc-env=BUILD_SECONDS={}", seconds(&state));
@@ -43,6 +47,14 @@ fn given(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
+/// Returns the tag `vVERSION-DATE` of a clean checkout.
+fn release_tag(state: &str) -> Option<String> {
+    if state != "clean" {
+        return None;
+    }
+    git(&["describe", "--tags", "--exact-match", concat!("--match=v", env!("CARGO_PKG_VERSION"), "-[0-9]*")])
+}
+
 /// Returns the build time. A clean checkout uses its commit time, for reproducibility.
 fn seconds(state: &str) -> i64 {
     let given = given("SOURCE_DATE_EPOCH").and_then(|text| text.parse().ok());
@@ -53,6 +65,14 @@ fn seconds(state: &str) -> i64 {
 
 /// Returns the output of a git command, if this is a checkout.
 fn git(arguments: &[&str]) -> Option<String> {
+    // Sources that are unpacked or vendored inside another repository must not report its commit.
+    if run_git(&["rev-parse", "--show-prefix"])? != "crates/assembly/" {
+        return None;
+    }
+    run_git(arguments)
+}
+
+fn run_git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -1,6 +1,8 @@
-//! The `--help` output of the server and of each subcommand.
+//! The `-h` and `--help` output of the server and of each subcommand.
 
-use configuration::flags::{self, width, wrap};
+use std::ffi::OsString;
+
+use configuration::flags::{self, Flag, width, wrap};
 
 use super::{COMMANDS, Command, has_data_dir};
 
@@ -16,6 +18,26 @@ pub(super) const ENVIRONMENT: &str = "KUBE_APISERVER_TEST_FLAGS adds flags to a 
     They are split and quoted as in a shell, and follow the command line, so they replace its single values and extend \
     its lists. An empty value discards a list, and --authorization-mode is always replaced. Of the commands, only \
     check reads the variable.";
+
+/// The lines that `-h` may fill: those of a standard terminal, less one for the prompt.
+const SCREEN_LINES: usize = 23;
+
+/// How much help to print.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Length {
+    /// `-h`, which fits a screen.
+    Short,
+    /// `--help`. It must name every flag, because controller-runtime's envtest searches it.
+    Full,
+}
+
+impl Length {
+    /// Tells `-h` from `--help`, which are one flag to the parser.
+    pub(super) fn asked_by(arguments: &[OsString]) -> Self {
+        let has = |flag: &str| arguments.iter().take_while(|word| *word != "--").any(|word| word == flag);
+        if has("-h") && !has("--help") { Length::Short } else { Length::Full }
+    }
+}
 
 /// A part of a description.
 pub(super) enum Block {
@@ -56,11 +78,10 @@ impl Command {
 /// Returns the output of `kube-apiserver --help`.
 pub(super) fn of_server() -> String {
     let width = width();
-    let command = |command: &Command| wrap(&format!("  {:<12}", command.name), command.summary, width);
     format!(
         "{}\nUsage:\n  kube-apiserver [flags]\n  kube-apiserver COMMAND [flags]\n\nCommands:\n{}\n{}\nEnvironment:\n{}{}",
         wrap("", DESCRIPTION, width),
-        COMMANDS.iter().map(command).collect::<String>(),
+        command_list(),
         wrap("", "Run \"kube-apiserver COMMAND --help\" for the help of a command.", width),
         wrap("  ", ENVIRONMENT, width),
         flags::help(),
@@ -82,4 +103,41 @@ pub(super) fn of_command(command: &Command) -> String {
         parts.push(wrap("", "The command also takes the server's flags; see \"kube-apiserver --help\".", width));
     }
     parts.join("\n")
+}
+
+/// Returns the output of `kube-apiserver -h`.
+pub(super) fn summary_of_server() -> String {
+    let about = "Without a command, it runs the Kubernetes API server on port 6443 (--secure-port), with its data and \
+        an admin kubeconfig in ./data (--data-dir).";
+    format!(
+        "Usage: kube-apiserver [COMMAND] [flags]\n{}\nCommands:\n{}\n{}",
+        wrap("", about, width()),
+        command_list(),
+        wrap("", "Use --help for all of the server's flags, and COMMAND -h for a command's.", width()),
+    )
+}
+
+/// Returns the output of `kube-apiserver COMMAND -h`. It describes the flags if that fits, and otherwise names them.
+pub(super) fn summary_of_command(command: &Command, usage: &str) -> String {
+    let width = width();
+    let head = format!("Usage: {usage}\n{}", wrap("", command.summary, width));
+    let mut foot = wrap("", "Use --help for the full description.", width);
+    if command.uses_server_flags() && has_data_dir(command) {
+        foot.insert_str(0, &wrap("", "The command also takes the server's flags, such as --data-dir.", width));
+    }
+    let Some(column) = command.flags.iter().map(|flag| flag.usage().len()).max() else {
+        return format!("{head}\n{foot}");
+    };
+    let page = |list: String| format!("{head}\nFlags:\n{list}\n{foot}");
+    let entry = |flag: &Flag| wrap(&format!("  {:<column$}  ", flag.usage()), &flag.description(), width);
+    let described = page(command.flags.iter().map(entry).collect());
+    if described.lines().count() <= SCREEN_LINES {
+        return described;
+    }
+    let names: Vec<_> = command.flags.iter().map(|flag| format!("--{}", flag.name)).collect();
+    page(wrap("  ", &names.join(", "), width))
+}
+
+fn command_list() -> String {
+    COMMANDS.iter().map(|command| wrap(&format!("  {:<12}", command.name), command.summary, width())).collect()
 }

@@ -19,6 +19,7 @@ mod revoke;
 mod run_as;
 mod status;
 mod validate;
+mod version;
 
 use std::{
     ffi::OsString,
@@ -65,20 +66,23 @@ pub(crate) static COMMANDS: &[Command] = &[
     #[cfg(feature = "etcd")]
     migrate::COMMAND,
     health::COMMAND,
+    version::COMMAND,
     completion::COMMAND,
     reference::COMMAND,
 ];
 
 /// Runs a subcommand, or the server until a signal ends it.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let length = help::Length::asked_by(&arguments);
     let mut arguments = arguments.into_iter().peekable();
     let command = arguments.peek().and_then(|first| COMMANDS.iter().find(|command| first == command.name));
     let ended = match command {
         Some(command) if command.name == validate::kubeconform::COMMAND.name => {
-            return validate::kubeconform::main(arguments.skip(1));
+            return validate::kubeconform::main(arguments.skip(1), length);
         }
-        Some(command) => subcommand(command, arguments.skip(1)),
-        None => server(arguments),
+        Some(command) => subcommand(command, arguments.skip(1), length),
+        None => server(arguments, length),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -107,18 +111,31 @@ fn is_validate(command: &Command) -> bool {
 }
 
 fn has_data_dir(command: &Command) -> bool {
-    !is_validate(command) && ![run_as::COMMAND.name, status::COMMAND.name, health::COMMAND.name].contains(&command.name)
+    let without = [
+        validate::COMMAND,
+        validate::kubeconform::COMMAND,
+        run_as::COMMAND,
+        status::COMMAND,
+        health::COMMAND,
+        version::COMMAND,
+    ];
+    without.iter().all(|other| other.name != command.name)
 }
 
-fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {
+fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>, length: help::Length) -> Result<()> {
     let flags = match is_validate(command) {
         true => validate::parse(arguments),
         false if command.name == run_as::COMMAND.name => run_as::parse(arguments),
-        false if command.name == status::COMMAND.name => status::parse(arguments),
+        false if [status::COMMAND.name, version::COMMAND.name].contains(&command.name) => {
+            parse_with_output(command, arguments)
+        }
         false => flags::parse_all(arguments, command.flags, command.operands.len()),
     };
     if flags.bool("help") {
-        return print(&help::of_command(command));
+        return print(&match length {
+            help::Length::Short => help::summary_of_command(command, &command.usage()),
+            help::Length::Full => help::of_command(command),
+        });
     }
     // `check` lists mistaken arguments with its other findings.
     let flags = if command.name == check::COMMAND.name { Ok(flags) } else { flags.valid() };
@@ -137,10 +154,23 @@ fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> R
     (command.run)(&flags)
 }
 
-fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
+/// Parses the flags of a command that has no operands, and takes `-o` for `--output`.
+fn parse_with_output(command: &Command, arguments: impl Iterator<Item = OsString>) -> Parsed {
+    let spelled_out = |argument: OsString| match argument.to_str().and_then(|text| text.strip_prefix("-o")) {
+        Some("") => "--output".into(),
+        Some(value) => format!("--output={}", value.trim_start_matches('=')).into(),
+        None => argument,
+    };
+    flags::parse_all(arguments.map(spelled_out), command.flags, 0)
+}
+
+fn server(arguments: impl Iterator<Item = OsString>, length: help::Length) -> Result<()> {
     let flags = flags::parse(arguments).map_err(|error| anyhow!("{error}{}", suggestion(&error)))?;
     if flags.bool("help") {
-        return print(&help::of_server());
+        return print(&match length {
+            help::Length::Short => help::summary_of_server(),
+            help::Length::Full => help::of_server(),
+        });
     }
     match flags.text("version").as_str() {
         "raw" => print(&format!("{}\n", build_info::build(VERSION, Versions::default()).raw())),
@@ -164,9 +194,9 @@ fn serve(given: &Parsed) -> Result<()> {
 /// Returns the end of the message for an argument that looks like a mistyped or misplaced subcommand.
 fn suggestion(error: &FlagError) -> String {
     let FlagError::Leftover { argument, .. } = error else { return String::new() };
-    let names = COMMANDS.iter().map(|command| command.name).chain(["help", "version"]);
+    let names = COMMANDS.iter().map(|command| command.name).chain(["help"]);
     match apimachinery::config::nearest(argument, names) {
-        Some(flag @ ("help" | "version")) => format!("; did you mean --{flag}?"),
+        Some("help") => "; did you mean --help?".to_owned(),
         Some(name) if name == argument => format!("; the command {name:?} must be the first argument"),
         Some(name) => format!("; did you mean {name:?}?"),
         None => String::new(),

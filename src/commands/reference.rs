@@ -14,7 +14,7 @@ use super::{
 
 pub(super) const COMMAND: Command = Command {
     name: "reference",
-    summary: "Print the reference of commands and flags as a man page or Markdown",
+    summary: "Print all commands and flags as a man page or Markdown",
     description: "To read the man page without installing it:\n\n  kube-apiserver reference man | man -l -",
     operands: &["man|markdown"],
     flags: &[],

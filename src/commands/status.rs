@@ -1,17 +1,17 @@
 //! The `status` subcommand.
 
-use std::{env, ffi::OsString, path::PathBuf, time::Duration};
+use std::{env, path::PathBuf, time::Duration};
 
 use ::status::{PATH, Report};
 use anyhow::{Context as _, Result, bail};
-use configuration::flags::{self, Flag, Parsed, ValueKind};
+use configuration::flags::{Flag, Parsed, ValueKind};
 use outbound::{Call, ClusterClient};
 
 use super::{Command, print};
 
 pub(super) const COMMAND: Command = Command {
     name: "status",
-    summary: "Show a running server's problems, busiest clients and largest resources",
+    summary: "Show a server's problems, busiest clients and largest resources",
     description: "Asks the server of the kubeconfig's current context what is wrong, and prints each problem with its \
         next step. Only administrators may ask. Clients, webhook calls, certificates and readiness are those of the \
         replica that answers.\n\n  \
@@ -35,15 +35,6 @@ const CALL: Call = Call { timeout: Duration::from_secs(60), limit: 64 << 20 };
 #[derive(Debug, thiserror::Error)]
 #[error("the server has problems")]
 pub(super) struct Unhealthy;
-
-pub(super) fn parse(arguments: impl Iterator<Item = OsString>) -> Parsed {
-    let spelled_out = |argument: OsString| match argument.to_str().and_then(|text| text.strip_prefix("-o")) {
-        Some("") => "--output".into(),
-        Some(value) => format!("--output={}", value.trim_start_matches('=')).into(),
-        None => argument,
-    };
-    flags::parse_all(arguments.map(spelled_out), OWN, 0)
-}
 
 fn run(flags: &Parsed) -> Result<()> {
     if let Some((flag, _)) = flags.arguments().find(|(flag, _)| OWN.iter().all(|own| own.name != *flag)) {

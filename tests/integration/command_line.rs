@@ -73,7 +73,7 @@ fn help_and_version_are_answered() {
         r#"", GitCommit:""#,
     );
     assert!(text(&raw.stdout).starts_with(start), "{}", text(&raw.stdout));
-    let help = run(folder.path(), &["-h"]);
+    let help = run(folder.path(), &["--help"]);
     assert!(help.status.success() && text(&help.stdout).contains("--secure-port int"));
 }
 

@@ -1,8 +1,11 @@
-//! What `/version` says of this build.
+//! What `/version` and the `version` command say of this build.
 
 use apimachinery::meta::{TimeForm, Timestamp};
 use generic_server::pages::Build;
 use registry::features::Versions;
+
+/// The release's tag, such as `v1.36.2-20270115`. It is empty unless this build is known to be a release.
+pub const RELEASE: &str = env!("BUILD_RELEASE");
 
 /// Returns the build information, with the reported, emulated and compatibility versions.
 pub fn build(reported: &str, versions: Versions) -> Build {

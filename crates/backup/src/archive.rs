@@ -32,7 +32,7 @@ const SNAPSHOT: &str = "store.snapshot";
 const SUMS: &str = "SHA256SUMS";
 const KIND: &str = "kube-apiserver backup";
 /// The format that this version writes, and the newest that it reads.
-const FORMAT: u64 = 1;
+pub const FORMAT: u64 = 1;
 const BLOCK: usize = 512;
 /// The bytes read at a time.
 const PIECE: u64 = 256 << 10;

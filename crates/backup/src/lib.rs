@@ -33,7 +33,10 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, ensure};
-pub use archive::rewrite::{replace_parts, replace_snapshot};
+pub use archive::{
+    FORMAT,
+    rewrite::{replace_parts, replace_snapshot},
+};
 use configuration::{
     config::{Backups, Config, ContinuousBackup},
     record::{self, Record},

@@ -25,6 +25,7 @@ pub use comparison::Finding;
 #[allow(deprecated, reason = "a release had it")]
 pub use file::write_encrypted;
 pub use file::{decrypt, encryptor, is_encrypted, read_encrypted};
+pub use names::FORMAT;
 pub use prune::{Outdated, prune};
 pub use restore::{Fetched, Remote};
 pub use upload::Backup;

@@ -9,7 +9,7 @@ use storage::Revision;
 use crate::time::Time;
 
 /// The format that this version writes, and the newest that it reads. Format N is in the directory `vN`.
-pub(crate) const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 1;
 
 /// Returns the format that a name belongs to.
 pub(crate) fn format_of(name: &str) -> Option<u32> {

@@ -1,13 +1,14 @@
-//! Help, suggestions, shell completion and the generated reference.
+//! Help, the version, suggestions, shell completion and the generated reference.
 
 use std::{
     io::Write as _,
     process::{Command, Output, Stdio},
 };
 
-use integration_tests::binary;
+use integration_tests::{Server, binary};
+use serde_json::Value;
 
-const COMMANDS: [&str; 13] = [
+const COMMANDS: [&str; 15] = [
     "validate",
     "run-as",
     "status",
@@ -19,6 +20,8 @@ const COMMANDS: [&str; 13] = [
     "prune",
     "repair",
     "migrate",
+    "health",
+    "version",
     "completion",
     "reference",
 ];
@@ -40,6 +43,9 @@ fn mistakes_get_suggestions() {
         (&["-data-dir", "x"], "unknown shorthand flag: 'd' in -d; did you mean --data-dir?"),
         (&["--zzz"], "unknown flag: --zzz"),
         (&["chekc"], r#""kube-apiserver" does not take any arguments, got ["chekc"]; did you mean "check"?"#),
+        (&["verison"], r#"did you mean "version"?"#),
+        (&["version", "-o", "yaml"], r#"--output: "yaml" is not text or json"#),
+        (&["version", "--data-dir=x"], "--data-dir does not apply to version, which describes only this program"),
         (&["help"], "did you mean --help?"),
         (&["--data-dir=x", "check"], r#"the command "check" must be the first argument"#),
         (&["completion"], "missing bash|zsh|fish; see kube-apiserver completion --help"),
@@ -62,8 +68,56 @@ fn help_wraps_and_lists_commands() {
         let own = printed(&[command, "--help"]);
         assert!(own.contains(&format!("Usage:\n  kube-apiserver {command} ")) && longest(&own) <= 80, "{own}");
     }
-    let wide = Command::new(binary()).arg("-h").env("COLUMNS", "100").output().expect("it runs");
+    let wide = Command::new(binary()).arg("--help").env("COLUMNS", "100").output().expect("it runs");
     assert_eq!(longest(&String::from_utf8_lossy(&wide.stdout)), 100);
+}
+
+#[test]
+fn short_help_fits_a_screen() {
+    let fits = |text: &str| text.lines().count() < 24 && text.lines().all(|line| line.chars().count() <= 80);
+    let help = printed(&["-h"]);
+    assert!(fits(&help), "{help}");
+    let listed: Vec<_> = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    assert!(COMMANDS.iter().all(|command| listed.contains(command)), "{help}");
+    for command in listed {
+        let (short, full) = (printed(&[command, "-h"]), printed(&[command, "--help"]));
+        assert!(fits(&short) && short.starts_with(&format!("Usage: kube-apiserver {command} ")), "{short}");
+        let flags = full.split_once("\nFlags:\n").map_or("", |(_, flags)| flags);
+        for flag in flags.lines().filter_map(|line| line.strip_prefix("      --")?.split(' ').next()) {
+            assert!(short.contains(&format!(" --{flag}")), "{flag}: {short}");
+        }
+    }
+    assert_eq!(printed(&["-h", "--help"]), printed(&["--help"]));
+    assert_eq!(printed(&["run-as", "-h", "--", "program", "--help"]), printed(&["run-as", "-h"]));
+}
+
+#[test]
+fn version_matches_written_formats() {
+    let report: Value = serde_json::from_str(&printed(&["version", "-o", "json"])).expect("JSON");
+    let text = printed(&["version"]);
+    let server = Server::start();
+    let page = server.request("GET", "/version", None).json();
+    for (ours, theirs) in [("commit", "gitCommit"), ("treeState", "gitTreeState"), ("kubernetesVersion", "gitVersion")]
+    {
+        assert_eq!(page[theirs], report[ours].as_str().unwrap_or(""), "{ours}");
+        assert!(text.contains(report[ours].as_str().unwrap_or("unknown")), "{text}");
+    }
+
+    let writes = |name: &str| {
+        let formats = report["formats"].as_array().expect("a list");
+        let number = formats.iter().find(|format| format["name"] == name).expect("listed")["writes"].clone();
+        assert!(text.contains(&format!("  {name:<19}writes {number},")), "{text}");
+        number
+    };
+    let store = std::fs::read_to_string(server.data().join("store/FORMAT")).expect("read");
+    assert_eq!(store, format!("kube-apiserver store, format {}\n", writes("store")));
+    let snapshot = server.request("GET", "/debug/storage/snapshot", None).body;
+    assert!(String::from_utf8_lossy(&snapshot).contains(&format!("snapshot, form {}\n", writes("snapshot"))));
+    let backup = server.dir().join("backup.tar");
+    let saved = run(&["backup", &backup.to_string_lossy(), &format!("--data-dir={}", server.data().display())]);
+    assert!(saved.status.success(), "{saved:?}");
+    let manifest = Command::new("tar").arg("-xOf").arg(&backup).arg("manifest.json").output().expect("tar runs");
+    assert_eq!(serde_json::from_slice::<Value>(&manifest.stdout).expect("JSON")["format"], writes("backup"));
 }
 
 #[test]

@@ -24,7 +24,7 @@ use registry::features::{DEFAULT, Minor, NEWEST, OLDEST};
 use validate::{Totals, input::Reader, output::KubeconformReport};
 
 use super::{Invalid, json_thread, judge, settings};
-use crate::commands::{Command, print};
+use crate::commands::{Command, help, print};
 
 pub(in crate::commands) const COMMAND: Command = Command {
     name: "kubeconform",
@@ -59,7 +59,7 @@ const FLAGS: &[Flag] = &[
 const ABOUT: &[Flag] = &[Flag::new("help", Bool, "", "Show this text."), Flag::new("v", Bool, "", "Show the version.")];
 
 /// Runs the command. Every failure has the status 1.
-pub(in crate::commands) fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+pub(in crate::commands) fn main(arguments: impl Iterator<Item = OsString>, length: help::Length) -> ExitCode {
     // The parser would lose the sign after a single letter.
     let arguments = arguments.map(|word| {
         word.to_str().filter(|word| word.starts_with("-n=")).map_or(word.clone(), |word| format!("-{word}").into())
@@ -70,7 +70,13 @@ pub(in crate::commands) fn main(arguments: impl Iterator<Item = OsString>) -> Ex
         Some(other) => Some(other.to_string()),
         None => minor(&flags).err().map(|error| error.to_string()),
     };
-    let said = match mistake.map_or_else(|| Ok(run(&flags)), Err) {
+    let answer = || {
+        if flags.bool("help") && length == help::Length::Short {
+            return print(&help::summary_of_command(&COMMAND, &synopsis()));
+        }
+        run(&flags)
+    };
+    let said = match mistake.map_or_else(|| Ok(answer()), Err) {
         Ok(Ok(())) => return ExitCode::SUCCESS,
         Ok(Err(error)) if error.is::<Invalid>() => String::new(),
         Ok(Err(error)) => escaped(&format!("{error:#}")) + "\n",
@@ -80,11 +86,15 @@ pub(in crate::commands) fn main(arguments: impl Iterator<Item = OsString>) -> Ex
     ExitCode::FAILURE
 }
 
-fn usage() -> String {
+fn synopsis() -> String {
     let link = std::env::args_os().next().filter(|program| Path::new(program).ends_with(COMMAND.name));
     let program = link.unwrap_or_else(|| "kube-apiserver kubeconform".into());
+    format!("{} [OPTION]... [FILE OR FOLDER]...", program.display())
+}
+
+fn usage() -> String {
     let flags: String = FLAGS.iter().chain(ABOUT).map(configuration::flags::entry).collect();
-    format!("Usage: {} [OPTION]... [FILE OR FOLDER]...\n{flags}", program.display())
+    format!("Usage: {}\n{flags}", synopsis())
 }
 
 fn minor(flags: &Parsed) -> Result<u32> {

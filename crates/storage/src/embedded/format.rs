@@ -10,7 +10,7 @@ use redb::TableDefinition;
 use crate::{Error, Revision};
 
 /// The format this version writes, and the newest it reads. Format 1 had no journal; format 2 had no record timestamps.
-pub(crate) const VERSION: u32 = 3;
+pub const VERSION: u32 = 3;
 
 /// Revision → record (see [`Record`]).
 pub(crate) const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log");

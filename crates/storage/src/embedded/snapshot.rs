@@ -30,6 +30,7 @@ pub use self::{
     point_in_time::{Log, LogVisitor, roll_back, roll_back_to, roll_forward, write_times},
     saved::{Salvaged, salvage_snapshot, scan_snapshot, verify},
     start::{holds_store, start_from},
+    trailer::NEWEST as SNAPSHOT_FORM,
 };
 pub(crate) use self::{
     saved::{Content, Saved},

@@ -10,8 +10,8 @@ use crate::{Error, Revision, embedded::format::VERSION};
 
 /// The start of the block, followed by the form's number and a newline.
 const MAGIC: &[u8] = b"kube-apiserver snapshot, form ";
-/// The newest form that this version reads.
-const NEWEST: u32 = 2;
+/// The newest form of snapshots that this version writes and reads.
+pub const NEWEST: u32 = 2;
 pub(super) const BLOCK: usize = 512;
 /// The offset of the numeric fields in the block.
 const NUMBERS: usize = 64;
