@@ -95,7 +95,7 @@ outside-crate:
 
 # Fails if a public Rust item of the last release, documented or hidden, is gone or changed. Not part of CI, because it
 # compiles that release.
-LAST_RELEASE = a1d7fb7c
+LAST_RELEASE = 95ee99a2
 public-api:
 	python3 -B -m unittest discover integration-tests/public-api
 	tools/public-api $(LAST_RELEASE)

@@ -120,6 +120,11 @@ fn compressed_snapshot_opens_whole() {
     opens_whole("format3-compressed", 3, &["stopped", "killed"]);
 }
 
+#[test]
+fn store_of_95ee99a2_opens_whole() {
+    opens_whole("format3-95ee99a2", 3, &["stopped", "killed"]);
+}
+
 fn restores_whole(archive: &str) {
     let dir = unpack(archive);
     let (backup, mut server) = (dir.path().join("backup.tar"), Server::prepare());
@@ -149,18 +154,37 @@ fn compressed_backup_restores_whole() {
 }
 
 #[test]
+fn backup_of_95ee99a2_restores_whole() {
+    restores_whole("backup1-95ee99a2");
+}
+
+/// Restores one moment of an unpacked continuous backup, and checks its objects and its CA.
+fn restores_moment(dir: &Path, identity: &Path, moment: &Value, ca: &Value) {
+    let url = format!("file://{}/remote", dir.display());
+    let mut server = prepare(&[]);
+    let mut command = Command::new(binary());
+    command.args(["restore", &url, "--identity"]).arg(identity).arg("--data-dir").arg(server.data());
+    let output = command.args(moment["at"].as_str().map(|time| format!("--at={time}"))).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(*ca, fs::read_to_string(server.data().join("pki/ca.crt")).expect("read"));
+    server.run();
+    check(&server, &moment["objects"], true);
+}
+
+#[test]
 fn continuous_backup_restores_whole() {
     let dir = unpack("continuous1");
-    let url = format!("file://{}/remote", dir.path().display());
     for moment in expected(dir.path()).as_array().expect("moments") {
-        let mut server = prepare(&[]);
-        let mut command = Command::new(binary());
-        command.args(["restore", &url, "--identity", crate::continuous::IDENTITY, "--data-dir"]).arg(server.data());
-        let output = command.args(moment["at"].as_str().map(|time| format!("--at={time}"))).output().expect("it runs");
-        assert!(output.status.success(), "{output:?}");
-        assert_eq!(moment["ca"], fs::read_to_string(server.data().join("pki/ca.crt")).expect("read"));
-        server.run();
-        check(&server, &moment["objects"], true);
+        restores_moment(dir.path(), Path::new(crate::continuous::IDENTITY), moment, &moment["ca"]);
+    }
+}
+
+#[test]
+fn continuous_backup_of_95ee99a2_restores_whole() {
+    let dir = unpack("continuous1-95ee99a2");
+    let expected = expected(dir.path());
+    for moment in expected["moments"].as_array().expect("moments") {
+        restores_moment(dir.path(), &dir.path().join("identity"), moment, &expected["ca"]);
     }
 }
 
