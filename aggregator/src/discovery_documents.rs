@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use apimachinery::{
     Value,
     config::{built_in, field, list, named, object, pointer, root, string, text, texts},
+    fields::items,
     schema::{Field, Schema},
 };
 use outbound::Reply;
@@ -17,7 +18,7 @@ pub(crate) fn groups(body: &[u8]) -> Result<Option<Vec<Value>>, String> {
         return Ok(None);
     };
     let document = reply.decode(&SHAPE).map_err(|error| error.0)?;
-    Ok(Some(items(&document, "items").to_vec()))
+    Ok(Some(items(&document, &["items"]).to_vec()))
 }
 
 /// Decodes the resources of an APIResourceList.
@@ -27,12 +28,7 @@ pub(crate) fn resources(body: &[u8]) -> Result<Vec<Value>, String> {
         return Err(format!("the document's kind is {:?}, not APIResourceList", reply.kind()));
     }
     let list = reply.decode(&built_in("io.k8s.apimachinery.pkg.apis.meta.v1.APIResourceList"));
-    Ok(items(&list.map_err(|error| error.0)?, "resources").to_vec())
-}
-
-/// Returns the items of a list member, which may be absent.
-pub(crate) fn items<'a>(owner: &'a Value, member: &str) -> &'a [Value] {
-    owner.get(member).and_then(Value::as_array).unwrap_or_default()
+    Ok(items(&list.map_err(|error| error.0)?, &["resources"]).to_vec())
 }
 
 fn aggregated() -> Schema {

@@ -51,7 +51,7 @@ use outbound::{ClientError, Identity, Resolver};
 pub use peers::PeerOptions;
 use peers::Peers;
 use registered::Registered;
-use registry::{Backing, Listers, Registries, Registry, admission::Admission};
+use registry::{Backing, Listers, Registries, Registry, admission::Admission, features::FeatureGate};
 pub use row::api_services;
 
 /// The inputs for building the aggregator.
@@ -108,8 +108,10 @@ pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -
     let features = &options.backing.settings.features;
     let mut rows = vec![row::api_services()];
     rows.iter_mut().for_each(|row| row.show_hash(features));
-    let proxied =
-        Proxied { rejects_redirects: options.rejects_redirects, sends_uids: features.is_on("RemoteRequestHeaderUID") };
+    let proxied = Proxied {
+        rejects_redirects: options.rejects_redirects,
+        sends_uids: features.enabled(FeatureGate::RemoteRequestHeaderUID),
+    };
     let registries = Registries::new(&Listers::start(&rows, options.backing), options.admission);
     let registry = registries.of(row::GROUP, "apiservices").clone();
     let entries = entries(rows, &options.backing.settings, &registries, &Endpoints::new());
@@ -119,7 +121,7 @@ pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -
     options.custom.rcu(|custom| custom.behind(&[&options.table.load(), &options.core.load()]));
     let tables = vec![options.table.clone(), options.core.clone(), options.custom.clone()];
     let mut discovery = Discovery::new(tables.clone(), backends.clone(), options.address.clone());
-    if !features.is_on("AggregatedDiscoveryRemoveBetaType") {
+    if !features.enabled(FeatureGate::AggregatedDiscoveryRemoveBetaType) {
         discovery = discovery.in_old_version_too();
     }
     let mut tasks = vec![

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{codec::scan, compatibility::has_change, meta::GroupVersion};
+use apimachinery::{codec::scan, compatibility::Change, fields::items, meta::GroupVersion};
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version},
     offload,
@@ -15,7 +15,7 @@ use http::{HeaderValue, StatusCode};
 
 use crate::{
     backends::{Backend, Backends},
-    discovery_documents::{self, items},
+    discovery_documents,
     download::{Download, Failures, Get},
     problem::{Cause, Problem},
 };
@@ -73,7 +73,7 @@ impl Refresher {
     /// Fetches the resources of all groups at once, falling back to the single group version. Returns `None` if they
     /// have not changed.
     async fn fetch(&mut self, backend: &Backend) -> Result<Option<Resources>, Problem> {
-        let get_all = if has_change("BackendDiscoveryV2Only") { GET_ALL_STABLE } else { GET_ALL };
+        let get_all = if Change::BackendDiscoveryV2Only.applies() { GET_ALL_STABLE } else { GET_ALL };
         match get_all.download(backend, "/apis", self.etag.as_ref()).await {
             Ok(Download::Unchanged) => return Ok(None),
             Ok(Download::Changed(text, etag)) => {
@@ -113,8 +113,8 @@ fn omission(backend: &Backend, path: &str) -> Problem {
 fn read_all(text: &[u8], group: &str, version: &str) -> Result<Option<(Resources, bool)>, String> {
     let Some(groups) = discovery_documents::groups(text)? else { return Ok(None) };
     let group = groups.iter().find(|g| g.str_at(&["metadata", "name"]) == Some(group));
-    let version = group.and_then(|g| items(g, "versions").iter().find(|v| v.str_at(&["version"]) == Some(version)));
-    let resources = version.map(|version| items(version, "resources")).unwrap_or_default();
+    let version = group.and_then(|g| items(g, &["versions"]).iter().find(|v| v.str_at(&["version"]) == Some(version)));
+    let resources = version.map(|version| items(version, &["resources"])).unwrap_or_default();
     Ok(Some((Resources::from_aggregated(&resources.to_vec().into()), version.is_some())))
 }
 

@@ -2,6 +2,7 @@
 
 use apimachinery::{
     codec::Media,
+    compatibility::Change,
     meta::{GvkRef, status::Status},
 };
 use http::Extensions;
@@ -99,7 +100,7 @@ impl Offer {
 
     /// Returns the offer outside a resource's handler, where only later releases have CBOR.
     pub(crate) fn outside_resources(self) -> Offer {
-        Offer { cbor: apimachinery::compatibility::has_change("CBOROutsideResources"), ..self }
+        Offer { cbor: Change::CBOROutsideResources.applies(), ..self }
     }
 
     /// Returns the offer for a request with these extensions.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    compatibility::CHANGES,
+    compatibility::Change,
     meta::{GroupVersion, ip::Family},
     schema::{Schema, Shape, builtin},
 };
@@ -47,8 +47,7 @@ fn declared_in(release: u32) -> Vec<Resource> {
         if let Shape::Ref(id) = row.schema.shape {
             row.schema = Schema::of(Shape::Ref(builtin::in_release(id, release))).into();
         }
-        row.subresources.retain(|sub| CHANGES.iter().all(|(name, since)| sub.gate != Some(*name) || *since <= release));
-        row.subresources.retain(|sub| !CHANGES.iter().any(|(name, since)| *since > release && sub.gate == Some(*name)));
+        row.subresources.retain(|sub| sub.gate.and_then(Change::named).is_none_or(|change| change.since() <= release));
         row.deprecation.take_if(|it| crate::row::deprecated_in(it) > Some(release));
     }
     rows
@@ -88,15 +87,15 @@ pub fn resources_for(settings: &RegistrySettings, family: Family) -> Vec<Resourc
 /// Adjusts the rows' subresources, rules, selectors and columns to the enabled features.
 fn with_features(mut rows: Vec<Resource>, features: &Features) -> Vec<Resource> {
     for row in &mut rows {
-        row.subresources.retain(|sub| sub.gate.is_none_or(|gate| features.is_on(gate)));
+        row.subresources.retain(|sub| features.allows(sub.gate));
         if let Some(strategy) = row.strategy.with_features(features) {
             row.strategy = strategy;
         }
         match row.plural.as_str() {
-            "resourceslices" if features.is_on("PoolNameSelector") => {
+            "resourceslices" if features.enabled(Change::PoolNameSelector) => {
                 row.selectable_fields.push(SelectableField::new("spec.pool.name"));
             }
-            "storageclasses" if features.is_on("EffectiveDefaultClass") => {
+            "storageclasses" if features.enabled(Change::EffectiveDefaultClass) => {
                 row.printer = crate::groups::storage::effective_default(row.printer.clone());
             }
             _ => {}

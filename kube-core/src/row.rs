@@ -9,8 +9,8 @@ use apimachinery::{
     schema::{LazySchema, Schema, Shape, builtin},
 };
 use registry::{
-    printer,
-    printer::Table,
+    features::{Feature, FeatureGate},
+    printer::{self, Table},
     resource::{
         Availability, Conversion, Converter, Deprecation, Resource, SelectableField, Subresource, SubresourceKind,
         UnknownField,
@@ -156,12 +156,13 @@ impl Row {
     }
 
     /// Like `sub`, but behind a feature gate.
-    pub(crate) fn gated_sub(self, name: &'static str, verbs: Verbs, gate: &'static str) -> Self {
+    pub(crate) fn gated_sub(self, name: &'static str, verbs: Verbs, gate: FeatureGate) -> Self {
         self.sub(name, verbs).gate_sub(name, gate)
     }
 
     /// Puts a subresource that the row has behind a feature gate.
-    pub(crate) fn gate_sub(mut self, name: &str, gate: &'static str) -> Self {
+    pub(crate) fn gate_sub(mut self, name: &str, gate: impl Into<Feature>) -> Self {
+        let gate = gate.into().name();
         self.0.subresources.iter_mut().filter(|sub| sub.name == name).for_each(|sub| sub.gate = Some(gate));
         self
     }
@@ -205,8 +206,8 @@ impl Row {
     }
 
     /// Serves the resource only if a feature gate is enabled.
-    pub(crate) fn gated(mut self, gate: &'static str) -> Self {
-        self.0.availability.gate = Some(gate);
+    pub(crate) fn gated(mut self, gate: FeatureGate) -> Self {
+        self.0.availability.gate = Some(gate.name());
         self
     }
 

@@ -13,7 +13,7 @@ use generic_server::{
     tasks::Task,
 };
 use outbound::ClientError;
-use registry::{Backing, Listers, Registries, admission::Admission};
+use registry::{Backing, Listers, Registries, admission::Admission, features::FeatureGate};
 use tokio::sync::watch;
 
 use crate::{
@@ -157,12 +157,12 @@ pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result
     tasks.extend(flowcontrol::tasks(schemas, levels, options.flow_control));
     tasks.extend(allocators::tasks(options.network, backing, &network, &registries, options.metrics));
     let leases = registry("coordination.k8s.io", "leases");
-    if backing.settings.features.is_on("APIServerIdentity") {
+    if backing.settings.features.enabled(FeatureGate::APIServerIdentity) {
         tasks.extend(coordination::identity_tasks(leases, &options.host, options.peer_address));
     }
     let repeated = |task: Task| task.repeated_after_restores(config_maps.lister());
     let mut tasks: Vec<Task> = tasks.into_iter().map(repeated).collect();
-    if backing.settings.features.is_on("CoordinatedLeaderElection") {
+    if backing.settings.features.enabled(FeatureGate::CoordinatedLeaderElection) {
         match registries.get("coordination.k8s.io", "leasecandidates") {
             Some(found) => tasks.push(coordination::elections(leases, found, &options.host, options.leadership)),
             None => {
@@ -180,7 +180,8 @@ fn with_rules(mut registries: Registries, options: &CoreOptions<'_>, network: &A
     registries.change("", "services", |services| services.reserving(Arc::new(pools)));
     for (plural, devices) in resource::CLAIMED {
         let namespaces = listers.of("", "namespaces").clone();
-        let is_granular = namespaces.settings().features.is_on("DRAResourceClaimGranularStatusAuthorization");
+        let is_granular =
+            namespaces.settings().features.enabled(FeatureGate::DRAResourceClaimGranularStatusAuthorization);
         let grants = resource::Grants { namespaces, authorizer: authorizer.clone(), devices, is_granular };
         registries.change("resource.k8s.io", plural, |registry| registry.consulting(Arc::new(grants)));
     }

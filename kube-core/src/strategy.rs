@@ -4,13 +4,18 @@ use std::sync::{Arc, OnceLock};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{field_error::FieldError, ip::Family, names::NameRule},
     object,
     patch::apply::ResetFields,
-    schema::{LazySchema, TypeId, builtin, builtin::Gated, decode},
+    schema::{
+        LazySchema, TypeId,
+        builtin::{self, Gated},
+        decode,
+    },
 };
 use registry::{
-    features::Features,
+    features::{Feature, FeatureGate, Features},
     resource::{Generation, KindTraits, MetadataRevalidation, Strategy, WriteContext},
 };
 
@@ -20,7 +25,7 @@ use crate::validation::{Errors, Field, declared::Declared};
 #[derive(Clone, Copy)]
 pub(crate) struct FeatureRules {
     /// The feature gate.
-    pub(crate) gate: &'static str,
+    pub(crate) gate: FeatureGate,
     /// Applies the feature's defaults when it is enabled.
     pub(crate) default: fn(&mut Value),
     /// Drops the feature's values when it is disabled. Receives the old object on update.
@@ -29,7 +34,7 @@ pub(crate) struct FeatureRules {
 
 impl FeatureRules {
     /// Creates rules for a feature that only applies defaults.
-    pub(crate) const fn defaults(gate: &'static str, default: fn(&mut Value)) -> Self {
+    pub(crate) const fn defaults(gate: FeatureGate, default: fn(&mut Value)) -> Self {
         FeatureRules { gate, default, take: |_, _| {} }
     }
 }
@@ -60,9 +65,9 @@ pub(crate) struct Rules {
     /// Per-feature defaulting and dropping.
     pub(crate) features: &'static [FeatureRules],
     /// Alternative rules for when a feature is disabled.
-    pub(crate) older: Option<(&'static str, &'static Rules)>,
+    pub(crate) older: Option<(FeatureGate, &'static Rules)>,
     /// Alternative rules for when a feature is enabled.
-    pub(crate) newer: Option<(&'static str, &'static Rules)>,
+    pub(crate) newer: Option<(Feature, &'static Rules)>,
     /// Initializes a new object after its status is cleared.
     pub(crate) create: fn(&WriteContext<'_>, &mut Value),
     /// Reconciles an update with the old object after the old status is restored.
@@ -211,13 +216,13 @@ impl Rules {
     }
 
     /// Sets alternative rules for when a feature is disabled.
-    pub(crate) const fn unless(mut self, gate: &'static str, older: &'static Rules) -> Self {
+    pub(crate) const fn unless(mut self, gate: FeatureGate, older: &'static Rules) -> Self {
         self.older = Some((gate, older));
         self
     }
 
     /// Sets alternative rules for when a feature is enabled.
-    pub(crate) const fn when(mut self, gate: &'static str, newer: &'static Rules) -> Self {
+    pub(crate) const fn when(mut self, gate: Feature, newer: &'static Rules) -> Self {
         self.newer = Some((gate, newer));
         self
     }
@@ -308,7 +313,7 @@ pub(crate) struct KindStrategy {
     schema: LazySchema,
     blank: OnceLock<Option<Value>>,
     /// The kind's feature-gated members.
-    gated: OnceLock<Vec<Gated>>,
+    gated: OnceLock<Vec<(FeatureGate, Gated)>>,
     declared: OnceLock<Declared>,
     features: Features,
     /// The family of the first service address range.
@@ -366,15 +371,17 @@ impl KindStrategy {
         let gated = self.gated.get_or_init(|| {
             // The fields of a later release's gates are unknown, so no request can have them.
             let release = self.features.release().max(cx.features.release());
-            let is_known = |gate| registry::features::gates::find(gate).is_none_or(|gate| gate.at(release).is_some());
-            self.definition().into_iter().flat_map(builtin::gated).filter(|it| is_known(it.gate)).collect()
+            let all = self.definition().into_iter().flat_map(builtin::gated);
+            all.map(|gated| (FeatureGate::named(gated.gate).expect("the table names gates: a test reads it"), gated))
+                .filter(|(gate, _)| gate.definition().at(release).is_some())
+                .collect()
         });
-        for gated in gated.iter().filter(|gated| !cx.features.is_on(gated.gate)) {
+        for (_, gated) in gated.iter().filter(|(gate, _)| !cx.features.enabled(*gate)) {
             if old.map_or_else(|| gated.is_in(new), |old| gated.is_introduced(new, old)) {
                 gated.drop_from(new, of_status);
             }
         }
-        for feature in self.rules.features.iter().filter(|feature| !cx.features.is_on(feature.gate)) {
+        for feature in self.rules.features.iter().filter(|feature| !cx.features.enabled(feature.gate)) {
             (feature.take)(new, old);
         }
     }
@@ -389,8 +396,8 @@ impl Strategy for KindStrategy {
         if *features == self.features {
             return None;
         }
-        let older = self.rules.older.filter(|(gate, _)| !features.is_on(gate)).map(|(_, rules)| *rules);
-        let newer = self.rules.newer.filter(|(gate, _)| features.is_on(gate)).map(|(_, rules)| *rules);
+        let older = self.rules.older.filter(|(gate, _)| !features.enabled(*gate)).map(|(_, rules)| *rules);
+        let newer = self.rules.newer.filter(|(gate, _)| features.enabled(*gate)).map(|(_, rules)| *rules);
         let rules = older.or(newer).unwrap_or(self.rules);
         let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.metadata_revalidation);
         Some(Arc::new(KindStrategy { features: features.clone(), family: self.family, ..kind }))
@@ -398,7 +405,7 @@ impl Strategy for KindStrategy {
 
     fn default(&self, object: &mut Value) {
         (self.rules.defaults)(object);
-        for feature in self.rules.features.iter().filter(|feature| self.features.is_on(feature.gate)) {
+        for feature in self.rules.features.iter().filter(|feature| self.features.enabled(feature.gate)) {
             (feature.default)(object);
         }
     }
@@ -416,11 +423,17 @@ impl Strategy for KindStrategy {
     }
 
     fn default_gates(&self) -> Vec<&'static str> {
-        self.rules.features.iter().map(|feature| feature.gate).filter(|gate| self.features.is_on(gate)).collect()
+        self.rules
+            .features
+            .iter()
+            .map(|feature| feature.gate)
+            .filter(|gate| self.features.enabled(*gate))
+            .map(FeatureGate::name)
+            .collect()
     }
 
     fn merges_equal_causes(&self) -> bool {
-        self.features.is_on("DistinctCauses")
+        self.features.enabled(Change::DistinctCauses)
     }
 
     fn is_confidential(&self) -> bool {

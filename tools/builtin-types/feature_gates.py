@@ -42,7 +42,7 @@ def declared(root: Path) -> tuple[dict[str, list[Phase]], dict[str, list[str]]]:
 
 
 def ours() -> dict[str, list[Phase]]:
-    rows = re.findall(r'row\("(\w+)", (.*)', (FEATURES / "gates.rs").read_text())
+    rows = re.findall(r"(?m)^    (\w+): (\[\(.*)", (FEATURES / "gates.rs").read_text())
     return {gate: [(int(n), a, b) for n, a, b in re.findall(r"(\d+), (\w+), (\w+)", phases)] for gate, phases in rows}
 
 
@@ -52,8 +52,8 @@ def add_phases(minor: int, root: Path) -> None:
     for gate, phases in declared(root)[0].items():
         if gate not in table or table[gate][-1][0] < phases[-1][0] == minor:
             table.setdefault(gate, []).append((minor, *phases[-1][1:]))
-    rows = "".join(f'    row("{gate}", &{table[gate]}),\n'.replace("'", "") for gate in sorted(table, key=str.lower))
-    if (text := re.sub(r'(?:    row\(".*\n)+', rows, file.read_text())) != file.read_text():
+    rows = "".join(f"    {gate}: {table[gate]},\n".replace("'", "") for gate in sorted(table, key=str.lower))
+    if (text := re.sub(r"(?m)(?:^    \w+: \[\(.*\n)+", rows, file.read_text())) != file.read_text():
         file.write_text(text)
 
 
@@ -61,15 +61,15 @@ def differences(minor: int, root: Path) -> Iterator[str]:
     histories, dependencies = declared(root)
     gates, needs = ((FEATURES / name).read_text() for name in ("gates.rs", "dependencies.rs"))
     for gate, phases in ours().items():
-        is_listed = f' ("{gate}", ' in gates or f'[("{gate}", ' in gates
+        is_listed = f"(FeatureGate::{gate}, " in gates
         if gate not in histories:
             if not is_listed and gate not in ("AllAlpha", "AllBeta"):
-                yield f'REMOVED lacks ("{gate}", {minor})'
+                yield f"REMOVED lacks (FeatureGate::{gate}, {minor})"
         elif histories[gate][-1][1:] != phases[-1][1:]:
             yield f"{gate} is {phases[-1]} here, and {histories[gate][-1]} there"
         elif [phase[0] for phase in histories[gate]].count(minor) > 1 and not is_listed:
             yield f"{gate} depends on the minimum compatibility version: see HELD_BACK"
     for gate, needed in dependencies.items():
-        row = "".join(re.findall(rf'\("{gate}", (.*)', needs))
-        if missing := [name for name in needed if f'"{name}"' not in row and histories[name][-1][2] != "LockedOn"]:
+        row = re.findall(r"\w+", "".join(re.findall(rf"\({gate}, (.*)", needs)))
+        if missing := [name for name in needed if name not in row and histories[name][-1][2] != "LockedOn"]:
             yield f"{gate} depends on {', '.join(missing)}"

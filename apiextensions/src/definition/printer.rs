@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, Value, compatibility::has_change};
+use apimachinery::{Str, Value, compatibility::Change};
 use registry::{
     printer::{self, AGE, Doc, NAME, boolean, text},
     resource::{Column, Printer},
@@ -12,7 +12,7 @@ use super::{conditions::is_true, view::Definition};
 
 /// Returns the printer of the server's release.
 pub(super) fn definitions() -> Arc<dyn Printer> {
-    if !has_change("CRDColumns") {
+    if !Change::CRDColumns.applies() {
         return printer::metadata().printer();
     }
     Arc::new(Detailed(vec![

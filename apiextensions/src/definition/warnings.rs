@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use apimachinery::{
     Value,
-    compatibility::has_change,
+    compatibility::Change,
     go_text::quote,
     schema,
     value::{Content, Path, Seen},
@@ -40,7 +40,7 @@ fn all(definition: &Value) -> Vec<String> {
                     )
                 }));
             }
-            if text("x-kubernetes-list-type") == "set" && has_change("CRDSetWarnings") {
+            if text("x-kubernetes-list-type") == "set" && Change::CRDSetWarnings.applies() {
                 set_items.extend(props.str_at(&["items", "type"]).filter(|of| matches!(*of, "array" | "object")));
             }
         });

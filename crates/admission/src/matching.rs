@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Map, Str, Value,
+    fields::strings,
     meta::{
         Meta,
         gvk::{GroupVersionKind, GroupVersionResource},
@@ -69,11 +70,6 @@ pub(crate) struct Labelled<'a> {
     pub(crate) namespace: Result<Option<&'a Map>, &'a str>,
 }
 
-fn texts(rule: &Value, key: &str) -> Vec<Str> {
-    let items = rule.get(key).and_then(Value::as_array).unwrap_or_default();
-    items.iter().filter_map(Value::as_shared_str).cloned().collect()
-}
-
 impl Rule {
     fn of(rule: &Value) -> Self {
         let split = |text: &Str| match text.split_once('/') {
@@ -81,11 +77,11 @@ impl Rule {
             None => (text.clone(), Str::default()),
         };
         Rule {
-            operations: texts(rule, "operations"),
-            groups: texts(rule, "apiGroups"),
-            versions: texts(rule, "apiVersions"),
-            resources: texts(rule, "resources").iter().map(split).collect(),
-            names: texts(rule, "resourceNames"),
+            operations: strings(rule, &["operations"]),
+            groups: strings(rule, &["apiGroups"]),
+            versions: strings(rule, &["apiVersions"]),
+            resources: strings(rule, &["resources"]).iter().map(split).collect(),
+            names: strings(rule, &["resourceNames"]),
             scope: rule.str_at(&["scope"]).unwrap_or("*").into(),
         }
     }

@@ -17,7 +17,7 @@ use arc_swap::ArcSwapOption;
 use cel::SelectorSupport;
 use generic_server::offload;
 use histograms::owned::{Owner, Owners};
-use registry::{Derived, Lister, resource::Resource};
+use registry::{Derived, Lister, features::FeatureGate, resource::Resource};
 use storage::cache::{Object, Snapshot};
 use tokio::sync::Mutex;
 
@@ -123,7 +123,7 @@ impl<W: PolicyProgram> Hook<W> {
 
 /// Returns whether expressions in a lister's objects can authorize with selectors.
 pub(crate) fn selector_support(lister: &Lister) -> SelectorSupport {
-    SelectorSupport::of(lister.settings().features.is_on("AuthorizeWithSelectors"))
+    SelectorSupport::of(lister.settings().features.enabled(FeatureGate::AuthorizeWithSelectors))
 }
 
 fn by_policy(bindings: impl Iterator<Item = Arc<Binding>>) -> BTreeMap<Str, Vec<Arc<Binding>>> {

@@ -5,7 +5,7 @@ mod changes;
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-pub use changes::CHANGES;
+pub use changes::{CHANGES, Change};
 use server_local::ServerLocal;
 
 /// The minor version that a server has unless it is told another.
@@ -38,9 +38,10 @@ pub fn release() -> u32 {
     RELEASE.get().load(Relaxed)
 }
 
-/// Returns whether the server's release has one of the [`CHANGES`]. Code that has the server's features asks those.
+/// Returns whether the server's release has one of the [`CHANGES`].
+#[deprecated(note = "use `Change::applies`")]
 pub fn has_change(name: &str) -> bool {
-    CHANGES.iter().any(|(change, since)| *change == name && *since <= release())
+    Change::named(name).is_some_and(Change::applies)
 }
 
 static MINIMUM: ServerLocal<AtomicU32> = ServerLocal::new(|| AtomicU32::new(u32::MAX));

@@ -21,6 +21,7 @@ pub mod base64;
 pub mod codec;
 pub mod compatibility;
 pub mod config;
+pub mod fields;
 pub mod fnv;
 pub mod go_text;
 pub mod json;

@@ -4,6 +4,7 @@ use apimachinery::{
     Str, Value,
     codec::text,
     config::{self, DocumentError, Unregistered, Untyped, Warning},
+    fields::shared_text,
     meta::go_text::WrongType,
     schema::Schema,
 };
@@ -140,7 +141,7 @@ impl Policy {
     }
 
     fn versioned(spec: &Value) -> Self {
-        let of = |key| string(spec, key);
+        let of = |key| shared_text(spec, &[key]);
         let mut policy = Policy {
             user: of("user"),
             group: of("group"),
@@ -159,7 +160,7 @@ impl Policy {
 
     /// Parses an unversioned line, where omitted fields match everything.
     fn unversioned(line: &Value) -> Self {
-        let of = |key| string(line, key);
+        let of = |key| shared_text(line, &[key]);
         let (user, group, resource, namespace) = (of("user"), of("group"), of("resource"), of("namespace"));
         let anybody = (user.is_empty() && group.is_empty()) || user == ALL || group == ALL;
         let or_all = |text: &Str| if text.is_empty() { Str::new_static(ALL) } else { text.clone() };
@@ -204,10 +205,6 @@ impl Policy {
 
 fn covers(pattern: &str, value: &str) -> bool {
     pattern == ALL || pattern == value
-}
-
-fn string(object: &Value, key: &str) -> Str {
-    object.str_at(&[key]).unwrap_or_default().into()
 }
 
 fn is_readonly(object: &Value) -> bool {

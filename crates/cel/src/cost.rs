@@ -5,7 +5,7 @@ mod library;
 
 use std::collections::HashMap;
 
-use apimachinery::{Str, compatibility::has_change};
+use apimachinery::{Str, compatibility::Change};
 
 use crate::{
     check::Checked,
@@ -361,7 +361,7 @@ impl Estimator<'_> {
             ("starts_with_string" | "ends_with_string", _, [s]) => (s.scaled(CHARACTER), None),
             ("in_list", _, [_, list]) => (*list, None),
             ("matches_string", Some(text), [pattern]) => (matching(text, *pattern), None),
-            ("matches", None, [text, pattern]) if has_change("CELStringCosts") => (matching(*text, *pattern), None),
+            ("matches", None, [text, pattern]) if Change::CELStringCosts.applies() => (matching(*text, *pattern), None),
             ("contains_string", Some(text), [part]) => (text.scaled(CHARACTER).times(part.scaled(CHARACTER)), None),
             ("logical_and" | "logical_or", ..) => return (Cost { min: args[0].min, max: sum.max }, None),
             ("conditional", _, [_, yes, no]) => {

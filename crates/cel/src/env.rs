@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, compatibility::has_change};
+use apimachinery::{Str, compatibility::Change};
 
 use crate::{
     library::{
@@ -142,7 +142,7 @@ impl Env {
             return None;
         }
         let own = || self.functions.iter().find(|(n, _)| *n == name).map(|(_, f)| *f);
-        if name == "includes" && has_change("CELIncludes") {
+        if name == "includes" && Change::CELIncludes.applies() {
             return (!self.dialect.lacks_includes || own().is_some()).then(library::includes::general);
         }
         library::function(name).or_else(own)

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
-    compatibility::{CEL_INCLUDES, CEL_LISTS, has_change},
+    compatibility::{CEL_INCLUDES, CEL_LISTS, Change},
 };
 
 /// The members of API objects that hold expressions.
@@ -43,5 +43,5 @@ impl StoredExpressions {
 }
 
 fn is_any_held_back() -> bool {
-    !CEL_LISTS.is_available() || (!CEL_INCLUDES.is_available() && has_change("CELIncludes"))
+    !CEL_LISTS.is_available() || (!CEL_INCLUDES.is_available() && Change::CELIncludes.applies())
 }

@@ -7,6 +7,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, status::Status},
 };
+use registry::features::FeatureGate;
 use storage::cache::Object;
 
 use crate::{
@@ -33,7 +34,7 @@ const REFERENCES: [&[&str]; 3] = [
 /// Syncs a class when it changes or loses a user. Idles if classes are disabled.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let kind = shared.kinds.list().resource(CLASSES).cloned();
-    let Some(kind) = kind.filter(|_| shared.features().is_on("VolumeAttributesClass")) else {
+    let Some(kind) = kind.filter(|_| shared.features().enabled(FeatureGate::VolumeAttributesClass)) else {
         ready.synced();
         return std::future::pending().await;
     };

@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Str, Value,
+    fields::items,
     meta::{GvrRef, status::Status},
     request::{Verb, Verbs},
 };
@@ -77,15 +78,15 @@ pub(crate) async fn discover(client: &Client, kinds: &Kinds, wanted: &[Verb]) ->
 
 fn read(document: &Value, wanted: &[Verb], is_local: impl Fn(&str, &str) -> bool) -> Found {
     let mut found = Found::default();
-    for group in items(document, "items") {
+    for group in items(document, &["items"]) {
         let name = group.str_at(&["metadata", "name"]).unwrap_or_default();
         let mut seen: Vec<Str> = Vec::new();
-        for version in items(group, "versions") {
+        for version in items(group, &["versions"]) {
             let text = version.str_at(&["version"]).unwrap_or_default();
             if is_local(name, text) {
                 continue;
             }
-            let listed = items(version, "resources");
+            let listed = items(version, &["resources"]);
             let resources = listed.iter().map(|resource| resource_of(name, text, resource));
             let mut usable = resources.filter(|found| wanted.iter().all(|verb| found.verbs.contains(*verb)));
             if version.str_at(&["freshness"]) == Some("Stale") {
@@ -102,13 +103,9 @@ fn read(document: &Value, wanted: &[Verb], is_local: impl Fn(&str, &str) -> bool
     found
 }
 
-fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
-    value.get(member).and_then(Value::as_array).unwrap_or_default()
-}
-
 fn resource_of(group: &str, version: &str, resource: &Value) -> Resource {
     let text = |path: &[&str]| Str::from(resource.str_at(path).unwrap_or_default());
-    let named = |verb: &Verb| items(resource, "verbs").iter().any(|known| known.as_str() == Some(verb.name()));
+    let named = |verb: &Verb| items(resource, &["verbs"]).iter().any(|known| known.as_str() == Some(verb.name()));
     let verbs: Vec<Verb> = Verb::ALL.into_iter().filter(named).collect();
     Resource {
         group: group.into(),

@@ -11,6 +11,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, Meta, status::Status},
 };
+use registry::features::FeatureGate;
 use storage::cache::{CacheEntry, Object};
 
 use crate::{
@@ -89,7 +90,7 @@ pub(crate) async fn claims(shared: Arc<ControllerContext>, ready: Ready) {
             added.add(namespace.into());
         }
     };
-    let reports_use = shared.features().is_on("PersistentVolumeClaimUnusedSinceTime");
+    let reports_use = shared.features().enabled(FeatureGate::PersistentVolumeClaimUnusedSinceTime);
     let report_use = unused_claims::run(shared.clone());
     let sync = move |namespace: Str| {
         let (shared, waiting) = (shared.clone(), waiting.clone());

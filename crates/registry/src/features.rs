@@ -1,6 +1,7 @@
 //! Feature gates and the emulated Kubernetes version.
 
 mod dependencies;
+mod feature;
 pub mod gates;
 mod state;
 mod versions;
@@ -10,6 +11,8 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+pub use feature::Feature;
+pub use gates::FeatureGate;
 pub use state::{GateError, GateState, help_lines};
 pub use versions::{BINARY, DEFAULT, Minor, NEWEST, OLDEST, Versions};
 
@@ -36,11 +39,26 @@ impl Features {
         let gates = gates::GATES.iter().map(|gate| (gate.name, gate.phases[0].0));
         let later =
             gates.chain(apimachinery::compatibility::CHANGES.iter().copied()).filter(|(_, since)| *since > BINARY);
-        later.filter(|(name, _)| self.is_on(name)).map(|(_, since)| since).max().unwrap_or(BINARY)
+        later.filter(|(name, _)| self.contains(name)).map(|(_, since)| since).max().unwrap_or(BINARY)
+    }
+
+    /// Returns whether a gate is enabled, or a named change applies.
+    pub fn enabled(&self, feature: impl Into<Feature>) -> bool {
+        self.contains(feature.into().name())
+    }
+
+    /// Returns whether a resource or subresource with this `gate` field is served. It may name a program's own gate.
+    pub fn allows(&self, gate: Option<&str>) -> bool {
+        gate.is_none_or(|gate| self.contains(gate))
     }
 
     /// Returns whether a feature is enabled. Unknown features are disabled.
+    #[deprecated(note = "use `enabled`")]
     pub fn is_on(&self, gate: &str) -> bool {
+        self.contains(gate)
+    }
+
+    fn contains(&self, gate: &str) -> bool {
         let hash = hash(gate);
         let from_first = &self.0[self.0.partition_point(|own| own.0 < hash)..];
         from_first.iter().take_while(|own| own.0 == hash).any(|own| own.1 == gate)
@@ -66,13 +84,31 @@ impl FromIterator<&'static str> for Features {
 
 #[cfg(test)]
 mod tests {
+    use apimachinery::compatibility::Change;
+
     use super::*;
+
+    #[test]
+    fn constants_agree_with_names() {
+        let gates = FeatureGate::ALL.iter().map(|gate| (Feature::Gate(*gate), format!("{gate:?}")));
+        let changes = Change::ALL.iter().map(|change| (Feature::Change(*change), format!("{change:?}")));
+        let states = [OLDEST, BINARY, NEWEST].map(|minor| GateState::unset(Versions::emulating(minor)));
+        let sets = states.each_ref().map(GateState::features);
+        for (feature, name) in gates.chain(changes) {
+            assert_eq!(Feature::named(&name), Some(feature));
+            for (state, features) in states.iter().zip(&sets) {
+                assert_eq!(state.enabled(feature), features.enabled(feature), "{name}");
+            }
+        }
+    }
 
     #[test]
     fn by_default_features_are_as_the_table_says() {
         let features = Features::default();
         assert!(
-            features.is_on("PodLevelResources") && !features.is_on("GenericWorkload") && !features.is_on("Unknown")
+            features.enabled(FeatureGate::PodLevelResources)
+                && !features.enabled(FeatureGate::GenericWorkload)
+                && !features.allows(Some("Unknown"))
         );
     }
 

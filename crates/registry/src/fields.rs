@@ -1,21 +1,7 @@
-//! Reads the fields of objects, in which a zero value may be left out.
+//! Reads the conditions of objects, and re-exports the accessors for their other fields.
 
 use apimachinery::Value;
-
-/// Returns the integer at a path, or zero.
-pub fn int(object: &Value, path: &[&str]) -> i64 {
-    object.at(path).and_then(Value::as_i64).unwrap_or(0)
-}
-
-/// Returns the boolean at a path, or false.
-pub fn flag(object: &Value, path: &[&str]) -> bool {
-    object.at(path).and_then(Value::as_bool).unwrap_or(false)
-}
-
-/// Returns the items of the list at a path.
-pub fn items<'a>(object: &'a Value, path: &[&str]) -> &'a [Value] {
-    object.at(path).and_then(Value::as_array).unwrap_or_default()
-}
+pub use apimachinery::fields::{flag, has, int, items, present, shared_text, strings, text};
 
 /// Returns the condition of the given type.
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {

@@ -1,8 +1,8 @@
 //! Parses and validates CreateOptions, UpdateOptions, PatchOptions and DeleteOptions from the query and body.
 
-use apimachinery::compatibility::has_change;
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{
         field_error::FieldError,
         go_text::{is_print, quote},
@@ -288,7 +288,7 @@ fn validate_alone(body: &Value, errors: &mut Vec<FieldError>) {
             None | Some(Value::Null) => false,
             Some(value) => value.as_array().is_none_or(|items| !items.is_empty()),
         };
-        if is_set && !(name == "dryRun" && has_change("UnsafeDeletionInStorage")) {
+        if is_set && !(name == "dryRun" && Change::UnsafeDeletionInStorage.applies()) {
             errors.push(FieldError::invalid(IGNORE_READ_ERROR, true, format!("cannot be set together with .{name}")));
         }
     }

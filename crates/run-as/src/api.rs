@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use apimachinery::{
     Value, array,
     codec::{json, yaml},
+    fields::{items, text},
     object,
 };
 use http::{Method, Request, StatusCode, Uri, header};
@@ -28,16 +29,6 @@ pub(crate) struct Api {
 
 pub(crate) fn escaped(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
-}
-
-/// Returns a list, or an empty one.
-pub(crate) fn items<'a>(object: &'a Value, path: &[&str]) -> &'a [Value] {
-    object.at(path).and_then(Value::as_array).unwrap_or_default()
-}
-
-/// Returns a string, or an empty one.
-pub(crate) fn text<'a>(object: &'a Value, path: &[&str]) -> &'a str {
-    object.str_at(path).unwrap_or_default()
 }
 
 fn read(source: &ContentSource) -> Result<Vec<u8>> {

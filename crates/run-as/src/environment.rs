@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use apimachinery::Value;
+use apimachinery::{
+    Value,
+    fields::{items, text},
+};
 
 use crate::{
-    api::{Api, items, text},
+    api::Api,
     workload::{Container, data},
 };
 

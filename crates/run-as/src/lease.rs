@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use apimachinery::{Value, meta::Timestamp};
+use apimachinery::{Value, fields::text, meta::Timestamp};
 use http::Method;
 use kube_core::simulated::{ProgramState, Takeover};
 use tokio::time::Instant;
 
-use crate::api::{Api, text};
+use crate::api::Api;
 
 const RENEWAL: Duration = Duration::from_secs(1);
 /// The time without a renewal after which another run may take the Lease. It is short, for the run after a SIGKILL.

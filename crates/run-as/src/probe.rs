@@ -3,12 +3,13 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use apimachinery::Value;
+use apimachinery::{
+    Value,
+    fields::{items, text},
+};
 use http::Request;
 use outbound::HttpsClient;
 use tokio::net::TcpStream;
-
-use crate::api::{items, text};
 
 /// Returns the number or name of a probe's port.
 pub(crate) fn port_of(probe: &Value) -> Option<&Value> {

@@ -3,7 +3,7 @@
 use std::{os::unix::process::ExitStatusExt as _, path::Path, pin::Pin, process::ExitStatus, time::Duration};
 
 use anyhow::{Error, Result, bail, ensure};
-use apimachinery::meta::Meta;
+use apimachinery::{fields::text, meta::Meta};
 use futures_util::FutureExt as _;
 use kube_core::simulated::{ProgramState, Takeover};
 use rustix::process::Signal;
@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    api::{Api, text},
+    api::Api,
     directory::Directory,
     lease::Lease,
     life::{Action, Event, Life, Outcome, Probes},

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use apimachinery::{
     Value,
+    fields::{items, text},
     meta::{LabelSelector, Meta},
     object,
 };
 use http::Method;
 
 use crate::{
-    api::{Api, escaped, items, text},
+    api::{Api, escaped},
     life::ProbeKind,
     options::RunAs,
     probe,

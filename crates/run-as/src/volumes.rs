@@ -8,10 +8,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use apimachinery::Value;
+use apimachinery::{
+    Value,
+    fields::{items, text},
+};
 
 use crate::{
-    api::{Api, items, text},
+    api::Api,
     environment::{Variables, expand},
     workload::{Container, data},
 };

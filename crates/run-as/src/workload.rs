@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use apimachinery::{
     Str, Value,
     codec::base64,
+    fields::{items, text},
     go_text::quote,
     meta::{LabelSelector, Meta, Quantity},
     object,
@@ -14,7 +15,7 @@ use http::Method;
 use kube_core::simulated::Takeover;
 
 use crate::{
-    api::{Api, escaped, items, text},
+    api::{Api, escaped},
     options::RunAs,
 };
 

@@ -19,6 +19,7 @@ use audit::Layer;
 use auth::User;
 pub use dumps::Dumps;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use registry::features::FeatureGate;
 use rule::Rule;
 
 use crate::{request::Request, table::ResourceTable};
@@ -124,8 +125,9 @@ impl Flow {
                 }
                 let limit = request.query.get("limit").and_then(|limit| limit.parse().ok()).unwrap_or(0);
                 let registry = registry();
-                let by_count =
-                    registry.as_ref().is_some_and(|r| !r.settings().features.is_on("SizeBasedListCostEstimate"));
+                let by_count = registry
+                    .as_ref()
+                    .is_some_and(|r| !r.settings().features.enabled(FeatureGate::SizeBasedListCostEstimate));
                 let list = ListRequest { single: !info.name.is_empty(), limit, by_count };
                 estimate_list(list, registry.map(|registry| registry.stored()), self.max_seats)
             }

@@ -1,6 +1,10 @@
 //! The rules of one flow schema.
 
-use apimachinery::{Str, Value, request::RequestInfo};
+use apimachinery::{
+    Str, Value,
+    fields::{items, strings},
+    request::RequestInfo,
+};
 use auth::User;
 
 /// A rule that matches subjects and their requests.
@@ -38,9 +42,9 @@ const ANY: &str = "*";
 impl Rule {
     pub(super) fn new(rule: &Value) -> Self {
         Rule {
-            subjects: items(rule, "subjects").iter().filter_map(Subject::new).collect(),
-            resources: items(rule, "resourceRules").iter().map(ResourceRule::new).collect(),
-            paths: items(rule, "nonResourceRules").iter().map(PathRule::new).collect(),
+            subjects: items(rule, &["subjects"]).iter().filter_map(Subject::new).collect(),
+            resources: items(rule, &["resourceRules"]).iter().map(ResourceRule::new).collect(),
+            paths: items(rule, &["nonResourceRules"]).iter().map(PathRule::new).collect(),
         }
     }
 
@@ -86,10 +90,10 @@ impl Subject {
 impl ResourceRule {
     fn new(rule: &Value) -> Self {
         ResourceRule {
-            verbs: texts(rule, "verbs"),
-            groups: texts(rule, "apiGroups"),
-            resources: texts(rule, "resources"),
-            namespaces: texts(rule, "namespaces"),
+            verbs: strings(rule, &["verbs"]),
+            groups: strings(rule, &["apiGroups"]),
+            resources: strings(rule, &["resources"]),
+            namespaces: strings(rule, &["namespaces"]),
             cluster_scope: rule.get("clusterScope").and_then(Value::as_bool).unwrap_or(false),
         }
     }
@@ -113,7 +117,7 @@ impl ResourceRule {
 
 impl PathRule {
     fn new(rule: &Value) -> Self {
-        PathRule { verbs: texts(rule, "verbs"), paths: texts(rule, "nonResourceURLs") }
+        PathRule { verbs: strings(rule, &["verbs"]), paths: strings(rule, &["nonResourceURLs"]) }
     }
 
     fn matches(&self, info: &RequestInfo) -> bool {
@@ -127,12 +131,4 @@ impl PathRule {
 
 fn has(known: &[Str], one: &str) -> bool {
     known.iter().any(|k| k == ANY || k == one)
-}
-
-fn items<'a>(value: &'a Value, key: &str) -> &'a [Value] {
-    value.get(key).and_then(Value::as_array).unwrap_or_default()
-}
-
-fn texts(value: &Value, key: &str) -> Vec<Str> {
-    items(value, key).iter().filter_map(|item| item.as_shared_str().cloned()).collect()
 }

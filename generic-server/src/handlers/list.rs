@@ -7,7 +7,7 @@ use std::{
 
 use apimachinery::meta::status::Status;
 use audit::Layer;
-use registry::{Registry, VersionForm, read_error, resource::Resource};
+use registry::{Registry, VersionForm, features::FeatureGate, read_error, resource::Resource};
 use server_local::ServerLocal;
 use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
 
@@ -76,8 +76,8 @@ pub(super) async fn read_page(
         prefix.push_str(name);
         limit = 1;
     }
-    let spares_store =
-        at == ReadAt::Latest && registry.settings().features.is_on("ConsistentListFromCacheSkipTimeoutFallback");
+    let spares_store = at == ReadAt::Latest
+        && registry.settings().features.enabled(FeatureGate::ConsistentListFromCacheSkipTimeoutFallback);
     let read = match spares_store {
         true => registry.cache().read_prefix_without_fallback(&prefix, limit).await,
         false => registry.cache().read_prefix(at, &prefix, limit).await,

@@ -14,7 +14,12 @@ use apimachinery::{
         status::Status,
     },
 };
-use registry::{features::Features, metadata, options::parse_int, resource::Resource};
+use registry::{
+    features::{FeatureGate, Features},
+    metadata,
+    options::parse_int,
+    resource::Resource,
+};
 use storage::{
     Revision,
     cache::{Fields, Filter, Labels, Object, ReadAt, Term},
@@ -206,7 +211,7 @@ impl ListOptions {
         let (version, version_match, token) = (text("resourceVersion"), text("resourceVersionMatch"), text("continue"));
         let mut errors = Vec::new();
         validate(watch, &version, &version_match, &token, send_initial_events, &mut errors);
-        if watch && send_initial_events.is_some() && !features.is_on("WatchList") {
+        if watch && send_initial_events.is_some() && !features.enabled(FeatureGate::WatchList) {
             let why = "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled";
             errors.push(FieldError::forbidden("sendInitialEvents", why));
         }
@@ -246,7 +251,7 @@ impl ListOptions {
 /// Returns the requested shard, if the feature is enabled.
 fn shard(request: &Request, features: &Features) -> Result<Option<Shard>, Status> {
     let text = request.query.get("shardSelector").filter(|text| !text.is_empty());
-    let Some(text) = text.filter(|_| features.is_on("ShardedListAndWatch")) else { return Ok(None) };
+    let Some(text) = text.filter(|_| features.enabled(FeatureGate::ShardedListAndWatch)) else { return Ok(None) };
     let refused = |why: String| Status::unknown_error(format!("invalid shard selector: {why}"));
     Shard::parse(text).map(Some).map_err(refused)
 }

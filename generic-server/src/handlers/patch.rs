@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use apimachinery::{
     Value,
     codec::{Media, json, text},
-    compatibility::has_change,
+    compatibility,
     meta::{
         GvkRef,
         field_error::FieldError,
@@ -138,7 +138,7 @@ pub(super) async fn unless_missing(
     patch: &Bytes,
     malformed: Status,
 ) -> Status {
-    if has_change("PatchSyntaxCheckedFirst")
+    if compatibility::Change::PatchSyntaxCheckedFirst.applies()
         && json::decode_strict(patch).is_err_and(|error| !matches!(error, json::JsonError::NumberRange(_)))
     {
         return Status::bad_request("invalid JSON patch");

@@ -15,7 +15,7 @@ use apimachinery::{
 use bytes::Bytes;
 use futures_util::stream;
 use http::StatusCode;
-use registry::Lister;
+use registry::{Lister, features::FeatureGate};
 use storage::cache::{EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions};
 use streaming::websocket::is_websocket;
 
@@ -74,7 +74,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         initial_events_end: options.send_initial_events == Some(true),
         timeout: options.timeout.or_else(|| default_timeout(target.registry.settings().min_watch_timeout)),
     };
-    let may_compress = watch.initial_events_end && watch.bookmarks && features.is_on("WatchListCompression");
+    let may_compress =
+        watch.initial_events_end && watch.bookmarks && features.enabled(FeatureGate::WatchListCompression);
     let listing = watch.initial_events_end.then(|| {
         let scope = match watch.scope {
             Scope::Object { .. } => "resource",

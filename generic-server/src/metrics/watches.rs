@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use apimachinery::compatibility::has_change;
+use apimachinery::compatibility::Change;
 use histograms::{Histogram, HistogramVec, owned::Removable};
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, exponential_buckets};
 use registry::resource::Resource;
@@ -41,7 +41,7 @@ impl WatchMetrics {
             "Time until watches that begin with a list have sent it, in seconds.",
         );
         let mut bounds = LISTINGS.to_vec();
-        if has_change("MoreWatchListBuckets") {
+        if Change::MoreWatchListBuckets.applies() {
             bounds.extend(MORE_LISTINGS);
             bounds.sort_by(f64::total_cmp);
         }

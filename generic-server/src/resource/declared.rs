@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    fields::{items, text},
     jsonpath::JsonPath,
     schema::{Shape, structural},
 };
@@ -23,7 +24,7 @@ impl<T: Object> Resource<T> {
     /// type that derives kube's `CustomResource`. `T` is its storage version. See [`Self::with_crd`].
     pub fn from_crd(definition: impl Serialize) -> Self {
         let spec = spec_of(definition);
-        let versions = list(&spec, &["versions"]);
+        let versions = items(&spec, &["versions"]);
         let stored = versions.iter().find(|version| version.get("storage") == Some(&Value::Bool(true)));
         let version = stored.map_or("", |version| text(version, &["name"]));
         let mut resource = Self::stored(version, text(&spec, &["names", "kind"]), text(&spec, &["names", "plural"]));
@@ -42,14 +43,6 @@ impl<T: Object> Resource<T> {
 
 fn spec_of(definition: impl Serialize) -> Value {
     Value::from(serde_json::to_value(definition).unwrap_or_default()).get("spec").cloned().unwrap_or_default()
-}
-
-fn text<'v>(value: &'v Value, path: &[&str]) -> &'v str {
-    value.str_at(path).unwrap_or_default()
-}
-
-fn list<'v>(value: &'v Value, path: &[&str]) -> &'v [Value] {
-    value.at(path).and_then(Value::as_array).unwrap_or_default()
 }
 
 fn mismatch(reason: impl Into<String>) -> DefinitionFault {
@@ -76,7 +69,7 @@ impl Declared {
                 return Err(mismatch(format!("spec.{} is {:?}, not {own:?}", path.join("."), text(spec, path))));
             }
             for (key, known) in [("shortNames", &mut resource.short_names), ("categories", &mut resource.categories)] {
-                for name in list(spec, &["names", key]).iter().filter_map(Value::as_str) {
+                for name in items(spec, &["names", key]).iter().filter_map(Value::as_str) {
                     if !known.iter().any(|known| known == name) {
                         known.push(name.to_owned());
                     }
@@ -103,7 +96,7 @@ impl Declared {
     }
 
     fn versions(&self) -> impl Iterator<Item = &Value> {
-        self.0.iter().flat_map(|spec| list(spec, &["versions"]))
+        self.0.iter().flat_map(|spec| items(spec, &["versions"]))
     }
 
     fn version(&self, name: &str) -> Option<&Value> {
@@ -152,7 +145,7 @@ impl Declared {
 
     /// Returns a version's printer columns, if it declares any.
     fn columns(&self, version: &str) -> Result<Option<Arc<Columns>>, DefinitionFault> {
-        let columns = self.version(version).map_or(&[][..], |version| list(version, &["additionalPrinterColumns"]));
+        let columns = self.version(version).map_or(&[][..], |version| items(version, &["additionalPrinterColumns"]));
         for column in columns {
             let (name, path, kind) = (text(column, &["name"]), text(column, &["jsonPath"]), text(column, &["type"]));
             if JsonPath::parse(path).is_err() {
@@ -169,7 +162,7 @@ impl Declared {
     fn selectable_fields<T>(&self, codecs: &Codecs<T>) -> Result<Vec<(Str, &str)>, DefinitionFault> {
         let mut fields = Vec::new();
         for codec in &codecs.0 {
-            let declared = self.version(&codec.kind.version).map_or(&[][..], |v| list(v, &["selectableFields"]));
+            let declared = self.version(&codec.kind.version).map_or(&[][..], |v| items(v, &["selectableFields"]));
             for path in declared.iter().map(|field| text(field, &["jsonPath"]).trim_start_matches('.')) {
                 let found = structural::resolve_path(&codec.info.schema, &format!(".{path}"), false);
                 let is_scalar = |shape: &Shape| matches!(shape, Shape::String(_) | Shape::Integer(_) | Shape::Boolean);

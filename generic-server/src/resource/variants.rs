@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use apimachinery::{Map, Value, codec::json};
+use apimachinery::{Map, Value, codec::json, fields::items};
 
 /// Returns the live value without the variants that `config` replaces, if there are any. `schema` is a JSON Schema.
 pub(super) fn without_replaced(schema: &Value, live: &Value, config: &Value) -> Option<Value> {
@@ -14,13 +14,9 @@ pub(super) fn without_replaced(schema: &Value, live: &Value, config: &Value) -> 
     }
 }
 
-fn list<'v>(schema: &'v Value, key: &str) -> &'v [Value] {
-    schema.get(key).and_then(Value::as_array).unwrap_or_default()
-}
-
 /// Returns a schema and those that it includes, for flattened and optional fields.
 fn parts(schema: &Value) -> Vec<&Value> {
-    let included = list(schema, "allOf").iter().chain(list(schema, "anyOf"));
+    let included = items(schema, &["allOf"]).iter().chain(items(schema, &["anyOf"]));
     [schema].into_iter().chain(included.flat_map(parts)).collect()
 }
 
@@ -32,10 +28,10 @@ fn field<'v>(variant: &'v Value, name: &str) -> Option<&'v Value> {
 /// Returns whether an object has a variant's tag, or the member that is named after it.
 fn is_variant(variant: &Value, object: &Map) -> bool {
     let required: Vec<&str> =
-        parts(variant).into_iter().flat_map(|part| list(part, "required")).filter_map(Value::as_str).collect();
+        parts(variant).into_iter().flat_map(|part| items(part, &["required"])).filter_map(Value::as_str).collect();
     let tag = |name: &str| {
         let field = field(variant, name)?;
-        field.get("const").or(if let [only] = list(field, "enum") { Some(only) } else { None })
+        field.get("const").or(if let [only] = items(field, &["enum"]) { Some(only) } else { None })
     };
     let tags: Vec<_> = required.iter().filter_map(|name| Some((object.get(name), tag(name)?))).collect();
     match tags.is_empty() {
@@ -48,7 +44,7 @@ fn of_members(schema: &Value, live: &Map, config: &Map) -> Option<Value> {
     let (mut known, mut pending, mut replaced) = (Vec::new(), parts(schema), HashSet::new());
     while let Some(part) = pending.pop() {
         known.push(part);
-        let variants = list(part, "oneOf");
+        let variants = items(part, &["oneOf"]);
         let Some(old) = variants.iter().find(|variant| is_variant(variant, live)) else { continue };
         match variants.iter().find(|variant| is_variant(variant, config)).filter(|_| !is_variant(old, config)) {
             Some(new) => {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, path::Path, sync::Arc, time::Duration};
 
-use apimachinery::{Value, config::Untyped};
+use apimachinery::{Value, config::Untyped, fields::items};
 use auth::reload::{Followed, ReloadError, ReloadMetrics};
 use storage::encrypt::{Encryption, EncryptionError, EncryptionMetrics, EncryptionRules};
 use tokio_util::sync::CancellationToken;
@@ -116,13 +116,10 @@ pub fn kms_checks(encryption: &Arc<Encryption>, reloads: bool) -> Vec<(String, A
 
 /// Warns of entries in a valid file that do not encrypt as they appear to.
 fn warn_of_plaintext(path: &Path, content: &[u8], known: &KnownResources) {
-    fn items<'a>(value: &'a Value, key: &str) -> &'a [Value] {
-        value.get(key).and_then(Value::as_array).unwrap_or_default()
-    }
     let Ok(file) = Untyped::parse(content) else { return };
     let (mut warnings, mut seen) = (file.warnings(), HashSet::new());
-    for (i, entry) in items(&file.document, "resources").iter().enumerate() {
-        for (j, name) in items(entry, "resources").iter().filter_map(Value::as_str).enumerate() {
+    for (i, entry) in items(&file.document, &["resources"]).iter().enumerate() {
+        for (j, name) in items(entry, &["resources"]).iter().filter_map(Value::as_str).enumerate() {
             let (resource, group) = name.split_once('.').unwrap_or((name, ""));
             let wildcard =
                 [format!("*.{group}"), "*.*".to_owned()].into_iter().find(|w| w != name && seen.contains(w.as_str()));
@@ -135,7 +132,7 @@ fn warn_of_plaintext(path: &Path, content: &[u8], known: &KnownResources) {
             };
             warnings.extend(cause.map(|cause| file.warning(&format!("resources[{i}].resources[{j}]"), cause)));
         }
-        if let [first, _, ..] = items(entry, "providers")
+        if let [first, _, ..] = items(entry, &["providers"])
             && first.get("identity").is_some_and(|identity| !identity.is_null())
         {
             let cause = "identity is the first provider, so these resources are written unencrypted";

@@ -4,7 +4,10 @@ use std::{net::SocketAddr, sync::Arc};
 
 use apimachinery::compatibility::version_of;
 use arc_swap::ArcSwap;
-use registry::{RegistrySettings, features::Minor};
+use registry::{
+    RegistrySettings,
+    features::{FeatureGate, Minor},
+};
 
 use super::{Builder, checks::HealthEndpoints};
 use crate::{
@@ -43,8 +46,8 @@ impl Pages<'_> {
         let (features, versions) = (&self.settings.features, self.settings.versions);
         let described = Described {
             version: Minor(versions.emulated),
-            cbor: features.is_on("CBORServingAndStorage"),
-            enums: features.is_on("OpenAPIEnums"),
+            cbor: features.enabled(FeatureGate::CBORServingAndStorage),
+            enums: features.enabled(FeatureGate::OpenAPIEnums),
         };
         // The rows of custom resources carry their own schemas.
         let openapi = OpenApi::new(self.tables, Arc::new(|_| None), described);
@@ -64,7 +67,7 @@ impl Pages<'_> {
             .prefix("/openapi/v3/", openapi)
             .path("/metrics", Arc::new(self.metrics))
             .path("/metrics/slis", slis);
-        if features.is_on("ComponentStatusz") {
+        if features.enabled(FeatureGate::ComponentStatusz) {
             front = front.path("/statusz", Arc::new(Statusz::new(version_of(versions.binary()), versions, index)));
         }
         if let Some(control) = self.flow_control {

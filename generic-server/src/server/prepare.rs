@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 
 use apimachinery::request::Verb;
 use arc_swap::ArcSwap;
-use registry::{Backing, RegistrySettings, admission::Admission};
+use registry::{Backing, RegistrySettings, admission::Admission, features::FeatureGate};
 use storage::{Store, cache::Cache};
 use tokio_util::sync::CancellationToken;
 use traces::Tracer;
@@ -267,15 +267,18 @@ impl Started {
         tracer: Option<Tracer>,
         metrics: Arc<Metrics>,
     ) -> Pipeline {
-        let (requests, is_on) = (&front.options.requests, |gate| self.settings.features.is_on(gate));
+        let (requests, features) = (&front.options.requests, &self.settings.features);
         Pipeline {
             front: server,
             tracer,
             auditor: front.auditor,
             authentication: access.authentication,
-            impersonation: Impersonation::new(is_on("ConstrainedImpersonation"), metrics.registry()),
+            impersonation: Impersonation::new(
+                features.enabled(FeatureGate::ConstrainedImpersonation),
+                metrics.registry(),
+            ),
             authorizer: access.authorizer,
-            authorizes_selectors: is_on("AuthorizeWithSelectors"),
+            authorizes_selectors: features.enabled(FeatureGate::AuthorizeWithSelectors),
             concurrency: match front.flow_control {
                 Some(control) => {
                     Concurrency::Fair { control, tables: self.tables.clone(), patience: requests.timeout() / 4 }
@@ -285,9 +288,9 @@ impl Started {
             ready: requests.refused_until_ready.then(|| self.ready.clone()),
             cors: front.cors,
             request_timeout: requests.timeout(),
-            compress: is_on("APIResponseCompression"),
-            serves_cbor: is_on("CBORServingAndStorage"),
-            parts_with_strangers: is_on("UnauthenticatedHTTP2DOSMitigation"),
+            compress: features.enabled(FeatureGate::APIResponseCompression),
+            serves_cbor: features.enabled(FeatureGate::CBORServingAndStorage),
+            parts_with_strangers: features.enabled(FeatureGate::UnauthenticatedHTTP2DOSMitigation),
             metrics,
             lifecycle: self.lifecycle.clone(),
         }

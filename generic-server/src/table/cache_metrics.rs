@@ -2,14 +2,17 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use apimachinery::compatibility::has_change;
+use apimachinery::compatibility::Change;
 use arc_swap::ArcSwap;
 use histograms::families;
 use prometheus::{
     core::{Collector, Desc},
     proto::{LabelPair, Metric, MetricFamily, MetricType},
 };
-use registry::Lister;
+use registry::{
+    Lister,
+    features::{Feature, FeatureGate},
+};
 use storage::cache::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
 
 use super::ResourceTable;
@@ -29,7 +32,7 @@ struct Family {
     labels: &'static [&'static str],
     read: Read,
     /// The feature gate that must be on for it to be exported.
-    gate: Option<&'static str>,
+    gate: Option<Feature>,
 }
 
 /// How a family's values are read from a cache.
@@ -81,7 +84,7 @@ const fn several(
 static FAMILIES: [Family; 19] = [
     gauge("apiserver_resource_objects", "Stored objects by resource.", |m| m.objects),
     Family {
-        gate: Some("SizeBasedListCostEstimate"),
+        gate: Some(Feature::Gate(FeatureGate::SizeBasedListCostEstimate)),
         ..gauge("apiserver_resource_size_estimate_bytes", "Bytes of the JSON of stored objects.", |m| m.object_bytes)
     },
     gauge("apiserver_watch_cache_resource_version", "The resource version of a watch cache.", |m| {
@@ -119,7 +122,7 @@ static FAMILIES: [Family; 19] = [
         Read::Waits,
     ),
     Family {
-        gate: Some("CacheInitializationMetrics"),
+        gate: Some(Feature::Change(Change::CacheInitializationMetrics)),
         ..family(
             "apiserver_watch_cache_initialization_duration_seconds",
             "Time that filling a watch cache has taken, in seconds.",
@@ -128,7 +131,7 @@ static FAMILIES: [Family; 19] = [
         )
     },
     Family {
-        gate: Some("CacheInitializationMetrics"),
+        gate: Some(Feature::Change(Change::CacheInitializationMetrics)),
         ..several(
             "apiserver_watch_cache_initialization_errors_total",
             "Failures to fill a watch cache.",
@@ -243,7 +246,7 @@ impl CacheMetrics {
             let labels: Vec<&str> = LABELS.iter().chain(family.labels).copied().collect();
             (family, families::describe(family.name, family.help, &labels))
         };
-        let lists = if has_change("UnifiedListMetrics") { &UNIFIED_LISTS } else { &STORE_LISTS };
+        let lists = if Change::UnifiedListMetrics.applies() { &UNIFIED_LISTS } else { &STORE_LISTS };
         CacheMetrics { tables, described: FAMILIES.iter().chain(lists).map(describe).collect() }
     }
 
@@ -282,7 +285,7 @@ impl Collector for CacheMetrics {
 impl Family {
     /// Returns this family's series for one cache.
     fn series(&self, lister: &Lister, seen: &Metrics) -> Vec<Metric> {
-        if self.gate.is_some_and(|gate| !lister.settings().features.is_on(gate)) {
+        if self.gate.is_some_and(|gate| !lister.settings().features.enabled(gate)) {
             return Vec::new();
         }
         let number =

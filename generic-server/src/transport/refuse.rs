@@ -2,6 +2,7 @@
 //! duplicate, or malformed Host, transfer codings other than chunked, and expectations other than 100-continue.
 //! Also limits the number of headers in every protocol version.
 
+use apimachinery::compatibility::Change;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::ext::ReasonPhrase;
 
@@ -17,7 +18,7 @@ const MAX_HEADER_LINES: usize = 16_384;
 
 /// Returns the number of header lines that an HTTP/1.1 request may have.
 pub(super) fn max_header_lines() -> usize {
-    if apimachinery::compatibility::has_change("MoreHeaderLines") { MAX_HEADER_LINES } else { MAX_HEADERS }
+    if Change::MoreHeaderLines.applies() { MAX_HEADER_LINES } else { MAX_HEADERS }
 }
 
 /// Rejects a request with too many distinct header names. The HTTP/2 parser accepts enough of them to fill a

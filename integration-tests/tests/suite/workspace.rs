@@ -183,7 +183,7 @@ fn assert_passes(script: &str, arguments: &[&str]) {
 }
 
 #[test]
-fn names_of_fields_and_gates_exist() {
+fn names_of_fields_exist() {
     assert_passes("check-names", &[]);
 }
 

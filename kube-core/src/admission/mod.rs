@@ -39,6 +39,7 @@ use std::{collections::HashSet, sync::Arc};
 use admission::RestMapper;
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{GroupResource, status::Status},
 };
 use auth::Authorizer;
@@ -54,7 +55,7 @@ pub use quota::{LimitedResource, Recount};
 use registry::{
     Lister, Listers, Registry,
     admission::{Admission, AlwaysAdmit, Attributes, Operation, OwnChain},
-    features::Features,
+    features::{FeatureGate, Features},
 };
 pub use toleration_limits::TolerationSettings;
 
@@ -115,24 +116,24 @@ pub struct Surroundings<'a> {
 }
 
 /// Feature-gated plugins and their gates.
-const GATED: [(&str, &[&str]); 7] = [
-    ("ClusterTrustBundleAttest", &["ClusterTrustBundle"]),
-    ("PodGroupProtection", &["GenericWorkload"]),
-    ("PodGroupWorkloadExists", &["GenericWorkload"]),
-    ("JobValidation", &["GenericWorkload", "WorkloadWithJob"]),
-    ("MutatingAdmissionPolicy", &["MutatingAdmissionPolicy"]),
-    ("NodeDeclaredFeatureValidator", &["NodeDeclaredFeatures"]),
-    ("PodTopologyLabels", &["PodTopologyLabelsAdmission"]),
+const GATED: [(&str, &[FeatureGate]); 7] = [
+    ("ClusterTrustBundleAttest", &[FeatureGate::ClusterTrustBundle]),
+    ("PodGroupProtection", &[FeatureGate::GenericWorkload]),
+    ("PodGroupWorkloadExists", &[FeatureGate::GenericWorkload]),
+    ("JobValidation", &[FeatureGate::GenericWorkload, FeatureGate::WorkloadWithJob]),
+    ("MutatingAdmissionPolicy", &[FeatureGate::MutatingAdmissionPolicy]),
+    ("NodeDeclaredFeatureValidator", &[FeatureGate::NodeDeclaredFeatures]),
+    ("PodTopologyLabels", &[FeatureGate::PodTopologyLabelsAdmission]),
 ];
 
 /// Returns whether the emulated release no longer has a plugin.
 pub fn is_removed(name: &str, features: &Features) -> bool {
-    matches!(name, "PodGroupWorkloadExists" | "JobValidation") && features.is_on("WorkloadPluginsRemoved")
+    matches!(name, "PodGroupWorkloadExists" | "JobValidation") && features.enabled(Change::WorkloadPluginsRemoved)
 }
 
 /// Returns whether a plugin is inactive because all of its feature gates are disabled.
 pub fn is_idle(name: &str, features: &Features) -> bool {
-    GATED.iter().any(|(plugin, gates)| *plugin == name && !gates.iter().any(|gate| features.is_on(gate)))
+    GATED.iter().any(|(plugin, gates)| *plugin == name && !gates.iter().any(|gate| features.enabled(*gate)))
 }
 
 /// Builds the plugin called `name`, or returns `None` if this module does not provide it.
@@ -189,7 +190,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
         "Priority" => Arc::new(priority::Priority {
             classes: lister("scheduling.k8s.io", "priorityclasses"),
             defaults: Default::default(),
-            groups: settings.features.is_on("WorkloadAwarePreemption"),
+            groups: settings.features.enabled(FeatureGate::WorkloadAwarePreemption),
         }),
         "RuntimeClass" => Arc::new(runtime_class::RuntimeClass { classes: lister("node.k8s.io", "runtimeclasses") }),
         "DefaultTolerationSeconds" => Arc::new(tolerations::DefaultTolerations::new(settings)),
@@ -215,7 +216,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
             Arc::new(quota::ResourceQuota::new(writer("", "resourcequotas"), &settings.limited_resources, listers))
         }
         "StorageObjectInUseProtection" => Arc::new(storage_protection::StorageProtection {
-            classes: settings.features.is_on("VolumeAttributesClass"),
+            classes: settings.features.enabled(FeatureGate::VolumeAttributesClass),
         }),
         _ => return None,
     };

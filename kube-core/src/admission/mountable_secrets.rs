@@ -3,7 +3,11 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{Value, meta::Meta};
+use apimachinery::{
+    Value,
+    fields::{items, present},
+    meta::Meta,
+};
 
 const ANNOTATION: &str = "kubernetes.io/enforce-mountable-secrets";
 
@@ -11,7 +15,7 @@ const ANNOTATION: &str = "kubernetes.io/enforce-mountable-secrets";
 pub(super) fn check_pod(account: &Value, pod: &Value) -> Result<(), String> {
     let Some(listed) = Listed::of(account) else { return Ok(()) };
     for volume in items(pod, &["spec", "volumes"]) {
-        if let Some(secret) = present(volume, "secret") {
+        if let Some(secret) = present(volume, &["secret"]) {
             listed.check(secret, "secretName", || "volume with".to_owned())?;
         }
     }
@@ -57,14 +61,14 @@ impl<'a> Listed<'a> {
         for container in items(pod, &["spec", list]) {
             let name = name_of(container);
             for variable in items(container, &["env"]) {
-                let Some(secret) = variable.get("valueFrom").and_then(|from| present(from, "secretKeyRef")) else {
+                let Some(secret) = variable.get("valueFrom").and_then(|from| present(from, &["secretKeyRef"])) else {
                     continue;
                 };
                 let variable = name_of(variable);
                 self.check(secret, "name", || format!("{what} {name} with envVar {variable} referencing"))?;
             }
             for source in items(container, &["envFrom"]) {
-                if let Some(secret) = present(source, "secretRef") {
+                if let Some(secret) = present(source, &["secretRef"]) {
                     self.check(secret, "name", || format!("{what} {name} with envFrom referencing"))?;
                 }
             }
@@ -85,16 +89,8 @@ impl<'a> Listed<'a> {
     }
 }
 
-fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
-    value.at(path).and_then(Value::as_array).unwrap_or_default()
-}
-
 fn name_of(value: &Value) -> &str {
     value.str_at(&["name"]).unwrap_or_default()
-}
-
-fn present<'a>(value: &'a Value, member: &str) -> Option<&'a Value> {
-    value.get(member).filter(|found| !found.is_null())
 }
 
 #[cfg(test)]

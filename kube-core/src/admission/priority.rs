@@ -12,6 +12,7 @@ use generic_server::tasks::Task;
 use registry::{
     Derived, Lister, Registry,
     admission::{Admission, Attributes, Operation, Steps},
+    features::FeatureGate,
 };
 
 /// The built-in priority classes for cluster-critical and node-critical pods.
@@ -141,7 +142,7 @@ impl Priority {
             return Err(a.forbidden(group, why));
         }
         group.set(&["spec", "priority"], priority);
-        if self.classes.settings().features.is_on("PodGroupPreemptionPolicy") {
+        if self.classes.settings().features.enabled(FeatureGate::PodGroupPreemptionPolicy) {
             set_preemption_policy(a, group, class.as_ref(), noun)?;
         }
         Ok(())

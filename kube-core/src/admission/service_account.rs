@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Value, array,
+    fields::items,
     meta::{Meta, go_text::quote, names, refusal::RefusalCause, status::Status},
     object,
 };
@@ -124,10 +125,6 @@ impl ServiceAccount {
 
 fn looking_up(a: &Attributes<'_>, name: &str, why: &str) -> String {
     format!("error looking up service account {}/{name}: {why}", a.namespace)
-}
-
-fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
-    value.at(path).and_then(Value::as_array).unwrap_or_default()
 }
 
 /// Checks a mirror pod, which may not use a service account.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use apimachinery::Value;
+use apimachinery::{Value, fields::text};
 
 /// An index of tolerations for testing whether any covers a given one without a linear scan.
 #[derive(Default)]
@@ -36,16 +36,12 @@ type Identity<'a> = (&'a str, &'a str, &'a str, &'a str, Option<i64>);
 const FOREVER: i64 = i64::MAX;
 const NO_EXECUTE: &str = "NoExecute";
 
-fn text<'a>(toleration: &'a Value, member: &str) -> &'a str {
-    toleration.str_at(&[member]).unwrap_or_default()
-}
-
 fn seconds(toleration: &Value) -> Option<i64> {
     toleration.get("tolerationSeconds").and_then(Value::as_i64)
 }
 
 fn identity(toleration: &Value) -> Identity<'_> {
-    let text = |member| text(toleration, member);
+    let text = |member| text(toleration, &[member]);
     (text("key"), text("operator"), text("value"), text("effect"), seconds(toleration))
 }
 

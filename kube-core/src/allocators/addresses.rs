@@ -12,7 +12,11 @@ use apimachinery::{
     },
     object,
 };
-use registry::{Lister, Registry, features::Features, options::DeleteOptions};
+use registry::{
+    Lister, Registry,
+    features::{FeatureGate, Features},
+    options::DeleteOptions,
+};
 use storage::cache::Snapshot;
 
 use super::{bitmaps::AddressMap, range::Usable};
@@ -81,7 +85,10 @@ pub(super) enum AllocationRecords {
 impl AllocationRecords {
     /// Selects the mode from the feature gates.
     pub(super) fn by(features: &Features) -> Self {
-        match (features.is_on("MultiCIDRServiceAllocator"), features.is_on("DisableAllocatorDualWrite")) {
+        match (
+            features.enabled(FeatureGate::MultiCIDRServiceAllocator),
+            features.enabled(FeatureGate::DisableAllocatorDualWrite),
+        ) {
             (false, _) => AllocationRecords::Bitmaps,
             (true, false) => AllocationRecords::Both,
             (true, true) => AllocationRecords::Objects,

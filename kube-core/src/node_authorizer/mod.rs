@@ -7,10 +7,13 @@
 mod related;
 mod volumes;
 
-use apimachinery::{Str, go_text::quote, request::RequestInfo};
+use apimachinery::{Str, compatibility::Change, go_text::quote, request::RequestInfo};
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
 use boxed::async_trait;
-use registry::{Listers, features::Features};
+use registry::{
+    Listers,
+    features::{FeatureGate, Features},
+};
 pub(crate) use related::references_of;
 use related::{Freshness, Kind, Sources};
 
@@ -57,13 +60,18 @@ impl NodeAuthorizer {
         NodeAuthorizer {
             sources: Sources::new(listers),
             rules: node_rules(features),
-            requests_certificates: features.is_on("PodCertificateRequest"),
-            reads_accounts: ["KubeletServiceAccountTokenForCredentialProviders", "PodCertificateRequest"]
-                .iter()
-                .any(|gate| features.is_on(gate)),
-            keeps_to_own: features.is_on("AuthorizeNodeWithSelectors"),
-            reports_health: features.is_on("CSINodeStatus").then(|| features.is_on("CSIVolumeHealth")),
-            has_slices: features.is_on("DynamicResourceAllocation"),
+            requests_certificates: features.enabled(FeatureGate::PodCertificateRequest),
+            reads_accounts: [
+                FeatureGate::KubeletServiceAccountTokenForCredentialProviders,
+                FeatureGate::PodCertificateRequest,
+            ]
+            .iter()
+            .any(|gate| features.enabled(*gate)),
+            keeps_to_own: features.enabled(FeatureGate::AuthorizeNodeWithSelectors),
+            reports_health: features
+                .enabled(Change::CSINodeStatus)
+                .then(|| features.enabled(FeatureGate::CSIVolumeHealth)),
+            has_slices: features.enabled(FeatureGate::DynamicResourceAllocation),
         }
     }
 

@@ -9,7 +9,7 @@ use apimachinery::{
 };
 use boxed::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
-use registry::Registry;
+use registry::{Registry, features::FeatureGate};
 use storage::cache::ReadAt;
 
 use super::{TokenSettings, claims::NewToken, lookup::Lookup};
@@ -68,7 +68,7 @@ impl TokenRequests {
         check_place(&posted.document, &namespace, &name)?;
         let account = accounts.get_value(&namespace, &name).await?;
         if let Err(why) = check_uid(&posted.document, &account) {
-            if accounts.settings().features.is_on("TokenRequestServiceAccountUIDValidation") {
+            if accounts.settings().features.enabled(FeatureGate::TokenRequestServiceAccountUIDValidation) {
                 return Err(Status::conflict(&GroupResource::new(KIND.group, KIND.kind), &name, &why));
             }
             posted.warnings.push(format!(

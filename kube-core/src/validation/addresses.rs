@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use apimachinery::meta::{ip, ip::IpRules};
+use registry::features::FeatureGate;
 
 use super::{Errors, Field};
 
@@ -10,7 +11,7 @@ const STRICT: IpRules = IpRules { sloppy: false, canonical: false, family: None 
 const SLOPPY: IpRules = IpRules { sloppy: true, ..STRICT };
 
 fn rules(errors: &Errors) -> IpRules {
-    if errors.has("StrictIPCIDRValidation") { STRICT } else { SLOPPY }
+    if errors.enabled(FeatureGate::StrictIPCIDRValidation) { STRICT } else { SLOPPY }
 }
 
 impl Field<'_> {

@@ -1,6 +1,9 @@
 //! Validates lists of metav1.Condition.
 
-use apimachinery::meta::{BadValue, FieldErrorKind, field_error::FieldError, validation::validate_conditions};
+use apimachinery::{
+    compatibility::Change,
+    meta::{BadValue, FieldErrorKind, field_error::FieldError, validation::validate_conditions},
+};
 
 use super::{Errors, Field};
 
@@ -8,7 +11,7 @@ impl Field<'_> {
     /// Validates a list of standard conditions.
     pub(crate) fn standard_conditions(&self, errors: &mut Errors) {
         let mut found = validate_conditions(self.items(), self.path());
-        if errors.has("DeclarativeWording") {
+        if errors.enabled(Change::DeclarativeWording) {
             found = found.into_iter().map(reworded).collect();
             // An empty type breaks two rules for names.
             found.dedup();

@@ -1,7 +1,7 @@
 //! The list of errors that validation has found.
 
 use apimachinery::meta::field_error::{FieldError, is_full};
-use registry::features::Features;
+use registry::features::{Feature, Features};
 
 /// Validation errors in the order clients see them, and the feature gates that rules depend on.
 #[derive(Default)]
@@ -24,8 +24,8 @@ impl Errors {
     }
 
     /// Returns whether a feature is enabled.
-    pub(crate) fn has(&self, feature: &str) -> bool {
-        self.features.is_on(feature)
+    pub(crate) fn enabled(&self, feature: impl Into<Feature>) -> bool {
+        self.features.enabled(feature)
     }
 
     /// Adds an error.

@@ -104,7 +104,7 @@ fn a_server_that_behaves_like_an_older_version_serves_what_the_real_one_does() {
         let pairs = pairs.map(|word| ((*word).to_owned(), "true".to_owned())).collect();
         let features =
             GateState::new(Versions::emulating(minor), &BTreeMap::new()).expect("as it is by default").features();
-        let is_on = |row: &Resource| row.availability.gate.is_none_or(|gate| features.is_on(gate));
+        let is_on = |row: &Resource| features.allows(row.availability.gate);
         let rows: Vec<Resource> = kube_core::resources().into_iter().filter(is_on).collect();
         let emulation = Emulation { minor, forward: words.contains(&"forward"), named_forward: false };
         let apis = Enablement::parse(&pairs).expect("classes").emulating(emulation, &rows).expect("may be served");

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    fields::text,
     meta::field_error::{FieldError, collect, is_full},
     schema::structural,
     value::{Path, Segment},
@@ -11,10 +12,6 @@ use apimachinery::{
 
 const TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
-
-fn text<'a>(value: &'a Value, key: &str) -> &'a str {
-    value.str_at(&[key]).unwrap_or_default()
-}
 
 /// Validates additionalPrinterColumns.
 pub(super) fn columns(columns: &Value, at: &Path<'_>) -> Vec<FieldError> {
@@ -24,22 +21,22 @@ pub(super) fn columns(columns: &Value, at: &Path<'_>) -> Vec<FieldError> {
 
 fn column(column: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    if text(column, "name").is_empty() {
+    if text(column, &["name"]).is_empty() {
         errors.push(FieldError::required(at.field("name"), ""));
     }
     let types = format!("must be one of {}", TYPES.join(","));
-    match text(column, "type") {
+    match text(column, &["type"]) {
         "" => errors.push(FieldError::required(at.field("type"), types)),
         kind if !TYPES.contains(&kind) => errors.push(FieldError::invalid(at.field("type"), kind, types)),
         _ => {}
     }
-    let format = text(column, "format");
+    let format = text(column, &["format"]);
     if !format.is_empty() && !FORMATS.contains(&format) {
         let why = format!("must be one of {}", FORMATS.join(","));
         errors.push(FieldError::invalid(at.field("format"), format, why));
     }
     let at = at.field("JSONPath");
-    match text(column, "jsonPath") {
+    match text(column, &["jsonPath"]) {
         "" => errors.push(FieldError::required(at, "")),
         path => errors.extend(simple_path(path, &at)),
     }
@@ -57,12 +54,12 @@ pub(super) fn subresources(subresources: &Value, at: &Path<'_>) -> Vec<FieldErro
     for (key, below) in [("specReplicasPath", ".spec."), ("statusReplicasPath", ".status.")] {
         let name = format!("scale.{key}");
         let at = at.field(&name);
-        match text(scale, key) {
+        match text(scale, &[key]) {
             "" => errors.push(FieldError::required(at, "")),
             path => errors.extend(path_below(path, below, &at)),
         }
     }
-    let selector = text(scale, "labelSelectorPath");
+    let selector = text(scale, &["labelSelectorPath"]);
     if !selector.is_empty() {
         let at = at.field("scale.labelSelectorPath");
         let inside = [".status.", ".spec."].iter().any(|below| selector.starts_with(below));
@@ -96,7 +93,7 @@ pub(super) fn selectable_fields(fields: &Value, props: &Value, at: &Path<'_>) ->
         }
         let item = at.index(i);
         let at = item.field("jsonPath");
-        let path = text(field, "jsonPath");
+        let path = text(field, &["jsonPath"]);
         if path.is_empty() {
             errors.push(FieldError::required(at, ""));
             continue;

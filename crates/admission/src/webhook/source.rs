@@ -14,7 +14,7 @@ use cel::SelectorSupport;
 use generic_server::offload;
 use histograms::owned::{Owner, Owners};
 use outbound::{Resolver, WebhookUsers};
-use registry::{Derived, Lister, resource::Resource};
+use registry::{Derived, Lister, features::FeatureGate, resource::Resource};
 use storage::cache::{Object, Snapshot};
 use tokio::sync::Mutex;
 
@@ -151,7 +151,9 @@ impl WebhookSource {
     /// # Errors
     /// 503 until the caches have synced, and while a configuration is unreadable.
     pub(super) async fn hooks(&self, row: &Resource) -> Result<Option<Hooks>, Status> {
-        if is_review(row) && self.configurations.settings().features.is_on("ExcludeAdmissionWebhookVirtualResources") {
+        if is_review(row)
+            && self.configurations.settings().features.enabled(FeatureGate::ExcludeAdmissionWebhookVirtualResources)
+        {
             return Ok(None);
         }
         let files = manifest::current(self.files.as_ref());

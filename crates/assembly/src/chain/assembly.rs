@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use admission::{Manifests, Policies, RestMapper};
 use anyhow::{Context as _, Result, bail};
-use apimachinery::{Str, meta::ip};
+use apimachinery::{Str, compatibility::Change, meta::ip};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
 use authz::config::AuthorizerType;
@@ -18,7 +18,7 @@ use generic_server::{
 use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::{Resolver, egress::Egress};
 use pki::Pki;
-use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission};
+use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission, features::FeatureGate};
 use revocation::WatchPermissions;
 use storage::cache::Cache;
 
@@ -109,10 +109,10 @@ impl<'a> Assembly<'a> {
             None => (bind.port == 0 && !environment.is_dry_run()).then(|| listen(bind)).transpose()?,
         };
         let address = bound.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
-        if config.features.is_on("WebhookRoundTripLoadBalancing") {
+        if config.features.enabled(FeatureGate::WebhookRoundTripLoadBalancing) {
             outbound::Webhook::resolve_before_proxying();
         }
-        if config.features.is_on("NativeHistograms") {
+        if config.features.enabled(FeatureGate::NativeHistograms) {
             histograms::enable_native();
         }
         apimachinery::compatibility::set_release(config.versions.binary());
@@ -227,7 +227,7 @@ pub fn settings(config: &Config, placement: Placement) -> RegistrySettings {
         features: config.features.features(),
         versions: config.versions,
         placement,
-        deletes_unreadable: config.features.is_on("AllowUnsafeMalformedObjectDeletion"),
+        deletes_unreadable: config.features.enabled(FeatureGate::AllowUnsafeMalformedObjectDeletion),
         delete_collection_workers: usize::try_from(config.requests.delete_collection_workers).unwrap_or(usize::MAX),
     }
 }
@@ -236,7 +236,7 @@ pub fn settings(config: &Config, placement: Placement) -> RegistrySettings {
 /// by itself is only left out of them, so that a machine without a network can run it.
 fn check_public_address(config: &Config) -> Result<()> {
     let bound = Some(config.serving.bind.address).filter(|address| !address.is_unspecified() && !address.is_loopback());
-    if config.features.is_on("ValidatedPublicAddress")
+    if config.features.enabled(Change::ValidatedPublicAddress)
         && config.services.reconciler != Reconciler::None
         && let Some(address) = config.serving.advertise_address.or(bound)
         && let Some(why) = ip::non_special_ip(&address.to_string()).first()

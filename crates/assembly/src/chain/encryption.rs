@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use configuration::{config::Config, files, record::Record};
 use generic_server::server::encryption::EncryptionSetup;
+use registry::features::FeatureGate;
 use storage::encrypt::Encryption;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +25,7 @@ pub async fn open(
             let _ = record.with_encryption(content).save(&data_dir);
         }
     };
-    let kms_v1 = config.features.is_on("KMSv1");
+    let kms_v1 = config.features.enabled(FeatureGate::KMSv1);
     let setup = EncryptionSetup { options, kms_v1, known: files::built_in(), server, registry };
     setup.open(cancel, note).await.map(Some).context("--encryption-provider-config")
 }

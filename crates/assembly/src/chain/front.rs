@@ -14,7 +14,7 @@ use generic_server::{
 };
 use kube_core::groups::apiserverinternal::StorageVersionPublisher;
 use outbound::egress::{Egress, Network};
-use registry::Registries;
+use registry::{Registries, features::FeatureGate};
 use traces::Tracer;
 
 use super::{
@@ -58,7 +58,7 @@ impl Assembly<'_> {
     /// then.
     fn with_storage_versions(&self, aggregator: Builder, core: &Registries) -> Builder {
         let registry = core.get("internal.apiserver.k8s.io", "storageversions");
-        let Some(registry) = registry.filter(|_| self.config.features.is_on("StorageVersionAPI")) else {
+        let Some(registry) = registry.filter(|_| self.config.features.enabled(FeatureGate::StorageVersionAPI)) else {
             return aggregator;
         };
         let publisher = StorageVersionPublisher::new(registry, RestMapper(self.tables.all()), &self.host);

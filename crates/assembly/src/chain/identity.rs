@@ -19,6 +19,7 @@ use kube_core::{
     service_accounts::{ExternalSigner, KeySource, Keys, TokenSettings},
 };
 use pki::Pki;
+use registry::features::FeatureGate;
 pub(super) use tokens::bearer_tokens;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
@@ -55,7 +56,7 @@ pub(crate) fn authentication(
     Authentication {
         request_header,
         client_certificates: authorities.clients.clone(),
-        certificates_name_uids: config.features.is_on("AllowParsingUserUIDFromCertAuth"),
+        certificates_name_uids: config.features.enabled(FeatureGate::AllowParsingUserUIDFromCertAuth),
         tokens,
         #[allow(deprecated, reason = "the field has no default")]
         loopback_token: Str::default(),
@@ -75,7 +76,7 @@ pub(crate) fn authorities(
     let trust = ClusterAuthenticationInfo {
         allowed_names: texts(&header.allowed_names),
         username_headers: texts(&header.username_headers),
-        uid_headers: config.features.is_on("RemoteRequestHeaderUID").then(|| texts(&header.uid_headers)),
+        uid_headers: config.features.enabled(FeatureGate::RemoteRequestHeaderUID).then(|| texts(&header.uid_headers)),
         group_headers: texts(&header.group_headers),
         extra_prefixes: texts(&header.extra_header_prefixes),
         ..ClusterAuthenticationInfo::default()

@@ -11,6 +11,7 @@ use generic_server::{
     table::ResourceTable,
 };
 use kube_core::simulated::LocalLogs;
+use registry::features::FeatureGate;
 use storage::embedded::Embedded;
 
 use super::controllers::simulated_nodes;
@@ -22,7 +23,7 @@ pub(super) fn add(
     embedded: Option<&Arc<Embedded>>,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
 ) -> Builder {
-    if config.features.is_on("ComponentFlagz") {
+    if config.features.enabled(FeatureGate::ComponentFlagz) {
         front = front.path("/flagz", Arc::new(Flagz(config.flags.clone())));
     }
     if config.shows_logs {

@@ -9,7 +9,7 @@ use configuration::config::{Config, egress_ca_files};
 use generic_server::{pipeline::Pipeline, transport::CertificateFiles};
 use outbound::egress::{Egress, EgressMetrics, Network};
 use pki::Pki;
-use registry::Listers;
+use registry::{Listers, features::FeatureGate};
 use x509::pem::{Bundle, Pem};
 
 use super::{controllers::simulated_nodes, identity::read};
@@ -53,12 +53,12 @@ pub(crate) fn kubelets(
         authorities: config.kubelet.ca.as_deref().map(authorities).transpose()?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
         default_port: config.kubelet.port,
-        streams_need_create: config.features.is_on("AuthorizePodWebsocketUpgradeCreatePermission"),
-        splits_logs: config.features.is_on("PodLogsQuerySplitStreams"),
+        streams_need_create: config.features.enabled(FeatureGate::AuthorizePodWebsocketUpgradeCreatePermission),
+        splits_logs: config.features.enabled(FeatureGate::PodLogsQuerySplitStreams),
         websockets: kube_core::subresources::connect::Websockets {
-            translates: config.features.is_on("TranslateStreamCloseWebsocketRequests"),
-            tunnels: config.features.is_on("PortForwardWebsockets"),
-            extends: config.features.is_on("ExtendWebSocketsToKubelet"),
+            translates: config.features.enabled(FeatureGate::TranslateStreamCloseWebsocketRequests),
+            tunnels: config.features.enabled(FeatureGate::PortForwardWebsockets),
+            extends: config.features.enabled(FeatureGate::ExtendWebSocketsToKubelet),
         },
         rate: config.kubelet.rate,
         metrics: kube_core::subresources::connect::StreamMetrics::registered(metrics),

@@ -2,12 +2,12 @@
 //! decoding with a warning if only strict decoding fails.
 
 use apimachinery::{
-    Str, Value,
+    Value,
     codec::json,
     config::{DocumentError, Unregistered, Untyped, Warning, field, flag, list, object, pointer, root, text, texts},
+    fields::{items, strings},
     meta::{
-        field_error,
-        field_error::{BadValue, FieldError},
+        field_error::{self, BadValue, FieldError},
         go_text::WrongType,
         names,
     },
@@ -79,7 +79,7 @@ impl Policy {
         }
         let omit = stages(&document);
         let omit_managed_fields = omits_managed_fields(&document).unwrap_or_default();
-        let rules = items(&document, "rules").iter().map(|value| rule(value, omit, omit_managed_fields));
+        let rules = items(&document, &["rules"]).iter().map(|value| rule(value, omit, omit_managed_fields));
         let policy = Policy { rules: rules.collect(), omit, omit_managed_fields };
         if policy.rules.is_empty() {
             return Err(PolicyError::NoRules);
@@ -118,12 +118,8 @@ fn shape() -> Schema {
     root("v1.Policy", [field("metadata", Schema::default()), rules, texts("omitStages"), flag("omitManagedFields")])
 }
 
-fn strings(value: &Value, key: &str) -> Vec<Str> {
-    items(value, key).iter().filter_map(Value::as_shared_str).cloned().collect()
-}
-
 fn stages(value: &Value) -> Stages {
-    let (mut stages, names) = (Stages::default(), strings(value, "omitStages"));
+    let (mut stages, names) = (Stages::default(), strings(value, &["omitStages"]));
     Stage::ALL
         .into_iter()
         .filter(|stage| names.iter().any(|name| name == stage.name()))
@@ -137,10 +133,10 @@ fn omits_managed_fields(value: &Value) -> Option<bool> {
 
 /// Builds a validated rule, given what its policy omits.
 fn rule(value: &Value, omit: Stages, omit_managed_fields: bool) -> Rule {
-    let names = |value: &Value, key: &str| Names::new(strings(value, key));
+    let names = |value: &Value, key: &str| Names::new(strings(value, &[key]));
     let resources = |value: &Value| GroupResources {
         group: value.str_at(&["group"]).unwrap_or_default().into(),
-        resources: strings(value, "resources"),
+        resources: strings(value, &["resources"]),
         names: names(value, "resourceNames"),
     };
     Rule {
@@ -156,22 +152,18 @@ fn rule(value: &Value, omit: Stages, omit_managed_fields: bool) -> Rule {
         groups: names(value, "userGroups"),
         verbs: names(value, "verbs"),
         namespaces: names(value, "namespaces"),
-        resources: items(value, "resources").iter().map(resources).collect(),
-        paths: strings(value, "nonResourceURLs"),
+        resources: items(value, &["resources"]).iter().map(resources).collect(),
+        paths: strings(value, &["nonResourceURLs"]),
     }
 }
 
 /// Validates a decoded policy.
 fn validate(document: &Value) -> Vec<FieldError> {
     let mut errors = omitted_stages(document, "omitStages");
-    for (i, rule) in items(document, "rules").iter().enumerate() {
+    for (i, rule) in items(document, &["rules"]).iter().enumerate() {
         rule_errors(rule, &format!("rules[{i}]"), &mut errors);
     }
     errors
-}
-
-fn items<'v>(value: &'v Value, key: &str) -> &'v [Value] {
-    value.get(key).and_then(Value::as_array).unwrap_or_default()
 }
 
 fn rule_errors(rule: &Value, at: &str, errors: &mut Vec<FieldError>) {
@@ -181,7 +173,7 @@ fn rule_errors(rule: &Value, at: &str, errors: &mut Vec<FieldError>) {
     } else if !Level::ALL.iter().any(|known| known.name() == level) {
         errors.push(FieldError::not_supported(format!("{at}.level"), level, Level::ALL.map(Level::name)));
     }
-    let urls = items(rule, "nonResourceURLs");
+    let urls = items(rule, &["nonResourceURLs"]);
     for (i, url) in urls.iter().filter_map(Value::as_str).enumerate().filter(|(_, url)| *url != "*") {
         let at = format!("{at}.nonResourceURLs[{i}]");
         if !url.starts_with('/') {
@@ -192,20 +184,20 @@ fn rule_errors(rule: &Value, at: &str, errors: &mut Vec<FieldError>) {
             errors.push(FieldError::invalid(&at, url, why));
         }
     }
-    for resources in items(rule, "resources") {
+    for resources in items(rule, &["resources"]) {
         let group = resources.str_at(&["group"]).unwrap_or_default();
         let wrong = names::name_is_dns_subdomain(group, false);
         if !group.is_empty() && group != "*" && !wrong.is_empty() {
             errors.push(FieldError::invalid(format!("{at}.resources.group"), group, wrong.join(",")));
         }
-        let named = items(resources, "resourceNames");
-        if !named.is_empty() && items(resources, "resources").is_empty() {
+        let named = items(resources, &["resourceNames"]);
+        if !named.is_empty() && items(resources, &["resources"]).is_empty() {
             let why = "using resourceNames requires at least one resource";
             errors.push(FieldError::invalid(format!("{at}.resources.resourceNames"), shown(named), why));
         }
     }
     errors.extend(omitted_stages(rule, &format!("{at}.omitStages")));
-    if !urls.is_empty() && (!items(rule, "resources").is_empty() || !items(rule, "namespaces").is_empty()) {
+    if !urls.is_empty() && (!items(rule, &["resources"]).is_empty() || !items(rule, &["namespaces"]).is_empty()) {
         let why = "rules cannot apply to both regular resources and non-resource URLs";
         errors.push(FieldError::invalid(format!("{at}.nonResourceURLs"), shown(urls), why));
     }
@@ -218,7 +210,7 @@ fn shown(items: &[Value]) -> BadValue {
 
 fn omitted_stages(value: &Value, at: &str) -> Vec<FieldError> {
     let known = Stage::ALL.map(Stage::name);
-    let stages = items(value, "omitStages").iter().filter_map(Value::as_str).enumerate();
+    let stages = items(value, &["omitStages"]).iter().filter_map(Value::as_str).enumerate();
     let unknown = stages.filter(|(_, stage)| !known.contains(stage));
     let why = format!("allowed stages are {}", known.join(","));
     unknown.map(|(i, stage)| FieldError::invalid(format!("{at}[{i}]"), stage, why.clone())).collect()

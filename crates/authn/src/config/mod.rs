@@ -4,8 +4,9 @@
 mod validation;
 
 use apimachinery::{
-    Str, Value, config,
-    config::{APISERVER_CONFIG_SIBLINGS, ConfigError, ConfigKind},
+    Str, Value,
+    config::{self, APISERVER_CONFIG_SIBLINGS, ConfigError, ConfigKind},
+    fields::shared_text,
     meta::FieldError,
     schema::{Schema, Shape},
 };
@@ -181,7 +182,7 @@ impl AuthenticationConfiguration {
         let anonymous =
             document.get("anonymous").filter(|a| a.as_object().is_some()).map(|anonymous| AnonymousConfig {
                 enabled: anonymous.get("enabled").and_then(Value::as_bool).unwrap_or(false),
-                paths: each(anonymous, "conditions", |condition| text(condition, "path")),
+                paths: each(anonymous, "conditions", |condition| shared_text(condition, &["path"])),
             });
         Ok(AuthenticationConfiguration { jwt: each(&document, "jwt", JwtAuthenticator::of), anonymous })
     }
@@ -194,45 +195,41 @@ impl JwtAuthenticator {
         let mapping = |name: &str| {
             let mapping = mappings.get(name).unwrap_or(&Value::Null);
             Mapping {
-                claim: text(mapping, "claim"),
+                claim: shared_text(mapping, &["claim"]),
                 prefix: mapping.get("prefix").and_then(Value::as_shared_str).cloned(),
-                expression: text(mapping, "expression"),
+                expression: shared_text(mapping, &["expression"]),
             }
         };
         JwtAuthenticator {
             issuer: Issuer {
-                url: text(issuer, "url"),
-                discovery_url: text(issuer, "discoveryURL"),
-                certificate_authority: text(issuer, "certificateAuthority"),
+                url: shared_text(issuer, &["url"]),
+                discovery_url: shared_text(issuer, &["discoveryURL"]),
+                certificate_authority: shared_text(issuer, &["certificateAuthority"]),
                 audiences: each(issuer, "audiences", |a| a.as_shared_str().cloned().unwrap_or_default()),
-                audience_match_policy: text(issuer, "audienceMatchPolicy"),
-                egress_selector_type: text(issuer, "egressSelectorType"),
+                audience_match_policy: shared_text(issuer, &["audienceMatchPolicy"]),
+                egress_selector_type: shared_text(issuer, &["egressSelectorType"]),
             },
             claim_validation_rules: each(value, "claimValidationRules", |rule| ClaimValidationRule {
-                claim: text(rule, "claim"),
-                required_value: text(rule, "requiredValue"),
-                expression: text(rule, "expression"),
-                message: text(rule, "message"),
+                claim: shared_text(rule, &["claim"]),
+                required_value: shared_text(rule, &["requiredValue"]),
+                expression: shared_text(rule, &["expression"]),
+                message: shared_text(rule, &["message"]),
             }),
             claim_mappings: ClaimMappings {
                 username: mapping("username"),
                 groups: mapping("groups"),
                 uid: mapping("uid"),
                 extra: each(mappings, "extra", |extra| ExtraMapping {
-                    key: text(extra, "key"),
-                    value_expression: text(extra, "valueExpression"),
+                    key: shared_text(extra, &["key"]),
+                    value_expression: shared_text(extra, &["valueExpression"]),
                 }),
             },
             user_validation_rules: each(value, "userValidationRules", |rule| UserValidationRule {
-                expression: text(rule, "expression"),
-                message: text(rule, "message"),
+                expression: shared_text(rule, &["expression"]),
+                message: shared_text(rule, &["message"]),
             }),
         }
     }
-}
-
-fn text(value: &Value, name: &str) -> Str {
-    value.get(name).and_then(Value::as_shared_str).cloned().unwrap_or_default()
 }
 
 fn each<T>(value: &Value, name: &str, read: impl Fn(&Value) -> T) -> Vec<T> {

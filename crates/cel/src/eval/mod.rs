@@ -7,7 +7,7 @@ mod plan;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use apimachinery::{Str, compatibility::has_change};
+use apimachinery::{Str, compatibility::Change};
 use charge::{COPY, FREE_WORK, WORK_PER_COST};
 pub(crate) use plan::Plan;
 use plan::{Calling, Folding};
@@ -169,7 +169,7 @@ impl Machine<'_> {
         match self.run(&sides[0])? {
             Value::Optional(None) => self.run(&sides[1]),
             Value::Optional(Some(value)) if unwraps => Ok(value.as_ref().clone()),
-            first if matches!(first, Value::Optional(_)) || !has_change("CELCheckedArguments") => Ok(first),
+            first if matches!(first, Value::Optional(_)) || !Change::CELCheckedArguments.applies() => Ok(first),
             _ => Err(Error::no_overload()),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use apimachinery::{Str, compatibility::has_change, schema::pattern::Regex};
+use apimachinery::{Str, compatibility::Change, schema::pattern::Regex};
 
 use super::access::{Access, Step};
 use crate::{
@@ -175,7 +175,7 @@ impl Planner<'_> {
             _ => None,
         };
         let priced_as = match overloads {
-            _ if matches!(call.function.as_str(), "startsWith" | "endsWith") && has_change("CELStringCosts") => {
+            _ if matches!(call.function.as_str(), "startsWith" | "endsWith") && Change::CELStringCosts.applies() => {
                 super::charge::AFFIX
             }
             _ if call.function == "matches" => "matches_string",

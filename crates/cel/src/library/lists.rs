@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use apimachinery::compatibility::has_change;
+use apimachinery::compatibility::Change;
 
 use super::{A, Library, args, standard::leaked};
 use crate::{
@@ -97,9 +97,9 @@ fn general(library: &mut Library) {
 
 fn range(n: i64) -> Result {
     let why = match n {
-        ..0 if has_change("CELCheckedArguments") => format!("size must be non-negative, got {n}"),
+        ..0 if Change::CELCheckedArguments.applies() => format!("size must be non-negative, got {n}"),
         ..=MAX_RANGE => return Ok(Value::list((0..n).map(Value::Int).collect())),
-        _ if has_change("CELCheckedArguments") => format!("size {n} exceeds maximum allowed ({MAX_RANGE})"),
+        _ if Change::CELCheckedArguments.applies() => format!("size {n} exceeds maximum allowed ({MAX_RANGE})"),
         _ => format!("{n} exceeds the limit of {MAX_RANGE}"),
     };
     Err(Error::Failed(format!("lists.range: {why}")))

@@ -1,6 +1,6 @@
 //! Extended string functions (cel-go's strings library, version 2). Indexes count code points.
 
-use apimachinery::compatibility::has_change;
+use apimachinery::compatibility::Change;
 
 use super::{Library, args, format_string::format};
 use crate::{
@@ -107,7 +107,7 @@ fn index_of(args: &[Value]) -> Result {
 /// Returns where a search from an offset finds the empty string.
 fn index_of_empty(s: &str, offset: i64) -> Result {
     match offset {
-        _ if !has_change("CELCheckedArguments") => Ok(Value::Int(offset)),
+        _ if !Change::CELCheckedArguments.applies() => Ok(Value::Int(offset)),
         ..0 => Err(out_of_range(offset)),
         _ => Ok(Value::Int(offset.min(code_points(s)))),
     }

@@ -6,7 +6,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use apimachinery::{Str, Value as Json, compatibility::has_change, meta::go_text::go_type, schema::ListType};
+use apimachinery::{Str, Value as Json, compatibility::Change, meta::go_text::go_type, schema::ListType};
 
 use super::{
     Error, Result, Value,
@@ -31,7 +31,7 @@ impl Decl {
                 let is_faulty = match self.list_type {
                     ListType::Atomic => false,
                     ListType::Set if items.is_container() => true,
-                    _ => !has_change("CELSetsByValue"),
+                    _ => !Change::CELSetsByValue.applies(),
                 };
                 (items.with_upstream_sets().map(Arc::new).map(List), is_faulty)
             }
@@ -85,7 +85,7 @@ impl RawKey {
         match item {
             Json::Int(i) => Ok(RawKey::Int(*i)),
             Json::Float(f) => Ok(RawKey::Float(f.to_bits())),
-            Json::Array(_) | Json::Object(_) if has_change("CELSetsByValue") => {
+            Json::Array(_) | Json::Object(_) if Change::CELSetsByValue.applies() => {
                 Err(Error::new("listSet operations are only supported on lists of scalar values"))
             }
             Json::Array(_) | Json::Object(_) => {

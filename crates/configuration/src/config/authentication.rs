@@ -11,7 +11,7 @@ use authn::webhook;
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
 use outbound::KubeconfigWebhook;
-use registry::features::GateState;
+use registry::features::{FeatureGate, GateState};
 
 use super::{Authorization, Findings, IdentityProviders, values};
 use crate::flags::Parsed;
@@ -141,9 +141,9 @@ fn token_webhook(flags: &Parsed, findings: &mut Findings) -> Option<TokenWebhook
 
 /// Checks that the feature gate is enabled if UID headers are configured.
 fn check_uid_headers(flags: &Parsed, features: &GateState, findings: &mut Findings) {
-    const GATE: &str = "RemoteRequestHeaderUID";
-    if !features.is_on(GATE) && !flags.list("requestheader-uid-headers").is_empty() {
-        findings.error(format!("--requestheader-uid-headers requires the {GATE:?} feature to be enabled"));
+    const GATE: FeatureGate = FeatureGate::RemoteRequestHeaderUID;
+    if !features.enabled(GATE) && !flags.list("requestheader-uid-headers").is_empty() {
+        findings.error(format!("--requestheader-uid-headers requires the \"{GATE}\" feature to be enabled"));
     }
 }
 
@@ -218,8 +218,8 @@ fn signing_endpoint(flags: &Parsed, features: &GateState, findings: &mut Finding
              `--service-account-signing-endpoint` (They are mutually exclusive)",
         );
     }
-    const GATE: &str = "ExternalServiceAccountTokenSigner";
-    if !features.is_on(GATE) {
+    const GATE: FeatureGate = FeatureGate::ExternalServiceAccountTokenSigner;
+    if !features.enabled(GATE) {
         findings.error(format!("setting `--service-account-signing-endpoint` requires enabling {GATE} feature gate"));
     }
     let is_word =

@@ -8,7 +8,7 @@ use authz::{
     Conditions, ReviewVersion, SelectorSupport, WebhookSettings,
     config::{self, AuthorizationRules, AuthorizerConfig, AuthorizerType},
 };
-use registry::features::GateState;
+use registry::features::{FeatureGate, GateState};
 
 use super::{Findings, values};
 use crate::flags::Parsed;
@@ -41,7 +41,7 @@ const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
 impl Authorization {
     pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
         let policies = findings.file(flags, "authorization-policy-file");
-        let selectors = SelectorSupport::of(features.is_on("AuthorizeWithSelectors"));
+        let selectors = SelectorSupport::of(features.enabled(FeatureGate::AuthorizeWithSelectors));
         let authorization = match findings.file(flags, "authorization-config") {
             Some(path) => Self::from_file(path, flags, selectors, findings),
             None => {

@@ -7,7 +7,8 @@ use std::{
 
 use apimachinery::{
     Value,
-    config::{self, ConfigKind, field, list, pointer, root, text},
+    config::{self, ConfigKind, field, list, pointer, root},
+    fields::{present, text},
     meta::{
         field_error::{BadValue, FieldError, aggregate},
         go_text::quote,
@@ -42,13 +43,19 @@ fn schema(version: &str) -> Schema {
     let name = |kind: &str| format!("{version}.{kind}");
     let tls = config::object(
         name("TLSConfig"),
-        [text("caBundle"), text("clientKey"), text("clientCert"), text("tlsServerName")],
+        [
+            config::text("caBundle"),
+            config::text("clientKey"),
+            config::text("clientCert"),
+            config::text("tlsServerName"),
+        ],
     );
-    let tcp = config::object(name("TCPTransport"), [text("url"), pointer("tlsConfig", tls)]);
-    let uds = config::object(name("UDSTransport"), [text("udsName")]);
+    let tcp = config::object(name("TCPTransport"), [config::text("url"), pointer("tlsConfig", tls)]);
+    let uds = config::object(name("UDSTransport"), [config::text("udsName")]);
     let transport = config::object(name("Transport"), [pointer("tcp", tcp), pointer("uds", uds)]);
-    let connection = config::object(name("Connection"), [text("proxyProtocol"), pointer("transport", transport)]);
-    let selection = config::object(name("EgressSelection"), [text("name"), field("connection", connection)]);
+    let connection =
+        config::object(name("Connection"), [config::text("proxyProtocol"), pointer("transport", transport)]);
+    let selection = config::object(name("EgressSelection"), [config::text("name"), field("connection", connection)]);
     root(name("EgressSelectorConfiguration"), [list("egressSelections", selection)])
 }
 
@@ -83,7 +90,7 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
 pub fn ca_files(configuration: &Path) -> Option<Vec<(Network, PathBuf)>> {
     let config = KIND.read(&crate::files::read(configuration).ok()?).ok()?;
     let files = config.document.get("egressSelections")?.as_array()?.iter().filter_map(|service| {
-        let path = said(service, &["connection", "transport", "tcp", "tlsConfig", "caBundle"]);
+        let path = text(service, &["connection", "transport", "tcp", "tlsConfig", "caBundle"]);
         Some((Network::named(&name(service)).filter(|_| !path.is_empty())?, path.into()))
     });
     Some(files.collect())
@@ -120,18 +127,14 @@ fn read(content: &[u8]) -> Result<Option<Selections>, String> {
 }
 
 fn name(service: &Value) -> String {
-    match said(service, &["name"]) {
+    match text(service, &["name"]) {
         "master" => "controlplane".to_owned(), // its former name
         name => name.to_lowercase(),
     }
 }
 
-fn said<'a>(service: &'a Value, path: &[&str]) -> &'a str {
-    service.str_at(path).unwrap_or_default()
-}
-
 fn check(service: &Value, errors: &mut Vec<FieldError>) {
-    let protocol = said(service, &["connection", "proxyProtocol"]);
+    let protocol = text(service, &["connection", "proxyProtocol"]);
     let transport = service.at(&["connection", "transport"]).filter(|transport| !transport.is_null());
     let at = |member: &str| format!("{PLACE}.{member}");
     match (protocol, transport) {
@@ -143,7 +146,7 @@ fn check(service: &Value, errors: &mut Vec<FieldError>) {
             errors.push(FieldError::required(at("transport"), format!("transport must be set for {protocol}")));
         }
         ("HTTPConnect", Some(transport)) => check_connect(transport, errors),
-        ("GRPC", Some(transport)) => match member(transport, "uds") {
+        ("GRPC", Some(transport)) => match present(transport, &["uds"]) {
             Some(uds) => check_socket(uds, errors),
             None => errors.push(FieldError::required(at("uds"), "UDS must be set with GRPC")),
         },
@@ -151,20 +154,16 @@ fn check(service: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-fn member<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
-    value.get(key).filter(|found| !found.is_null())
-}
-
 fn check_connect(transport: &Value, errors: &mut Vec<FieldError>) {
     let at = |member: &str| format!("{PLACE}.{member}");
-    match (member(transport, "tcp"), member(transport, "uds")) {
+    match (present(transport, &["tcp"]), present(transport, &["uds"])) {
         (Some(tcp), Some(_)) => {
             errors.push(FieldError::invalid(at("tcp"), as_go_shows(tcp), "TCP and UDS cannot both be set"));
         }
         (None, None) => errors.push(FieldError::required(at("tcp"), "One of TCP or UDS must be set")),
         (None, Some(uds)) => check_socket(uds, errors),
         (Some(tcp), None) => {
-            let (url, tls) = (said(tcp, &["url"]), member(tcp, "tlsConfig"));
+            let (url, tls) = (text(tcp, &["url"]), present(tcp, &["tlsConfig"]));
             if url.starts_with("http://") {
                 if tls.is_some() {
                     let why = "config must not be present when using HTTP";
@@ -185,10 +184,10 @@ fn check_connect(transport: &Value, errors: &mut Vec<FieldError>) {
 /// Formats a transport as Go prints its struct.
 fn as_go_shows(tcp: &Value) -> BadValue {
     let shown = |of: &Value, names: &[(&str, &str)]| {
-        let fields = names.iter().map(|(name, key)| format!("{name:?}:{}", quote(said(of, &[key]))));
+        let fields = names.iter().map(|(name, key)| format!("{name:?}:{}", quote(text(of, &[key]))));
         fields.collect::<Vec<_>>().join(",")
     };
-    let tls = member(tcp, "tlsConfig").map_or_else(
+    let tls = present(tcp, &["tlsConfig"]).map_or_else(
         || "null".to_owned(),
         |tls| {
             let names = [
@@ -204,7 +203,7 @@ fn as_go_shows(tcp: &Value) -> BadValue {
 }
 
 fn check_socket(uds: &Value, errors: &mut Vec<FieldError>) {
-    if said(uds, &["udsName"]).is_empty() {
+    if text(uds, &["udsName"]).is_empty() {
         let why = "must be present for UDS connections";
         errors.push(FieldError::invalid(format!("{PLACE}.udsName"), "nil", why));
     }
@@ -213,7 +212,7 @@ fn check_socket(uds: &Value, errors: &mut Vec<FieldError>) {
 fn check_tls(tls: &Value, errors: &mut Vec<FieldError>) {
     let at = |member: &str| format!("{PLACE}.tlsConfig.{member}");
     let mut check = |key: &str, what: &str, missing: Option<&str>| {
-        let path = said(tls, &[key]);
+        let path = text(tls, &[key]);
         match missing {
             _ if Path::new(path).exists() => {}
             None if path.is_empty() => {}
@@ -229,38 +228,38 @@ fn check_tls(tls: &Value, errors: &mut Vec<FieldError>) {
 /// Returns the proxy of a validated selection.
 fn proxy(service: &Value) -> Result<Option<Proxy>, String> {
     let transport = service.at(&["connection", "transport"]).unwrap_or(&Value::Null);
-    let socket = member(transport, "uds").map(|uds| said(uds, &["udsName"]).into());
-    Ok(Some(match (said(service, &["connection", "proxyProtocol"]), socket) {
+    let socket = present(transport, &["uds"]).map(|uds| text(uds, &["udsName"]).into());
+    Ok(Some(match (text(service, &["connection", "proxyProtocol"]), socket) {
         ("Direct", _) => return Ok(None),
         ("GRPC", Some(path)) => Proxy::Konnectivity(path),
         (_, Some(path)) => Proxy::ConnectSocket(path),
         _ => {
-            let tcp = member(transport, "tcp").unwrap_or(&Value::Null);
-            let url = said(tcp, &["url"]);
+            let tcp = present(transport, &["tcp"]).unwrap_or(&Value::Null);
+            let url = text(tcp, &["url"]);
             let uri: Uri = url.parse().map_err(|error| format!("invalid proxy server url {}: {error}", quote(url)))?;
             let host = uri.host().unwrap_or_default();
             let port =
                 uri.port_u16().ok_or_else(|| format!("invalid proxy server url {url:?}: missing port in address"))?;
-            let tls = member(tcp, "tlsConfig").map(tls).transpose()?;
+            let tls = present(tcp, &["tlsConfig"]).map(tls).transpose()?;
             Proxy::ConnectTcp { address: format!("{host}:{port}"), tls }
         }
     }))
 }
 
 fn tls(tls: &Value) -> Result<ProxyTls, String> {
-    let read = |key: &str| crate::files::read(Path::new(said(tls, &[key])));
-    let (certificate, key) = (said(tls, &["clientCert"]), said(tls, &["clientKey"]));
+    let read = |key: &str| crate::files::read(Path::new(text(tls, &[key])));
+    let (certificate, key) = (text(tls, &["clientCert"]), text(tls, &["clientKey"]));
     let unread = |why: String| format!("failed to read key pair {certificate} & {key}, got {why}");
     let identity = Identity {
         certificate: read("clientCert").map_err(unread)?,
         key: read("clientKey").map_err(unread)?,
         files: Some((certificate.into(), key.into())),
     };
-    let bundle = match said(tls, &["caBundle"]) {
+    let bundle = match text(tls, &["caBundle"]) {
         "" => Vec::new(),
         path => read("caBundle").map_err(|why| format!("failed to read cert file {path}, got {why}"))?,
     };
-    let server_name = Some(said(tls, &["tlsServerName"])).filter(|name| !name.is_empty()).map(str::to_owned);
+    let server_name = Some(text(tls, &["tlsServerName"])).filter(|name| !name.is_empty()).map(str::to_owned);
     Ok(ProxyTls { bundle, identity, server_name })
 }
 

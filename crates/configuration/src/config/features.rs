@@ -49,6 +49,7 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
 
 /// Returns the rows of built-in resources whose features are enabled.
 fn rows(versions: Versions, features: &GateState) -> Vec<Resource> {
-    let is_on = |row: &Resource| row.availability.gate.is_none_or(|gate| features.is_on(gate));
+    let features = features.features();
+    let is_on = |row: &Resource| features.allows(row.availability.gate);
     kube_core::resources_of(versions.binary()).into_iter().filter(is_on).collect()
 }

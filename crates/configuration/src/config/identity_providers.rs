@@ -12,7 +12,7 @@ use authn::{
     jwt::Algorithm,
 };
 use generic_server::pipeline::Anonymous;
-use registry::features::GateState;
+use registry::features::{FeatureGate, GateState};
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -48,8 +48,8 @@ impl IdentityProviders {
         let given = FLAGS.iter().any(|flag| flags.is_given(flag));
         let file = flags.text("authentication-config");
         let mut providers = if !file.is_empty() {
-            const GATE: &str = "StructuredAuthenticationConfiguration";
-            let is_on = features.is_on(GATE);
+            const GATE: FeatureGate = FeatureGate::StructuredAuthenticationConfiguration;
+            let is_on = features.enabled(GATE);
             if !is_on {
                 findings.error(format!("set --feature-gates={GATE}=true to use authentication-config file"));
             }
@@ -89,8 +89,8 @@ impl IdentityProviders {
     pub fn rules(own_issuers: Vec<Str>, features: &GateState) -> IssuerRules {
         IssuerRules {
             own_issuers,
-            egress: features.is_on("StructuredAuthenticationConfigurationEgressSelector"),
-            anonymous: features.is_on("AnonymousAuthConfigurableEndpoints"),
+            egress: features.enabled(FeatureGate::StructuredAuthenticationConfigurationEgressSelector),
+            anonymous: features.enabled(FeatureGate::AnonymousAuthConfigurableEndpoints),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use apimachinery::meta::Quantity;
 use generic_server::logging::{LogFormat, Logging};
-use registry::features::GateState;
+use registry::features::{FeatureGate, GateState};
 
 use super::{Findings, values};
 use crate::flags::Parsed;
@@ -41,13 +41,13 @@ fn with_aliases((module, level): (String, i64)) -> Vec<(String, i64)> {
 
 /// Returns whether a format's lines are split by severity, and the buffer size for non-error lines.
 fn streams(format: &str, flags: &Parsed, features: &GateState, findings: &mut Findings) -> (bool, usize) {
-    const GATE: &str = "LoggingAlphaOptions";
+    const GATE: FeatureGate = FeatureGate::LoggingAlphaOptions;
     let split = flags.bool(&format!("log-{format}-split-stream"));
     let size = flags.text(&format!("log-{format}-info-buffer-size"));
     // The parser has checked that the value, if set, is a quantity.
     let bytes = Quantity::parse(&size).ok().map_or(0, |size| size.value());
     for (is_set, option) in [(split, "splitStream"), (bytes != 0, "infoBufferSize")] {
-        if is_set && !features.is_on(GATE) {
+        if is_set && !features.enabled(GATE) {
             findings.error(format!("options.{format}.{option}: Forbidden: Feature {GATE} is disabled"));
         }
     }

@@ -8,7 +8,7 @@ use apimachinery::{
     meta::FieldError,
 };
 use outbound::WebhookUsers;
-use registry::features::Features;
+use registry::features::{FeatureGate, Features};
 
 /// The configuration kind of one plugin.
 struct Kind {
@@ -19,7 +19,7 @@ struct Kind {
     registry: &'static str,
 }
 
-const GATE: &str = "ManifestBasedAdmissionControlConfig";
+const GATE: FeatureGate = FeatureGate::ManifestBasedAdmissionControlConfig;
 const POLICIES: &str = "pkg/admission/plugin/policy/config/config.go:32";
 const WEBHOOKS: &str = "pkg/admission/plugin/webhook/config/kubeconfig.go:34";
 
@@ -101,7 +101,7 @@ pub(super) fn read(plugin: &str, file: Untyped, features: &Features) -> Result<O
 
 fn check(directory: &str, features: &Features) -> Result<(), FieldError> {
     const FIELD: &str = "staticManifestsDir";
-    if !features.is_on(GATE) {
+    if !features.enabled(GATE) {
         return Err(FieldError::forbidden(FIELD, format!("{FIELD} requires the {GATE} feature gate to be enabled")));
     }
     let invalid = |why: &str| Err(FieldError::invalid(FIELD, directory, why));
@@ -142,7 +142,7 @@ mod tests {
     fn a_directory_is_read_where_the_gate_is_on() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().to_str().expect("text");
-        let (on, off) = (Features::from_iter([GATE]), Features::default());
+        let (on, off) = (Features::from_iter([GATE.name()]), Features::default());
         for kind in KINDS {
             let said = said(kind.kind, path);
             assert_eq!(directory(kind.plugin, &said, &on), Ok(Some(dir.path().into())), "{}", kind.plugin);
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn what_is_no_such_configuration_is_refused() {
-        let on = Features::from_iter([GATE]);
+        let on = Features::from_iter([GATE.name()]);
         let check = |plugin: &str, said: Value, expect: &str| {
             assert_eq!(directory(plugin, &said, &on), Err(expect.to_owned()), "{plugin} {said:?}");
         };

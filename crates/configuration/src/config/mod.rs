@@ -47,7 +47,7 @@ pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;
 pub use network::{Kubelet, Proxying, Services};
 pub use peers::Peers;
-use registry::features::{GateState, Versions};
+use registry::features::{FeatureGate, GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
 pub use storage::{Etcd, Override, Storage};
@@ -198,7 +198,10 @@ impl Config {
             shown_metrics: metrics::shown(flags, versions.binary(), &mut findings),
             version: version::reported(&flags.text("version"), versions.binary()),
             egress: egress::selections(flags, &mut findings),
-            tracing: features.is_on("APIServerTracing").then(|| values::tracing(flags, &mut findings)).flatten(),
+            tracing: features
+                .enabled(FeatureGate::APIServerTracing)
+                .then(|| values::tracing(flags, &mut findings))
+                .flatten(),
             features,
             logging,
             profiling: flags.bool("profiling"),

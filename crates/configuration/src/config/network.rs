@@ -4,7 +4,7 @@ use std::{net::IpAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
 use generic_server::transport::CertificateFiles;
 use kube_core::allocators::Reconciler;
-use registry::features::GateState;
+use registry::features::{FeatureGate, GateState};
 
 use super::{Cidr, Findings};
 use crate::flags::Parsed;
@@ -60,7 +60,10 @@ impl Services {
                 findings.error(format!("--service-cluster-ip-range: {range} is too small"));
             }
         }
-        if !["MultiCIDRServiceAllocator", "DisableAllocatorDualWrite"].iter().all(|gate| features.is_on(gate)) {
+        if ![FeatureGate::MultiCIDRServiceAllocator, FeatureGate::DisableAllocatorDualWrite]
+            .iter()
+            .all(|gate| features.enabled(*gate))
+        {
             fit_for_bitmaps(&ranges, findings);
         }
         let ports = flags.ports("service-node-port-range");

@@ -5,12 +5,12 @@ use std::{
     path::PathBuf,
 };
 
-use registry::features::GateState;
+use registry::features::{FeatureGate, GateState};
 
 use super::Findings;
 use crate::flags::Parsed;
 
-const GATE: &str = "UnknownVersionInteroperabilityProxy";
+const GATE: FeatureGate = FeatureGate::UnknownVersionInteroperabilityProxy;
 
 /// Peer API server settings.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub struct Peers {
 
 impl Peers {
     pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
-        let meets = features.is_on(GATE);
+        let meets = features.enabled(GATE);
         for flag in ["peer-ca-file", "peer-advertise-ip", "peer-advertise-port"] {
             if !meets && !flags.text(flag).is_empty() {
                 findings.error(format!("--{flag} requires {GATE} feature to be turned on"));

@@ -2,6 +2,7 @@ use std::ffi::OsString;
 
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
+use registry::features::FeatureGate;
 
 use super::*;
 use crate::flags;
@@ -152,8 +153,10 @@ fn flags_become_the_configuration() {
     assert!(config.admission.plugins.contains(&"NodeRestriction"));
     assert!(!config.admission.plugins.contains(&"ResourceQuota"));
     assert_ne!(config.apis, registry::resource::Enablement::default());
-    assert!(!config.features.is_on("APIResponseCompression") && config.features.is_on("AllAlpha"));
-    assert!(config.features.is_on("SidecarContainers") && !config.features.is_on("NoSuchFeature"));
+    assert!(
+        !config.features.enabled(FeatureGate::APIResponseCompression) && config.features.enabled(FeatureGate::AllAlpha)
+    );
+    assert!(config.features.enabled(FeatureGate::SidecarContainers));
     assert_eq!((config.logging.verbosity, config.logging.modules.get("storage")), (4, Some(&6)));
     assert_eq!(config.logging.format, LogFormat::Json);
     assert!(!config.profiling && config.flags.get("profiling").is_some_and(|value| value == "false"));
@@ -329,12 +332,12 @@ fn what_is_asked_for_and_not_there_stops_the_start() {
 fn a_server_that_emulates_a_version_has_its_features_and_apis() {
     let config = configure(&["--emulated-version=kube=1.34"]).expect("is valid");
     assert_eq!(config.versions, Versions { emulated: 34, compatible: 33 });
-    assert!(!config.features.is_on("ConstrainedImpersonation"), "it is newer");
-    assert!(!config.features.is_on("ImageVolume"), "it was off");
+    assert!(!config.features.enabled(FeatureGate::ConstrainedImpersonation), "it is newer");
+    assert!(!config.features.enabled(FeatureGate::ImageVolume), "it was off");
     assert!(config.warnings.is_empty(), "{:?}", config.warnings);
     let config = configure(&["--emulated-version=1.34", "--feature-gates=ImageVolume=true,JobManagedBy=false"]);
     let features = config.expect("neither is locked").features;
-    assert!(features.is_on("ImageVolume") && !features.is_on("JobManagedBy"));
+    assert!(features.enabled(FeatureGate::ImageVolume) && !features.enabled(FeatureGate::JobManagedBy));
     let config = configure(&["--min-compatibility-version=1.36"]).expect("is valid");
     assert_eq!(config.versions, Versions { emulated: 36, compatible: 36 });
     let check = |arguments: &[&str], expect: &str| {

@@ -3,9 +3,10 @@
 
 use std::fmt::Write as _;
 
-use apimachinery::Value;
-
-use super::{items, text};
+use apimachinery::{
+    Value,
+    fields::{items, text},
+};
 
 /// Hashes a string.
 pub(super) fn hash(text: &str) -> u128 {

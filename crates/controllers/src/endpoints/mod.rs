@@ -17,10 +17,7 @@ mod trigger_time;
 
 use std::sync::Arc;
 
-use apimachinery::{
-    Value,
-    meta::{GrRef, status::Status},
-};
+use apimachinery::meta::{GrRef, status::Status};
 pub(crate) use controller::run;
 pub(crate) use mirroring::run as mirror;
 use registry::Lister;
@@ -61,14 +58,4 @@ fn labelled<'a>(
 /// Runs work on a blocking thread, since it may be slow for a service with many pods.
 async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     tokio::task::spawn_blocking(work).await.map_err(Status::internal_error)
-}
-
-/// Returns a string member, or an empty string if it is absent or null.
-fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
-    value.str_at(path).unwrap_or_default()
-}
-
-/// Returns a member's items, or an empty slice if it is absent or null.
-fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
-    value.at(path).and_then(Value::as_array).unwrap_or_default()
 }

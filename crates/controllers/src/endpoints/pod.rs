@@ -8,14 +8,19 @@ use std::{
 
 use apimachinery::{
     Str, Value,
+    fields::{items, text},
     json::scan,
-    meta::{Meta, Timestamp, ip, ip::Family, status::Status},
+    meta::{
+        Meta, Timestamp,
+        ip::{self, Family},
+        status::Status,
+    },
     object,
 };
 use registry::Lister;
 use storage::cache::Object;
 
-use super::{items, service::Service, text, trigger_time};
+use super::{service::Service, trigger_time};
 use crate::objects::Key;
 
 /// A pod, shared between clones.

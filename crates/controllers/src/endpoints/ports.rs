@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use apimachinery::{Map, Str, Value, object};
+use apimachinery::{Map, Str, Value, fields::text, object};
 
-use super::{go_hash, pod::Pod, service::Service, text};
+use super::{go_hash, pod::Pod, service::Service};
 
 /// The key that slices are grouped by.
 pub(super) type PortKey = String;

@@ -2,10 +2,14 @@
 
 use apimachinery::{
     Map, Value,
-    meta::{Meta, Timestamp, ip, ip::Family},
+    fields::{items, text},
+    meta::{
+        Meta, Timestamp,
+        ip::{self, Family},
+    },
 };
 
-use super::{items, text, trigger_time};
+use super::trigger_time;
 
 /// A service.
 pub(super) struct Service(pub(super) Value);

@@ -2,9 +2,14 @@
 
 use std::collections::HashMap;
 
-use apimachinery::{Map, Str, Value, meta::Meta, object};
+use apimachinery::{
+    Map, Str, Value,
+    fields::{items, text},
+    meta::Meta,
+    object,
+};
 
-use super::{go_hash, items, pod::Pod, ports, service::Service, text};
+use super::{go_hash, pod::Pod, ports, service::Service};
 
 /// Maximum number of addresses in an Endpoints object.
 const CAPACITY: usize = 1000;

@@ -13,6 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     json::scan,
     meta::{GrRef, Meta, Timestamp, status::Status},
 };
@@ -178,7 +179,7 @@ async fn conclude(
     progress: objects::Progress,
 ) -> Result<Outcome, Status> {
     let objects::Progress { total, left, error } = progress;
-    let reports = shared.features().is_on("MigrationProgress");
+    let reports = shared.features().enabled(Change::MigrationProgress);
     if reports {
         state::report(&mut migration, left, total);
     }

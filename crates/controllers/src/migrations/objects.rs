@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     codec::json,
+    compatibility::Change,
     meta::{GrRef, Meta, status::Status},
     object,
     request::Verb,
@@ -51,7 +52,7 @@ pub(super) struct Progress {
 pub(super) async fn migrate(shared: &ControllerContext, kind: &StoredKind, until: u64) -> Result<Progress, Status> {
     let snapshot = kind.lister.current().await?;
     let client = shared.client();
-    let merges = shared.features().is_on("MigrationByMergePatch");
+    let merges = shared.features().enabled(Change::MigrationByMergePatch);
     let patch_type = if merges { MERGE_PATCH } else { "application/apply-patch+yaml" };
     // Success drops the old stored versions, so an unreadable object must not be skipped.
     let mut objects = all(&kind.lister, &snapshot, "")?;

@@ -21,7 +21,7 @@ use conditions::Conditions;
 use content::{Content, Deleted};
 use delay::Delays;
 use generic_server::table::Lookup;
-use registry::read_error;
+use registry::{features::FeatureGate, read_error};
 use remaining::Watchers;
 use storage::cache::{Object, ReadAt};
 use tokio::time::Instant;
@@ -239,7 +239,7 @@ impl Controller {
         });
         let mut kinds = list.in_namespaces();
         let mut waits = false;
-        let pods_first = self.shared.features().is_on("OrderedNamespaceDeletion");
+        let pods_first = self.shared.features().enabled(FeatureGate::OrderedNamespaceDeletion);
         if let Some(pods) = list.resource(GrRef::new("", "pods")).filter(|_| pods_first) {
             kinds.retain(|kind| kind.lister.prefix() != pods.lister.prefix());
             pass.note(Some(pods), pods.group_resource(), content.delete(pods).await);

@@ -4,11 +4,10 @@
 
 use apimachinery::{
     Value,
-    compatibility::has_change,
+    compatibility::Change,
     go_text::json_type_name,
     meta::{TimeForm, Timestamp, field_error::FieldError, status::Status},
-    schema,
-    schema::{DecodeError, Notation},
+    schema::{self, DecodeError, Notation},
 };
 
 use crate::resource::Resource;
@@ -43,7 +42,7 @@ pub(super) fn of_sent(row: &Resource, document: &Value) -> Notation {
 pub(crate) fn zero_time_error(notation: &Notation, old: &Value) -> Option<FieldError> {
     let time = Timestamp::parse(notation.metadata(DELETION_TIME)?.as_str()?, TimeForm::Seconds).ok()?;
     let is_change = time == Timestamp::ZERO && old.at(&["metadata", DELETION_TIME]).is_none();
-    (is_change && has_change("DeclarativeObjectMeta")).then(|| changed(DELETION_TIME, Value::Null))
+    (is_change && Change::DeclarativeObjectMeta.applies()).then(|| changed(DELETION_TIME, Value::Null))
 }
 
 fn changed(key: &str, value: Value) -> FieldError {
@@ -71,7 +70,7 @@ impl<'a> MalformedDeletion<'a> {
 
     /// Returns the error of the releases that decode the metadata to validate it.
     pub(crate) fn field_error(&self, new: &Value) -> Option<FieldError> {
-        let mut metadata = new.get("metadata").filter(|_| has_change("DeclarativeObjectMeta"))?.clone();
+        let mut metadata = new.get("metadata").filter(|_| Change::DeclarativeObjectMeta.applies())?.clone();
         metadata.set(&[self.key], self.value.clone());
         let why = match (self.key, self.value) {
             (DELETION_TIME, Value::String(_)) => self.error.to_string(),

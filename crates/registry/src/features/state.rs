@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use apimachinery::compatibility::CHANGES;
+use apimachinery::compatibility::Change;
 use prometheus::{IntGaugeVec, Opts, Registry};
 
 use super::{
     Features,
     dependencies::DEPENDENCIES,
-    gates::{self, GATES, Gate, HELD_BACK, MERGED, Spec, Stage, UNIMPLEMENTED},
+    feature::Feature,
+    gates::{self, FeatureGate, GATES, Gate, HELD_BACK, MERGED, Spec, Stage, UNIMPLEMENTED},
     versions::{DEFAULT, Minor, Versions},
 };
 
@@ -88,26 +89,31 @@ impl GateState {
 
     /// Returns the gates that were enabled by name, and whose features this server lacks.
     pub fn unimplemented(&self) -> Vec<&'static str> {
-        self.set
-            .iter()
-            .filter(|(name, on)| **on && self.is_listed(UNIMPLEMENTED, name))
-            .map(|(name, _)| *name)
-            .collect()
+        self.set.iter().filter(|(name, on)| **on && self.is_unimplemented(name)).map(|(name, _)| *name).collect()
     }
 
-    /// Returns whether a table has this name, for the emulated version or an earlier one.
-    fn is_listed(&self, table: &[(&str, u32)], name: &str) -> bool {
-        table.iter().any(|(listed, since)| *since <= self.versions.emulated && *listed == name)
+    /// Returns whether this server lacks a gate's feature in the emulated version.
+    fn is_unimplemented(&self, name: &str) -> bool {
+        UNIMPLEMENTED.iter().any(|(gate, since)| *since <= self.versions.emulated && gate.name() == name)
+    }
+
+    /// Returns whether a gate is enabled, or a named change applies.
+    pub fn enabled(&self, feature: impl Into<Feature>) -> bool {
+        match feature.into() {
+            Feature::Gate(gate) => self.is_wanted(gate.definition()),
+            Feature::Change(change) => change.since() <= self.versions.emulated,
+        }
     }
 
     /// Returns whether a feature is enabled, or an ungated change applies. Unknown features are disabled.
+    #[deprecated(note = "use `enabled`")]
     pub fn is_on(&self, name: &str) -> bool {
-        gates::find(name).map_or_else(|| self.is_listed(CHANGES, name), |gate| self.is_wanted(gate))
+        Feature::named(name).is_some_and(|feature| self.enabled(feature))
     }
 
     /// Returns the enabled features, for callers that do not care how they were set.
     pub fn features(&self) -> Features {
-        let changes = CHANGES.iter().map(|(name, _)| *name).filter(|name| self.is_listed(CHANGES, name));
+        let changes = Change::ALL.iter().copied().filter(|change| self.enabled(*change)).map(Change::name);
         GATES.iter().filter(|gate| self.is_wanted(gate)).map(|gate| gate.name).chain(changes).collect()
     }
 
@@ -115,7 +121,7 @@ impl GateState {
     pub fn known(&self) -> impl Iterator<Item = (&'static Gate, Spec, bool)> {
         let spec = |gate: &'static Gate| Some((gate, gate.at(self.versions.emulated)?));
         let gates = GATES.iter().filter(|gate| gate.is_in(self.versions.binary()));
-        gates.filter_map(spec).map(|(gate, spec)| (gate, spec, self.is_on(gate.name)))
+        gates.filter_map(spec).map(|(gate, spec)| (gate, spec, self.is_wanted(gate)))
     }
 
     /// Exports each feature and whether it is enabled as a metric.
@@ -132,28 +138,29 @@ impl GateState {
     fn is_wanted(&self, gate: &Gate) -> bool {
         let spec = gate.at(self.versions.emulated);
         if !gate.is_in(self.versions.binary()) {
-            let merged = MERGED.iter().find(|(name, _)| *name == gate.name);
-            return merged.map_or(spec.is_some_and(|spec| spec.default), |(_, into)| self.is_on(into));
+            let merged = MERGED.iter().find(|(merged, _)| merged.name() == gate.name);
+            return merged.map_or(spec.is_some_and(|spec| spec.default), |(_, into)| self.enabled(*into));
         }
-        if self.is_listed(UNIMPLEMENTED, gate.name) {
+        if self.is_unimplemented(gate.name) {
             return self.set.get(gate.name) == Some(&true);
         }
         let group = match spec.map(|spec| spec.stage) {
             _ if is_group(gate) => None,
-            Some(Stage::Alpha) => self.set.get("AllAlpha"),
-            Some(Stage::Beta) => self.set.get("AllBeta"),
+            Some(Stage::Alpha) => self.set.get(FeatureGate::AllAlpha.name()),
+            Some(Stage::Beta) => self.set.get(FeatureGate::AllBeta.name()),
             Some(Stage::Stable | Stage::Deprecated) | None => None,
         };
         let set = self.set.get(gate.name).or(group).copied();
         let is_held_back =
-            HELD_BACK.iter().any(|(name, until)| *name == gate.name && self.versions.compatible < *until);
+            HELD_BACK.iter().any(|(held, until)| held.name() == gate.name && self.versions.compatible < *until);
         set.unwrap_or_else(|| !is_held_back && spec.is_some_and(|spec| spec.default))
     }
 
     fn unmet_dependencies(&self) -> Vec<GateError> {
-        let unmet = DEPENDENCIES.iter().filter(|(gate, _)| self.is_on(gate)).map(|(gate, needed)| {
-            let off: Vec<&'static str> = needed.iter().copied().filter(|name| !self.is_on(name)).collect();
-            (*gate, off)
+        let unmet = DEPENDENCIES.iter().filter(|(gate, _)| self.enabled(*gate)).map(|(gate, needed)| {
+            let off: Vec<&'static str> =
+                needed.iter().copied().filter(|gate| !self.enabled(*gate)).map(FeatureGate::name).collect();
+            (gate.name(), off)
         });
         unmet.filter(|(_, off)| !off.is_empty()).map(|(gate, off)| GateError::Unmet { gate, off }).collect()
     }
@@ -161,7 +168,7 @@ impl GateState {
 
 /// Returns whether a gate controls a group of others.
 fn is_group(gate: &Gate) -> bool {
-    matches!(gate.name, "AllAlpha" | "AllBeta")
+    gate.name == FeatureGate::AllAlpha.name() || gate.name == FeatureGate::AllBeta.name()
 }
 
 /// Returns why a gate cannot be set to this value.

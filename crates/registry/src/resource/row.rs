@@ -11,7 +11,7 @@ use apimachinery::{
 };
 
 use super::{Converter, Printer, Strategy};
-use crate::features::Features;
+use crate::features::{FeatureGate, Features};
 
 /// The complete description of one resource in one version.
 #[derive(Clone)]
@@ -243,7 +243,9 @@ impl Resource {
 
     /// Hides the storage version hash from discovery unless the StorageVersionHash feature is enabled.
     pub fn show_hash(&mut self, features: &Features) {
-        if let Some(hash) = self.storage_version_hash.as_mut().filter(|_| !features.is_on("StorageVersionHash")) {
+        if let Some(hash) =
+            self.storage_version_hash.as_mut().filter(|_| !features.enabled(FeatureGate::StorageVersionHash))
+        {
             *hash = Str::default();
         }
     }

@@ -17,7 +17,7 @@ use super::{
     metrics::Measured,
 };
 use crate::{
-    features::{Features, Versions},
+    features::{FeatureGate, Features, Versions},
     resource::{Enablement, Resource},
 };
 
@@ -48,7 +48,7 @@ impl Backing {
             true if ALWAYS_JSON.contains(&row.group.as_str()) => return store,
             true if placement.protobuf => Form::Protobuf,
             true => return Arc::new(ProtobufIfLarge(store)),
-            false if self.settings.features.is_on(CBOR) => Form::Cbor,
+            false if self.settings.features.enabled(CBOR) => Form::Cbor,
             false => return store,
         };
         Arc::new(Encoded { store, form })
@@ -66,7 +66,7 @@ pub(super) fn check_size(row: &Resource, store: &dyn Store, json: &[u8]) -> Resu
 }
 
 /// The feature gate for storing custom resources as CBOR.
-const CBOR: &str = "CBORServingAndStorage";
+const CBOR: FeatureGate = FeatureGate::CBORServingAndStorage;
 
 /// Groups that upstream stores as JSON regardless of configuration.
 const ALWAYS_JSON: [&str; 2] = ["apiextensions.k8s.io", "apiregistration.k8s.io"];
@@ -124,7 +124,7 @@ pub struct RegistrySettings {
 impl RegistrySettings {
     /// Returns whether a row is served: it is enabled, explicitly or by default, and its prerequisites are met.
     pub fn serves(&self, row: &Resource) -> bool {
-        self.apis.serves(row) && row.availability.gate.is_none_or(|gate| self.features.is_on(gate))
+        self.apis.serves(row) && self.features.allows(row.availability.gate)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     go_text::quote,
     meta::{
         field_error::FieldError,
@@ -56,7 +57,7 @@ impl Lister {
             .map(|b| Cause { field: b.key.to_string(), ..Cause::new("UnexpectedServerResponse", corrupt(&b.key, b)) })
             .collect();
         let mut message = format!("failed to read one or more {resource} from the storage");
-        let names_cause = self.settings.features.is_on("ListErrorNamesCause");
+        let names_cause = self.settings.features.enabled(Change::ListErrorNamesCause);
         if let Some((first, others)) = causes.split_first().filter(|_| names_cause) {
             let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
             message = format!("{message}: {}{more}", first.message);
@@ -93,7 +94,8 @@ impl Lister {
     }
 
     async fn unreadable_entry(&self, namespace: &str, name: &str) -> Result<CacheEntry, Status> {
-        let (key, by_storage) = (self.key(namespace, name), self.settings.features.is_on("UnsafeDeletionInStorage"));
+        let (key, by_storage) =
+            (self.key(namespace, name), self.settings.features.enabled(Change::UnsafeDeletionInStorage));
         match self.entry(&key, ReadAt::Latest).await? {
             Some(entry @ CacheEntry::Broken(_)) => Ok(entry),
             None if by_storage => Err(Status::not_found(&self.group_resource(), name)),

@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{TimeForm, Timestamp, status::Status},
 };
 use audit::Layer;
@@ -201,9 +202,7 @@ impl Registry {
     pub fn check_preconditions(&self, name: &str, object: &Value, options: &DeleteOptions) -> Result<(), Status> {
         let kind = apimachinery::meta::gvk::GroupResource::new(self.row.group.clone(), self.row.kind.clone());
         let failed = || match self.row.kind.as_str() {
-            "CustomResourceDefinition" if apimachinery::compatibility::has_change("CRDPreconditionInLowerCase") => {
-                "precondition failed"
-            }
+            "CustomResourceDefinition" if Change::CRDPreconditionInLowerCase.applies() => "precondition failed",
             _ => "Precondition failed",
         };
         if let Some(uid) = &options.uid {

@@ -2,20 +2,16 @@
 
 use std::{cell::RefCell, sync::Mutex};
 
-use apimachinery::compatibility::has_change;
 use apimachinery::{
     Str, Value,
     codec::{Media, cbor, yaml},
+    compatibility,
     meta::{
         GroupResource, GvkRef, TimeForm, Timestamp,
         status::{Cause, Status},
     },
-    patch::{
-        apply,
-        apply::{ApplyError, ConvertError, Versions},
-    },
-    schema,
-    schema::{Notation, NotationReader, Schema, builtin},
+    patch::apply::{self, ApplyError, ConvertError, Versions},
+    schema::{self, Notation, NotationReader, Schema, builtin},
     value::Size,
 };
 use boxed::async_trait;
@@ -264,7 +260,9 @@ fn parse_applied(
     let bad = |e: yaml::YamlError| {
         // Upstream's first check lets pass what looks like JSON.
         Status::bad_request(
-            match has_change("PatchSyntaxCheckedFirst") && !bytes.trim_ascii_start().starts_with(b"{") {
+            match compatibility::Change::PatchSyntaxCheckedFirst.applies()
+                && !bytes.trim_ascii_start().starts_with(b"{")
+            {
                 true => format!("error encoding patch: {e}"),
                 false => format!("error decoding {}: error converting YAML to JSON: {e}", body_name()),
             },
@@ -303,7 +301,7 @@ fn refuse_repeated(report: &str) -> Status {
 
 /// Returns what errors call the body of an apply.
 fn body_name() -> &'static str {
-    if has_change("PatchSyntaxCheckedFirst") { "patch" } else { "YAML" }
+    if compatibility::Change::PatchSyntaxCheckedFirst.applies() { "patch" } else { "YAML" }
 }
 
 /// An applied configuration, as it was read.

@@ -33,7 +33,7 @@ use super::{
     external::{Adapter, External, Verbatim},
     versions::ConversionCalls,
 };
-use crate::resource::Resource;
+use crate::{features::FeatureGate, resource::Resource};
 
 /// How long a decision waits for the store to confirm what the cache says.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -186,7 +186,7 @@ impl Lister {
             let indexed = self.indexed_fields();
             let options = CacheOptions { namespaced: self.row.namespaced, indexed, ..CacheOptions::default() };
             let cache = Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options);
-            if self.settings().features.is_on("ConcurrentWatchObjectDecode") {
+            if self.settings().features.enabled(FeatureGate::ConcurrentWatchObjectDecode) {
                 cache.decode_concurrently();
             }
             cache

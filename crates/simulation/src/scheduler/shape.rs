@@ -12,7 +12,7 @@ use apimachinery::{
     object,
 };
 use kube_core::simulated::{amounts_in, pod_requests};
-use registry::fields::{flag, int, items};
+use registry::fields::{flag, int, items, shared_text};
 use storage::cache::Labels;
 
 use crate::{
@@ -124,10 +124,6 @@ pub(super) fn selector_at(object: &Value, path: &[&str]) -> LabelSelector {
     object.at(path).and_then(|selector| LabelSelector::from_value(selector).ok()).unwrap_or_else(LabelSelector::nothing)
 }
 
-fn text(object: &Value, member: &str) -> Str {
-    object.str_at(&[member]).unwrap_or_default().into()
-}
-
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct HostPort {
     number: i64,
@@ -139,7 +135,7 @@ pub(super) struct HostPort {
 impl HostPort {
     fn of(port: &Value) -> Option<Self> {
         let address = port.str_at(&["hostIP"]).filter(|address| *address != "0.0.0.0").map(Str::from);
-        Some(HostPort { number: port.get("hostPort")?.as_i64()?, protocol: text(port, "protocol"), address })
+        Some(HostPort { number: port.get("hostPort")?.as_i64()?, protocol: shared_text(port, &["protocol"]), address })
     }
 
     pub(super) fn conflicts_with(&self, other: &Self) -> bool {
@@ -162,7 +158,7 @@ impl Disk {
         let found = kinds.into_iter().find_map(|(kind, name)| Some((kind, name, volume.get(kind)?)));
         let Some((kind, name, source)) = found else { return Vec::new() };
         let disk = |monitor: &str| Disk {
-            id: (kind, [text(source, name), text(source, "pool"), monitor.into()]),
+            id: (kind, [shared_text(source, &[name]), shared_text(source, &["pool"]), monitor.into()]),
             is_shareable: kind != EBS && flag(source, &["readOnly"]),
         };
         match items(source, &["monitors"]) {
@@ -192,7 +188,7 @@ impl AffinityTerm {
             namespaces.push(own_namespace.into());
         }
         AffinityTerm {
-            key: text(term, "topologyKey"),
+            key: shared_text(term, &["topologyKey"]),
             selector: selector_at(term, &["labelSelector"]),
             namespaces,
             namespace_selector: selector_at(term, &["namespaceSelector"]),
@@ -219,13 +215,13 @@ impl SpreadConstraint {
                 merged.set(&["labelSelector", "matchLabels", key], value);
             }
         }
-        (text(constraint, "whenUnsatisfiable") == "DoNotSchedule").then(|| SpreadConstraint {
-            key: text(constraint, "topologyKey"),
+        (shared_text(constraint, &["whenUnsatisfiable"]) == "DoNotSchedule").then(|| SpreadConstraint {
+            key: shared_text(constraint, &["topologyKey"]),
             selector: selector_at(&merged, &["labelSelector"]),
             max_skew: int(constraint, &["maxSkew"]),
             min_domains: usize::try_from(int(constraint, &["minDomains"])).unwrap_or(0),
-            honors_affinity: text(constraint, "nodeAffinityPolicy") != "Ignore",
-            honors_taints: text(constraint, "nodeTaintsPolicy") == "Honor",
+            honors_affinity: shared_text(constraint, &["nodeAffinityPolicy"]) != "Ignore",
+            honors_taints: shared_text(constraint, &["nodeTaintsPolicy"]) == "Honor",
         })
     }
 }

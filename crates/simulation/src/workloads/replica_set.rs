@@ -5,6 +5,7 @@ use apimachinery::{
     meta::{LabelSelector, status::Status},
 };
 use controllers::framework::objects::Key;
+use registry::features::FeatureGate;
 
 use super::{
     dependents::Item,
@@ -15,7 +16,7 @@ use super::{
 };
 
 /// The feature gate of `status.terminatingReplicas`.
-pub(super) const TERMINATING_REPLICAS: &str = "DeploymentReplicaSetTerminatingReplicas";
+pub(super) const TERMINATING_REPLICAS: FeatureGate = FeatureGate::DeploymentReplicaSetTerminatingReplicas;
 /// The condition of a set whose pods are refused.
 pub(super) const FAILURE: &str = "ReplicaFailure";
 
@@ -55,7 +56,7 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     status.set(&["fullyLabeledReplicas"], count(labeled));
     status.set(&["readyReplicas"], count(active.iter().filter(|pod| pod.is_ready())));
     status.set(&["availableReplicas"], count(active.iter().filter(|pod| pod.is_available(cutoff))));
-    if owner.kind == Kind::ReplicaSet && owner.context().features().is_on(TERMINATING_REPLICAS) {
+    if owner.kind == Kind::ReplicaSet && owner.context().features().enabled(TERMINATING_REPLICAS) {
         status.set(&["terminatingReplicas"], count(claimed.iter().filter(|pod| pod.pod().is_stopping())));
     }
     // A Deployment that recreates its pods waits for the last one to stop, which this status may not show.

@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use apimachinery::compatibility::has_change;
+use apimachinery::compatibility;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
@@ -95,7 +95,7 @@ impl Shared {
             forms: FormBudget::new(options.form_bytes),
             backlog: Backlog::default(),
             counters: Counters::default(),
-            latencies: has_change("LatencyMetrics").then(Box::default),
+            latencies: compatibility::Change::LatencyMetrics.applies().then(Box::default),
             to_wake: Mutex::default(),
             many: Notify::new(),
             epoch: Mutex::default(),

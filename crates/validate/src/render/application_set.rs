@@ -6,12 +6,11 @@ use std::{
 };
 
 use apimachinery::{Map, Value, json, meta::selector::LabelSelector};
-use registry::fields::{flag, items};
+use registry::fields::{flag, items, text};
 
 use super::{
     glob::{IN_NAME, IN_PATH, glob},
     tree::Tree,
-    unit::text,
 };
 use crate::kustomization;
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{Value, config::redact_urls, meta::Meta, object, patch::merge};
-use registry::fields::items;
+use registry::fields::{items, text};
 
 use super::{
     Request,
@@ -16,7 +16,7 @@ use super::{
     links,
     remote_charts::RemoteChart,
     tree::Tree,
-    unit::{Method, Unit, Unrendered, is_zero, picked, text},
+    unit::{Method, Unit, Unrendered, is_zero, picked},
 };
 use crate::{
     document::{ApplyMode, Document, identity},

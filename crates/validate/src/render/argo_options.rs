@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{Value, config::redact_urls, json, meta::Meta, object};
-use registry::fields::{flag, items};
+use registry::fields::{flag, items, text};
 
 use super::{
     application_set::MAX_FILLED,
@@ -14,7 +14,7 @@ use super::{
     glob::{IN_NAME, IN_PATH, glob},
     kustomize::cleaned,
     tree::Tree,
-    unit::{Method, Release, Unit, Unrendered, has_no_objects, picked, relative, text},
+    unit::{Method, Release, Unit, Unrendered, has_no_objects, picked, relative},
     values::is_yaml,
 };
 use crate::{

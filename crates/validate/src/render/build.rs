@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, codec::yaml, meta::Meta};
+use apimachinery::{Value, codec::yaml, fields::text, meta::Meta};
 
 use super::{
     Request,
@@ -17,7 +17,7 @@ use super::{
     helm_release::is_release,
     kustomize,
     tree::{Tree, parts},
-    unit::{Job, Method, Needs, Release, Unit, text},
+    unit::{Job, Method, Needs, Release, Unit},
 };
 use crate::{
     boundary::Boundary,

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use apimachinery::{Value, codec::yaml};
-use registry::{features::Versions, fields::items};
-
-use super::unit::text;
+use registry::{
+    features::Versions,
+    fields::{items, text},
+};
 
 pub(super) type Apis = BTreeSet<String>;
 

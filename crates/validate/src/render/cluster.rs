@@ -5,13 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use apimachinery::{Value, meta::Meta};
+use apimachinery::{Value, fields::text, meta::Meta};
 
-use super::{
-    argo, is_kustomization, owner_name,
-    standing::Entry,
-    unit::{Unit, text},
-};
+use super::{argo, is_kustomization, owner_name, standing::Entry, unit::Unit};
 use crate::document::Document;
 
 /// Tells a cluster from the others.

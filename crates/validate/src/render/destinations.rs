@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use apimachinery::{Value, config::redact_urls};
+use apimachinery::{Value, config::redact_urls, fields::text};
 
-use super::{release_values::content, unit::text};
+use super::release_values::content;
 
 #[derive(Default)]
 pub(super) struct Destinations {

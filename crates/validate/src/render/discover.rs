@@ -6,14 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, codec::yaml};
+use apimachinery::{Value, codec::yaml, fields::text};
 
 use super::{
     Walk,
     build::Builder,
     flux, is_deployer, is_kustomization,
     tree::{Tree, below, parts},
-    unit::{Method, Unit, text},
+    unit::{Method, Unit},
     values::{self, Values},
 };
 use crate::{

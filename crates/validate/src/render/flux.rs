@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use apimachinery::{Value, json, meta::Meta, object};
-use registry::fields::{flag, items};
+use registry::fields::{flag, items, text};
 
 use super::{
     build::finding,
     links,
     tree::{Tree, parts},
-    unit::{Method, Unit, Unrendered, has_no_objects, is_zero, picked, text},
+    unit::{Method, Unit, Unrendered, has_no_objects, is_zero, picked},
     values::is_yaml,
 };
 use crate::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use apimachinery::{Value, json};
-use registry::fields::items;
+use registry::fields::{items, text};
 
 use super::{
     Request,
@@ -19,7 +19,7 @@ use super::{
     release_values,
     remote_charts::RemoteChart,
     renderer::Renderer,
-    unit::{Job, Needs, Release, Unit, text, utf8},
+    unit::{Job, Needs, Release, Unit, utf8},
 };
 use crate::{boundary::Boundary, document::ApplyMode, kustomization, program};
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{Value, json, meta::Meta, object};
-use registry::fields::{flag, items};
+use registry::fields::{flag, items, text};
 
 use super::{
     Request, flux,
@@ -15,7 +15,7 @@ use super::{
     release_values::{ReleaseValues, mark_stand_ins},
     remote_charts::RemoteChart,
     tree::Tree,
-    unit::{Method, Release, Unit, Unrendered, text},
+    unit::{Method, Release, Unit, Unrendered},
 };
 use crate::{
     catalogue::sha256,

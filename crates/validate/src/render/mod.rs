@@ -39,7 +39,7 @@ use std::{
 };
 
 use apimachinery::{Value, meta::Meta};
-use registry::fields::flag;
+use registry::fields::{flag, text};
 
 use self::{
     build::Builder,
@@ -49,7 +49,7 @@ use self::{
     releases::Waiting,
     standing::{Entry, Standing, possible_paths},
     tree::{Tree, below, parts},
-    unit::{Method, Release, Unit, Unrendered, relative, text},
+    unit::{Method, Release, Unit, Unrendered, relative},
 };
 pub(crate) use self::{flux::is_kustomization, remote_charts::RemoteCharts, renderer::Renderer};
 use crate::{

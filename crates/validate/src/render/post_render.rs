@@ -3,14 +3,9 @@
 use std::{collections::HashSet, fs, io, path::Path, process::Command};
 
 use apimachinery::{Value, array, codec::yaml, json, meta::Meta, object};
-use registry::fields::items;
+use registry::fields::{items, text};
 
-use super::{
-    build::take_origin,
-    kustomize,
-    renderer::Renderer,
-    unit::{picked, text},
-};
+use super::{build::take_origin, kustomize, renderer::Renderer, unit::picked};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct PostRenderers {

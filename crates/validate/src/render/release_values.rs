@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use apimachinery::{Value, base64, codec::yaml};
-use registry::fields::{flag, items};
+use registry::fields::{flag, items, text};
 
-use super::{build::finding, unit::text};
+use super::build::finding;
 use crate::{
     document::{UNKNOWN, UNKNOWN_NUMBER},
     outcome::{Finding, Severity},

@@ -6,12 +6,12 @@ use std::{
     path::PathBuf,
 };
 
-use apimachinery::{Value, meta::Meta};
+use apimachinery::{Value, fields::text, meta::Meta};
 
 use super::{
     Cluster, MAX_CHAIN, Walk,
     helm_release::{Chart, HelmRelease, REFERRED, Referred, not_rendered},
-    unit::{Unit, text},
+    unit::Unit,
 };
 use crate::{input::InputError, outcome::Finding, threads, variables};
 

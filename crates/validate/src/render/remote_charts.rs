@@ -15,13 +15,12 @@ use std::{
     },
 };
 
-use apimachinery::{Value, config::redact_urls};
+use apimachinery::{Value, config::redact_urls, fields::text};
 use flate2::read::MultiGzDecoder;
 
 use super::{
     chart_copy::{MAX_BYTES, MAX_FILES},
     renderer::Renderer,
-    unit::text,
 };
 use crate::{
     catalogue::{Catalogue, keep, sha256},

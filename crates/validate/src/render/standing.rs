@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, meta::Meta};
+use apimachinery::{Value, fields::text, meta::Meta};
 
 use super::{
     Walk,
@@ -13,7 +13,7 @@ use super::{
     glob::{IN_PATH, glob},
     is_deployer, is_kustomization,
     tree::{Tree, below},
-    unit::{Unit, Unrendered, relative, text},
+    unit::{Unit, Unrendered, relative},
     values::{self, Values},
 };
 use crate::document::UNKNOWN;

@@ -8,12 +8,12 @@ use std::{
     sync::Arc,
 };
 
-use apimachinery::{Str, Value, meta::Meta};
+use apimachinery::{Str, Value, fields::text, meta::Meta};
 
 use super::{
     helm::is_chart,
     source_ignore::SourceIgnore,
-    unit::{Method, Unit, text},
+    unit::{Method, Unit},
 };
 use crate::{
     boundary::Boundary,

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use apimachinery::Value;
+use apimachinery::{Value, fields::text};
 
 use super::{argo, build::finding, capabilities::Apis, flux, post_render::PostRenderers};
 use crate::{
@@ -203,10 +203,6 @@ pub(super) fn relative(from: &Path, to: &Path) -> String {
 /// Returns a path as text for a renderer. With replaced characters, it would not be the path that was checked.
 pub(super) fn utf8(path: &Path) -> io::Result<&str> {
     path.to_str().ok_or_else(|| io::Error::other(format!("the path {} is not UTF-8", path.display())))
-}
-
-pub(super) fn text<'a>(object: &'a Value, path: &[&str]) -> &'a str {
-    object.str_at(path).unwrap_or_default()
 }
 
 /// Returns an object with those fields of another that are set.

@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::Value;
+use apimachinery::{Value, fields::text};
 
 use super::{
     tree::Tree,
-    unit::{Method, Release, Unit, text},
+    unit::{Method, Release, Unit},
 };
 use crate::kustomization;
 

@@ -8,6 +8,7 @@ use std::{
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{
         field_error::{BadValue, FieldError, FieldErrorKind, is_full},
         go_text::quote,
@@ -76,7 +77,7 @@ struct Bindings {
 impl Bindings {
     fn with_optional_old(&self, semantics: Semantics) -> Bindings {
         let old = self.old.clone().map(|old| match (semantics, old) {
-            (_, old) if apimachinery::compatibility::has_change("CELTypedOptionals") => old,
+            (_, old) if Change::CELTypedOptionals.applies() => old,
             (Semantics::Upstream, Ok(CelValue::Data(data))) => from_json(data.json(), &Arc::new(Decl::untyped())),
             (Semantics::Upstream, Err(why)) => {
                 Err(Error::new(format!("unsupported conversion to ref.Val: (*errors.errorString){why}")))

@@ -9,6 +9,7 @@ mod stored;
 use apimachinery::{
     Value, array,
     codec::{cbor, json, protobuf, yaml},
+    fields::items,
     meta::GvkRef,
     schema::{self, Schema, builtin},
 };
@@ -45,10 +46,6 @@ fn start(arguments: &[&str]) -> Client {
     Client(server)
 }
 
-fn items<'a>(value: &'a Value, name: &str) -> &'a [Value] {
-    value.get(name).and_then(Value::as_array).unwrap_or_default()
-}
-
 fn parsed(reply: &Reply) -> Value {
     json::decode(&reply.body).unwrap_or_else(|error| panic!("{error}: {}", reply.text()))
 }
@@ -62,14 +59,14 @@ fn get(client: &Client, path: &str, accept: &str) -> Reply {
 /// Returns the resources that can be listed, in all versions.
 fn discover(client: &Client) -> Vec<Served> {
     let groups = parsed(&get(client, "/apis", JSON));
-    let versions = items(&groups, "groups").iter().flat_map(|group| items(group, "versions"));
+    let versions = items(&groups, &["groups"]).iter().flat_map(|group| items(group, &["versions"]));
     let mut all = Vec::new();
     for api_version in versions.filter_map(|version| version.str_at(&["groupVersion"])).chain(["v1"]) {
         let root = if api_version == "v1" { "/api/v1".to_owned() } else { format!("/apis/{api_version}") };
-        for resource in items(&parsed(&get(client, &root, JSON)), "resources") {
+        for resource in items(&parsed(&get(client, &root, JSON)), &["resources"]) {
             let text = |name| resource.str_at(&[name]).unwrap_or_default();
             let scope = if resource.get("namespaced") == Some(&true.into()) { "/namespaces/default" } else { "" };
-            if items(resource, "verbs").contains(&"watch".into()) {
+            if items(resource, &["verbs"]).contains(&"watch".into()) {
                 let path = format!("{root}{scope}/{}", text("name"));
                 all.push(Served { api_version: api_version.into(), kind: text("kind").into(), path });
             }
@@ -120,7 +117,7 @@ fn check(client: &Client, served: &Served) {
         schema::normalize_empty(served.schema(), &mut item);
         json::encode_text(&json::decode(&json::encode(&item)).expect("JSON"))
     };
-    let expected: Vec<String> = items(&list, "items").iter().map(typed).collect();
+    let expected: Vec<String> = items(&list, &["items"]).iter().map(typed).collect();
     for media in [YAML, CBOR, PROTOBUF] {
         let body = get(client, &path, media).body;
         let list = match media {
@@ -128,15 +125,15 @@ fn check(client: &Client, served: &Served) {
             CBOR => cbor::decode(&body).expect("CBOR"),
             _ => protobuf::decode(&body).expect("protobuf"),
         };
-        assert_eq!(items(&list, "items").len(), expected.len(), "{path} as {media}");
-        for (item, expected) in items(&list, "items").iter().zip(&expected) {
+        assert_eq!(items(&list, &["items"]).len(), expected.len(), "{path} as {media}");
+        for (item, expected) in items(&list, &["items"]).iter().zip(&expected) {
             assert_eq!(&typed(item), expected, "{path} as {media}");
         }
     }
     let table = parsed(&get(client, &path, "application/json;as=Table;g=meta.k8s.io;v=v1"));
-    assert_eq!(items(&table, "rows").len(), expected.len(), "{path}");
+    assert_eq!(items(&table, &["rows"]).len(), expected.len(), "{path}");
     let metadata = get(client, &path, &format!("{PROTOBUF};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"));
-    assert_eq!(items(&protobuf::decode(&metadata.body).expect("protobuf"), "items").len(), expected.len(), "{path}");
+    assert_eq!(items(&protobuf::decode(&metadata.body).expect("protobuf"), &["items"]).len(), expected.len(), "{path}");
 }
 
 /// Tries the variants of an object that `is_chosen` selects by their number. Returns how many were accepted.

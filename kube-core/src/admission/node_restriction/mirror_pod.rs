@@ -1,6 +1,6 @@
 //! Restricts mirror pods so that a kubelet cannot use a static pod to gain access to other API objects.
 
-use apimachinery::{Value, go_text::quote};
+use apimachinery::{Value, fields::has, go_text::quote};
 
 use super::{holds, node_name};
 use crate::{admission::is_mirror, node_authorizer::references_of};
@@ -81,17 +81,17 @@ fn named(pod: &Value) -> Result<Option<&'static str>, String> {
     }
     for volume in list(pod, &["spec", "volumes"]) {
         let name = volume.str_at(&["name"]).unwrap_or_default();
-        if let Some((_, found)) = VOLUMES.iter().find(|(member, _)| has(&volume, member)) {
+        if let Some((_, found)) = VOLUMES.iter().find(|(member, _)| has(&volume, &[member])) {
             if found.is_some() {
                 return Ok(*found);
             }
             continue;
         }
-        if !has(&volume, "projected") {
+        if !has(&volume, &["projected"]) {
             return Err(format!("unknown volume type for volume  {}", quote(name)));
         }
         for source in list(&volume, &["projected", "sources"]) {
-            let found = PROJECTED.iter().find(|(member, _)| has(&source, member));
+            let found = PROJECTED.iter().find(|(member, _)| has(&source, &[member]));
             let (_, found) = found.ok_or_else(|| format!("unknown source for projected volume {}", quote(name)))?;
             if found.is_some() {
                 return Ok(*found);
@@ -99,10 +99,6 @@ fn named(pod: &Value) -> Result<Option<&'static str>, String> {
         }
     }
     Ok(None)
-}
-
-fn has(value: &Value, member: &str) -> bool {
-    value.get(member).is_some_and(|source| !source.is_null())
 }
 
 #[cfg(test)]

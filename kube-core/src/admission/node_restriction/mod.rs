@@ -10,6 +10,7 @@ use std::sync::Arc;
 use apimachinery::{
     Value,
     codec::base64,
+    compatibility::Change,
     go_text::{Quoted, quote},
     meta::{Meta, status::Status},
 };
@@ -18,6 +19,7 @@ use boxed::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
+    features::FeatureGate,
 };
 
 use self::{pod_certificate::PodCertificates, token::Audiences};
@@ -60,7 +62,7 @@ impl NodeRestriction {
             nodes: lister("", "nodes"),
             accounts: lister("", "serviceaccounts"),
             authorizer: authorizer.clone(),
-            audiences: features.is_on("ServiceAccountNodeAudienceRestriction").then(audiences),
+            audiences: features.enabled(FeatureGate::ServiceAccountNodeAudienceRestriction).then(audiences),
             features: features.clone(),
         }
     }
@@ -91,7 +93,7 @@ impl Admission for NodeRestriction {
             }
             ("", "nodes", _) => refused(a, object, own_node::check(a, object, node)),
             ("", "persistentvolumeclaims", "status") => {
-                let recovers = self.features.is_on("RecoverVolumeExpansionFailure");
+                let recovers = self.features.enabled(FeatureGate::RecoverVolumeExpansionFailure);
                 refused(a, object, claim_status(a, object, node, recovers))
             }
             ("", "persistentvolumeclaims", _) => Err(a.forbidden(object, "may only update PVC status")),
@@ -103,7 +105,7 @@ impl Admission for NodeRestriction {
             ("resource.k8s.io", "resourceslices", _) => refused(a, object, slice(a, object, node)),
             ("certificates.k8s.io", "podcertificaterequests", _) => self.pod_certificate(a, object, node).await,
             ("certificates.k8s.io", "certificatesigningrequests", _) => {
-                let any = self.features.is_on("AllowInsecureKubeletCertificateSigningRequests");
+                let any = self.features.enabled(FeatureGate::AllowInsecureKubeletCertificateSigningRequests);
                 if any { Ok(()) } else { refused(a, object, signing_request(a, object, node)) }
             }
             _ => Ok(()),
@@ -196,8 +198,8 @@ impl NodeRestriction {
     }
 
     async fn pod_certificate(&self, a: &Attributes<'_>, request: &Value, node: &str) -> Result<(), Status> {
-        let enabled = self.features.is_on("PodCertificateRequest");
-        let signers = self.features.is_on("NodeSignerRestriction").then_some(&*self.authorizer);
+        let enabled = self.features.enabled(FeatureGate::PodCertificateRequest);
+        let signers = self.features.enabled(Change::NodeSignerRestriction).then_some(&*self.authorizer);
         let known =
             PodCertificates { pods: &self.pods, nodes: &self.nodes, accounts: &self.accounts, enabled, signers };
         known.check(a, request, node).await
@@ -222,15 +224,15 @@ fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str, features: &Features) 
     holds(claims, format_args!("node {} cannot update resource claim statues", Quoted(node)))?;
     let extended = same(&["status", "extendedResourceClaimStatus"]);
     holds(extended, format_args!("node {} cannot update extended resource claim status", Quoted(node)))?;
-    let allocatable =
-        same(&["status", "nodeAllocatableResourceClaimStatuses"]) || !features.is_on("NodeAllocatableClaimRestriction");
+    let allocatable = same(&["status", "nodeAllocatableResourceClaimStatuses"])
+        || !features.enabled(Change::NodeAllocatableClaimRestriction);
     holds(allocatable, format_args!("node {} cannot update node allocatable resource claim statuses", Quoted(node)))
 }
 
 fn csi_node(a: &Attributes<'_>, object: &Value, node: &str, features: &Features) -> Result<(), String> {
     holds(named(a, object) == node, "can only access CSINode with the same name as the requesting node")?;
     let Some(old) = a.old.filter(|_| a.subresource == "status") else { return Ok(()) };
-    holds(features.is_on("CSIVolumeHealth"), "CSIVolumeHealth feature gate is disabled")?;
+    holds(features.enabled(FeatureGate::CSIVolumeHealth), "CSIVolumeHealth feature gate is disabled")?;
     let spec = |object: &Value| object.get("spec").cloned().unwrap_or_default();
     let is_same = spec(object).semantic_eq(&spec(old));
     holds(is_same, format_args!("node {} is not allowed to modify CSINode spec via status", Quoted(node)))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{GvrRef, Meta, go_text::quote, status::Status},
     request::{RequestInfo, resource_info},
 };
@@ -98,7 +99,7 @@ impl Audiences {
             return Ok(());
         }
         let (audience, user) = (quote(audience), &a.user.name);
-        let (prefix, subject) = match self.claims.settings().features.is_on("ShortAudienceRefusal") {
+        let (prefix, subject) = match self.claims.settings().features.enabled(Change::ShortAudienceRefusal) {
             true => (String::new(), format!("audience {audience}")),
             false => (format!("audience {audience} not found in pod spec volume, "), "this audience".to_owned()),
         };

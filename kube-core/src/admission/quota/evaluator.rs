@@ -8,7 +8,7 @@ use apimachinery::{
 };
 use registry::{
     admission::{Attributes, Operation},
-    features::Features,
+    features::{FeatureGate, Features},
 };
 
 use super::{extended_resources::ExtendedResources, pods, scopes, scopes::Scope};
@@ -98,12 +98,14 @@ impl Evaluator {
     }
 
     pub(super) fn pods(features: &Features) -> Evaluator {
-        Evaluator::Pods { resizes: features.is_on("InPlacePodVerticalScaling") }
+        Evaluator::Pods { resizes: features.enabled(FeatureGate::InPlacePodVerticalScaling) }
     }
 
     fn claims(features: &Features) -> Evaluator {
-        let (recovers, by_class) = ("RecoverVolumeExpansionFailure", "VolumeAttributesClass");
-        Evaluator::Claims { recovers: features.is_on(recovers), by_class: features.is_on(by_class) }
+        Evaluator::Claims {
+            recovers: features.enabled(FeatureGate::RecoverVolumeExpansionFailure),
+            by_class: features.enabled(FeatureGate::VolumeAttributesClass),
+        }
     }
 
     fn objects(group: &str, plural: &str) -> Evaluator {
@@ -181,7 +183,7 @@ impl Evaluator {
 
 /// Returns whether resource claims are counted by their requested devices.
 fn counts_devices(features: &Features) -> bool {
-    features.is_on("DynamicResourceAllocation")
+    features.enabled(FeatureGate::DynamicResourceAllocation)
 }
 
 fn count_of(group: &str, plural: &str) -> Str {

@@ -7,7 +7,10 @@ use apimachinery::{
     json::scan,
     meta::{Quantity, status::Status},
 };
-use registry::{Lister, Listers, features::Features};
+use registry::{
+    Lister, Listers,
+    features::{FeatureGate, Features},
+};
 
 use super::{
     evaluator::{DEVICES, Evaluator},
@@ -37,7 +40,7 @@ impl ExtendedResources {
         namespace: &str,
         written: Option<&Value>,
     ) -> Result<Option<Arc<Self>>, Status> {
-        if !features.is_on("DRAExtendedResource") {
+        if !features.enabled(FeatureGate::DRAExtendedResource) {
             return Ok(None);
         }
         let (Some(classes), Some(claims)) = (listers.get(GROUP, "deviceclasses"), listers.get(GROUP, "resourceclaims"))

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use apimachinery::compatibility::has_change;
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{Quantity, quantity::Format},
 };
 
@@ -94,7 +94,7 @@ pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
     let infeasible = is_infeasible(pod);
     let of =
         |container: &Value, kind| of_container(infeasible, container, given.get(&container.str_at(&["name"])), kind);
-    let total = |kind| match !given.is_empty() && has_change("ResizeCountedPerPod") {
+    let total = |kind| match !given.is_empty() && Change::ResizeCountedPerPod.applies() {
         true => of_pod(infeasible, spec, &given, kind),
         false => pod_amounts(spec, kind, &|container| of(container, kind)),
     };

@@ -3,6 +3,7 @@
 use admission::{CompileError, Compiler, ExpectedType};
 use apimachinery::meta::field_error::FieldError;
 use cel::{Program, SelectorSupport, StoredExpressions};
+use registry::features::FeatureGate;
 
 use crate::validation::{Errors, Field};
 
@@ -11,7 +12,7 @@ use crate::validation::{Errors, Field};
 pub(super) fn compiler(params: bool, composes: bool, stored: &StoredExpressions, errors: &Errors) -> Compiler {
     Compiler::new(params, composes)
         .limiting_new(stored)
-        .with_selectors(SelectorSupport::of(errors.has("AuthorizeWithSelectors")))
+        .with_selectors(SelectorSupport::of(errors.enabled(FeatureGate::AuthorizeWithSelectors)))
 }
 
 /// Validates that an expression is present and compiles.

@@ -2,7 +2,7 @@
 
 use admission::STATIC_SUFFIX;
 use apimachinery::{Value, meta::Meta};
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use crate::validation::{Errors, Field};
 
@@ -16,7 +16,7 @@ fn kept() -> String {
 pub(super) fn check(cx: &WriteContext<'_>, object: &Field<'_>, errors: &mut Errors) {
     let metadata = object.at("metadata");
     let name = metadata.at("name");
-    if cx.features.is_on("ManifestBasedAdmissionControlConfig") && name.text().ends_with(STATIC_SUFFIX) {
+    if cx.features.enabled(FeatureGate::ManifestBasedAdmissionControlConfig) && name.text().ends_with(STATIC_SUFFIX) {
         name.invalid(kept(), errors);
     }
 }

@@ -7,7 +7,10 @@ use apimachinery::{
     meta::{GvkRef, MetaMut, names},
     schema::{align_quantities, builtin},
 };
-use registry::{features::Features, resource::WriteContext};
+use registry::{
+    features::{FeatureGate, Features},
+    resource::WriteContext,
+};
 
 use super::validation;
 use crate::{
@@ -82,7 +85,7 @@ pub(super) const STATEFUL_SETS: Rules = Rules { on_request: stateful_set_zeros, 
     .warn(stateful_set_warnings);
 
 /// The gated default for how many of a set's pods may be unavailable at once.
-const MAX_UNAVAILABLE: FeatureRules = FeatureRules::defaults("MaxUnavailableStatefulSet", |set| {
+const MAX_UNAVAILABLE: FeatureRules = FeatureRules::defaults(FeatureGate::MaxUnavailableStatefulSet, |set| {
     within(set, "spec", |spec| {
         let strategy = part(spec, "updateStrategy");
         if strategy.str_at(&["type"]) == Some("RollingUpdate") {

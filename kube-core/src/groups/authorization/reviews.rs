@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    fields::strings,
     meta::{GroupKind, GvrRef, status::Status},
     object,
     request::{RequestInfo, resource_info},
 };
 use auth::{Authorizer, Decision, User, Verdict};
 use boxed::async_trait;
+use registry::features::FeatureGate;
 
 use super::{
     selectors::{Ignored, Selectors},
-    validation::{strings, validate},
+    validation::validate,
 };
 use crate::{
     review::{Judge, Review, complete_status},
@@ -45,7 +47,7 @@ impl Judge for AccessReview {
     }
 
     async fn judge(&self, review: &mut Review<'_>) -> Result<(), Status> {
-        if !self.features.is_on("AuthorizeWithSelectors") {
+        if !self.features.enabled(FeatureGate::AuthorizeWithSelectors) {
             for member in ["fieldSelector", "labelSelector"] {
                 review.object.remove_at(&["spec", "resourceAttributes", member]);
             }
@@ -75,8 +77,8 @@ fn user_of(review: &Value) -> User {
     User {
         name: text("user"),
         uid: text("uid"),
-        groups: strings(review.at(&["spec", "groups"])),
-        extra: extra.map(|(key, values)| (key.clone(), strings(Some(values)))).collect(),
+        groups: strings(review, &["spec", "groups"]),
+        extra: extra.map(|(key, values)| (key.clone(), strings(values, &[]))).collect(),
     }
 }
 

@@ -4,13 +4,12 @@ use std::fmt;
 
 use apimachinery::{
     Str, Value,
+    fields::strings,
     meta::{
         FieldSelector, LabelSelector,
         selector::{Operator, Requirement, Term},
     },
 };
-
-use super::validation::strings;
 
 /// A review's parsed selectors.
 #[derive(Debug, Default, PartialEq)]
@@ -99,7 +98,7 @@ fn requirement(requirement: &Value) -> Option<Requirement> {
         _ => return None,
     };
     let key = requirement.str_at(&["key"]).unwrap_or_default();
-    Requirement::new(key, operator, strings(requirement.get("values"))).ok()
+    Requirement::new(key, operator, strings(requirement, &["values"])).ok()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Validates authorization.k8s.io/v1 access reviews.
 
-use apimachinery::{Str, Value, meta::names, object};
+use apimachinery::{Value, compatibility::Change, meta::names, object};
 
 use super::reviews::ReviewSubject;
 use crate::{
@@ -14,7 +14,7 @@ pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, 
     let spec = review.at("spec");
     let (resource, other) = (spec.at("resourceAttributes"), spec.at("nonResourceAttributes"));
     const ONE: &str = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
-    match (resource.is_set(), other.is_set(), errors.has("DeclarativeWording")) {
+    match (resource.is_set(), other.is_set(), errors.enabled(Change::DeclarativeWording)) {
         (true, true, true) => spec.invalid_as(shown_path(&other), ONE, errors),
         (false, false, true) => spec.invalid_as(Value::Null, ONE, errors),
         (true, true, false) => {
@@ -96,11 +96,6 @@ fn metadata(metadata: &Field<'_>, local: bool, errors: &mut Errors) {
     }
     let detail = if local { "must be empty except for namespace" } else { "must be empty" };
     metadata.invalid_as(shown("&ObjectMeta", metadata.value()), detail, errors);
-}
-
-/// Returns the strings in a list.
-pub(super) fn strings(value: Option<&Value>) -> Vec<Str> {
-    value.and_then(Value::as_array).unwrap_or_default().iter().filter_map(Value::as_shared_str).cloned().collect()
 }
 
 #[cfg(test)]

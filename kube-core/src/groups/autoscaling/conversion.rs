@@ -1,6 +1,11 @@
 //! Converts `autoscaling/v1` to and from v2. The CPU target has a field; everything else is preserved in annotations.
 
-use apimachinery::{Map, Str, Value, object, schema, schema::builtin};
+use apimachinery::{
+    Map, Str, Value,
+    fields::items,
+    object,
+    schema::{self, builtin},
+};
 use registry::resource::Conversion;
 
 use super::{
@@ -105,10 +110,6 @@ fn annotate(object: &mut Value, name: &str, text: String) {
     object.set(&["metadata", "annotations", name], text);
 }
 
-fn items(object: &Value, path: &[&str]) -> Vec<Value> {
-    object.at(path).and_then(Value::as_array).unwrap_or_default().to_vec()
-}
-
 /// Returns the metric's CPU utilization, if it is a CPU utilization metric.
 fn cpu_utilization<'a>(metric: &'a Value, member: &str) -> Option<&'a Value> {
     if metric.str_at(&["type"]) != Some("Resource") || metric.str_at(&["resource", "name"]) != Some("cpu") {
@@ -118,7 +119,7 @@ fn cpu_utilization<'a>(metric: &'a Value, member: &str) -> Option<&'a Value> {
 }
 
 fn spec_to_v1(object: &mut Value) {
-    let metrics = items(object, &["spec", "metrics"]);
+    let metrics = items(object, &["spec", "metrics"]).to_vec();
     object.remove_at(&["spec", "metrics"]);
     if let Some(percent) = metrics.iter().find_map(|m| cpu_utilization(m, "target")) {
         object.set(&["spec", "targetCPUUtilizationPercentage"], percent.clone());
@@ -134,9 +135,9 @@ fn spec_to_v1(object: &mut Value) {
 }
 
 fn status_to_v1(object: &mut Value) {
-    let current = items(object, &["status", "currentMetrics"]);
+    let current = items(object, &["status", "currentMetrics"]).to_vec();
     object.remove_at(&["status", "currentMetrics"]);
-    let conditions = items(object, &["status", "conditions"]);
+    let conditions = items(object, &["status", "conditions"]).to_vec();
     object.remove_at(&["status", "conditions"]);
     if let Some(percent) = current.iter().rev().find_map(|m| cpu_utilization(m, "current")) {
         object.set(&["status", "currentCPUUtilizationPercentage"], percent.clone());

@@ -1,6 +1,7 @@
 //! Defaults for HorizontalPodAutoscalers, in the storage version.
 
 use apimachinery::{Value, array, object};
+use registry::features::{Feature, FeatureGate};
 
 use super::{
     annotations,
@@ -13,7 +14,7 @@ use crate::{
 };
 
 /// The rules for autoscalers.
-pub(super) const RULES: Rules = UNCOUNTED.when("HPAGeneration", &COUNTED);
+pub(super) const RULES: Rules = UNCOUNTED.when(Feature::Gate(FeatureGate::HPAGeneration), &COUNTED);
 const COUNTED: Rules = UNCOUNTED.counts(crate::strategy::SPEC);
 const UNCOUNTED: Rules = Rules { on_read: |autoscaler, _| on_read(autoscaler), ..Rules::STATUS }
     .hidden_annotations(&annotations::ALL)

@@ -1,7 +1,7 @@
 //! Validates HorizontalPodAutoscalers, in their storage version.
 
 use apimachinery::meta::names;
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use crate::validation::{Errors, Field, container_resource_name};
 
@@ -27,7 +27,7 @@ fn check(autoscaler: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let (least, most) = (spec.at("minReplicas"), spec.at("maxReplicas"));
     // An autoscaler that already scales to zero may keep doing so with the gate off.
     let had_zero = old_spec.as_ref().is_some_and(|old| old.at("minReplicas").int() == Some(0));
-    let bound = i64::from(!had_zero && !errors.has("HPAScaleToZero"));
+    let bound = i64::from(!had_zero && !errors.enabled(FeatureGate::HPAScaleToZero));
     if least.int().is_some_and(|n| n < bound) {
         least.invalid(format!("must be greater than or equal to {bound}"), errors);
     }

@@ -2,7 +2,7 @@
 
 use apimachinery::{Str, Value};
 use registry::{
-    features::Features,
+    features::{FeatureGate, Features},
     resource::{KindTraits, WriteContext},
 };
 
@@ -43,7 +43,7 @@ pub(super) const CRON_JOBS: Rules = Rules { revalidates_metadata_with_status: fa
 
 /// The gate for externally managed jobs, which cannot be created while it is off.
 const MANAGED_BY: FeatureRules = FeatureRules {
-    gate: "JobManagedBy",
+    gate: FeatureGate::JobManagedBy,
     default: |_| {},
     take: |new, old| {
         if old.is_none() {
@@ -54,7 +54,7 @@ const MANAGED_BY: FeatureRules = FeatureRules {
 
 /// The gated policy for when failed pods are replaced.
 const REPLACEMENT: FeatureRules = FeatureRules {
-    gate: "JobPodReplacementPolicy",
+    gate: FeatureGate::JobPodReplacementPolicy,
     default: |job| {
         within(job, "spec", |spec| {
             let has_policy = spec.get("podFailurePolicy").is_some_and(|v| !v.is_null());

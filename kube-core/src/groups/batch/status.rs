@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use apimachinery::meta::BadValue;
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use super::indexes;
 use crate::validation::{Errors, Field, Go, Member, shown};
@@ -81,14 +81,14 @@ pub(super) fn job(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, erro
     status.none_negative(&["active", "succeeded", "failed", "ready", "terminating"], errors);
     uncounted_pods(&status, errors);
     // Jobs may be managed externally, so the status is validated in full.
-    let is_strict = errors.has("JobManagedBy");
+    let is_strict = errors.enabled(FeatureGate::JobManagedBy);
     if is_strict {
         completion(&update, errors);
         finish(&update, errors);
         index_sets(&update, errors);
         running_pods(&update, errors);
     }
-    let succeeds_anyhow = is_strict || errors.has("JobPodReplacementPolicy") || before.succeeding;
+    let succeeds_anyhow = is_strict || errors.enabled(FeatureGate::JobPodReplacementPolicy) || before.succeeding;
     success(&update, succeeds_anyhow, errors);
     if is_strict {
         transitions(&update, errors);

@@ -4,7 +4,7 @@ use apimachinery::{
     Value,
     meta::{BadValue, FieldError, domains::domain_prefixed_path, names},
 };
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use super::{failure_policy, indexes, schedule};
 use crate::{
@@ -312,7 +312,11 @@ fn template_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
         pods.invalid_as(shown_template("PodSpec", pods.value()), "field is immutable", errors);
     };
     let idle = may_be_rescheduled(old);
-    let moves = if errors.has("MutableSchedulingDirectivesForSuspendedJobs") { idle } else { never_started(old) };
+    let moves = if errors.enabled(FeatureGate::MutableSchedulingDirectivesForSuspendedJobs) {
+        idle
+    } else {
+        never_started(old)
+    };
     let mut template = old_pods.value().clone();
     if moves {
         let members = SCHEDULING.iter().map(|member| vec!["spec", member]);
@@ -325,7 +329,7 @@ fn template_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             crate::strategy::restore(&mut template, pods.value(), &["spec", "affinity"]);
         }
     }
-    if !(idle && errors.has("MutablePodResourcesForSuspendedJobs")) {
+    if !(idle && errors.enabled(FeatureGate::MutablePodResourcesForSuspendedJobs)) {
         if !pods.same(&pods.with(&template)) {
             changed(errors);
         }

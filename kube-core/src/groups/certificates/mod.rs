@@ -14,7 +14,10 @@ use apimachinery::request::Verbs;
 pub(crate) use durations::Durations;
 pub(crate) use permission::may;
 pub(crate) use pod_request::SigningGrant;
-use registry::resource::{Resource, SelectableField as Field, UnknownField::Unsupported};
+use registry::{
+    features::FeatureGate,
+    resource::{Resource, SelectableField as Field, UnknownField::Unsupported},
+};
 pub(crate) use request::parse as parse_request;
 
 use crate::{
@@ -53,7 +56,7 @@ fn trust_bundles(version: GroupVersion) -> Row {
         .table(trust_bundle::TABLE)
         .strategy(trust_bundle::RULES)
         .fields(Unsupported, [Field::new("spec.signerName")])
-        .gated("ClusterTrustBundle")
+        .gated(FeatureGate::ClusterTrustBundle)
 }
 
 fn pod_requests(version: GroupVersion) -> Row {
@@ -64,5 +67,5 @@ fn pod_requests(version: GroupVersion) -> Row {
         .strategy(pod_request::RULES)
         .status()
         .fields(Unsupported, requests)
-        .gated("PodCertificateRequest")
+        .gated(FeatureGate::PodCertificateRequest)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use apimachinery::{
     Value,
     codec::base64,
+    compatibility::Change,
     meta::{
         field_error::{BadValue, FieldError},
         names,
@@ -14,6 +15,7 @@ use auth::Authorizer;
 use boxed::async_trait;
 use registry::{
     Consult, ValidationRequest,
+    features::Feature,
     printer::{Doc, NAME, Table, items, labels, name, text, text_at},
 };
 use x509::{CertificateRequest, KeyKind, SubjectKey};
@@ -28,7 +30,7 @@ use crate::{
 /// The rules for pod certificate requests. As upstream, a manager used to own the status that it sent to the main
 /// resource, which ignores it.
 pub(super) const RULES: Rules =
-    Rules { resets: &[("", &[])], ..RESETTING }.when("ResetPodCertificateStatus", &RESETTING);
+    Rules { resets: &[("", &[])], ..RESETTING }.when(Feature::Change(Change::ResetPodCertificateStatus), &RESETTING);
 const RESETTING: Rules = Rules::STATUS
     .conditional()
     .status_update(|_, new, old| restore_metadata(new, old))

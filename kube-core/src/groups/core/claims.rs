@@ -5,7 +5,7 @@ use apimachinery::{
     meta::{TimeForm, Timestamp},
     object,
 };
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use super::{claims_validation, pods::volumes, volumes_validation};
 use crate::{
@@ -97,7 +97,7 @@ fn drop_foreign_source(cx: &WriteContext<'_>, claim: &mut Value, old: Option<&Va
     let is_foreign =
         claim.str_at(&["spec", "dataSourceRef", "namespace"]).is_some_and(|namespace| !namespace.is_empty());
     let has_source = old.and_then(|old| old.at(&SOURCE)).is_some_and(|source| !source.is_null());
-    if is_foreign && !has_source && !cx.features.is_on("CrossNamespaceVolumeDataSource") {
+    if is_foreign && !has_source && !cx.features.enabled(FeatureGate::CrossNamespaceVolumeDataSource) {
         claim.remove_at(&SOURCE);
     }
 }

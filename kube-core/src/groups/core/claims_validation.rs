@@ -4,7 +4,10 @@ use apimachinery::{
     Value,
     meta::{FieldError, Quantity, names},
 };
-use registry::{features::Features, resource::WriteContext};
+use registry::{
+    features::{FeatureGate, Features},
+    resource::WriteContext,
+};
 
 use super::pods::{
     validation::{attributes_class, claim_spec, diff, internal},
@@ -27,7 +30,7 @@ const RESIZE: &[&str] = &[
 pub(super) fn create(_cx: &WriteContext<'_>, claim: &Field<'_>, errors: &mut Errors) {
     let spec = claim.at("spec");
     claim_spec(&spec, errors);
-    if !errors.has("VolumeAttributesClass") {
+    if !errors.enabled(FeatureGate::VolumeAttributesClass) {
         attributes_class(&spec, errors); // a preexisting one: any other was already dropped
     }
 }
@@ -109,7 +112,7 @@ fn tolerate_old(old: &Field<'_>, found: usize, errors: &mut Errors) {
 /// use.
 fn recovers(old: &Field<'_>, errors: &Errors) -> bool {
     let status = old.at("status");
-    errors.has("RecoverVolumeExpansionFailure")
+    errors.enabled(FeatureGate::RecoverVolumeExpansionFailure)
         || ["allocatedResources", "allocatedResourceStatuses"].iter().any(|member| status.at(member).is_set())
 }
 
@@ -120,7 +123,7 @@ fn attributes_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     if class.same(&before) {
         return;
     }
-    let is_on = errors.has("VolumeAttributesClass");
+    let is_on = errors.enabled(FeatureGate::VolumeAttributesClass);
     if !is_on {
         class.forbidden("update is forbidden when the VolumeAttributesClass feature gate is disabled", errors);
     }

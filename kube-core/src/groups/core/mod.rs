@@ -25,7 +25,10 @@ use apimachinery::{
 };
 pub(crate) use components::ComponentStatuses;
 pub(crate) use endpoints::endpoints;
-use registry::resource::{Resource, SelectableField as Field, UnknownField::Unsupported};
+use registry::{
+    features::FeatureGate,
+    resource::{Resource, SelectableField as Field, UnknownField::Unsupported},
+};
 
 use crate::row::{GroupVersion, Row};
 
@@ -92,7 +95,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .sub("log", Verbs::of(&[Verb::Get]))
             .stream("portforward", "PodPortForwardOptions")
             .proxy("PodProxyOptions")
-            .gated_sub("resize", Verbs::STATUS, "InPlacePodVerticalScaling")
+            .gated_sub("resize", Verbs::STATUS, FeatureGate::InPlacePodVerticalScaling)
             .fields(Unsupported, pod_fields()),
         V1.namespaced("podtemplates", "PodTemplate", "LIXB2x4IFpk=")
             .table(printers::POD_TEMPLATES)

@@ -4,6 +4,7 @@ use std::{cmp::Ordering, collections::HashSet};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{
         BadValue, FieldError, go_text,
         ip::{Cidr, family},
@@ -53,7 +54,7 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
     (0..changed).for_each(|_| cidrs.forbidden(format!("node updates may not change podCIDR {ONLY_ONCE}"), errors));
     let (provider, old_provider) = (spec.at("providerID"), before.at("providerID"));
     if !old_provider.is_empty() && provider.text() != old_provider.text() {
-        if errors.has("DeclarativeWording") {
+        if errors.enabled(Change::DeclarativeWording) {
             let change = if provider.is_empty() { "cleared" } else { "modified" };
             provider.invalid_as(apimachinery::Value::Null, format!("field cannot be {change} once set"), errors);
         } else {

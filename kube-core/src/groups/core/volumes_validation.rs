@@ -4,7 +4,10 @@ use apimachinery::{
     Value,
     meta::{FieldError, names},
 };
-use registry::{features::Features, resource::WriteContext};
+use registry::{
+    features::{FeatureGate, Features},
+    resource::WriteContext,
+};
 
 use super::{
     claims_validation::class_warning,
@@ -322,7 +325,7 @@ pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
         errors.push(FieldError::invalid("volumeMode", mode.value(), "field is immutable"));
     }
     let affinity = spec.at("nodeAffinity");
-    let may_move = errors.has("MutablePVNodeAffinity");
+    let may_move = errors.enabled(FeatureGate::MutablePVNodeAffinity);
     if !may_move
         && old_spec.at("nodeAffinity").is_set()
         && !is_same_affinity(affinity.value(), old_spec.at("nodeAffinity").value())
@@ -332,7 +335,7 @@ pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
         errors.push(FieldError::invalid("nodeAffinity", shown, why));
     }
     let (class, old_class) = (spec.at("volumeAttributesClassName"), old_spec.at("volumeAttributesClassName"));
-    if !class.same(&old_class) && !errors.has("VolumeAttributesClass") {
+    if !class.same(&old_class) && !errors.enabled(FeatureGate::VolumeAttributesClass) {
         class.forbidden("update is forbidden when the VolumeAttributesClass feature gate is disabled", errors);
     }
     if old_class.is_set() && !class.is_set() {

@@ -1,7 +1,9 @@
 //! Validates events.k8s.io/v1 and v1 Events. The core API has always been lenient; events.k8s.io is strict.
 
 use apimachinery::{
-    Value, go_text,
+    Value,
+    compatibility::Change,
+    go_text,
     meta::{
         BadValue,
         accessor::Meta,
@@ -79,7 +81,7 @@ fn plain(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
     if is_new {
         reported(cx, event, errors);
     }
-    if !errors.has("DeclarativeWording") {
+    if !errors.enabled(Change::DeclarativeWording) {
         event.at("namespace").with(own.value()).check(names::dns1123_subdomain, errors);
     }
 }

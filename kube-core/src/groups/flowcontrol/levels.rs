@@ -1,5 +1,6 @@
 //! Validates flowcontrol.apiserver.k8s.io PriorityLevelConfigurations.
 
+use apimachinery::compatibility::Change;
 use registry::resource::WriteContext;
 
 use super::{mandatory, validation::conditions};
@@ -63,7 +64,7 @@ pub(super) fn level(cx: &WriteContext<'_>, level: &Field<'_>, errors: &mut Error
                 limited.required("must not be empty when type is Limited", errors);
             }
         }
-        "" if errors.has("DeclarativeWording") => kind.required("", errors),
+        "" if errors.enabled(Change::DeclarativeWording) => kind.required("", errors),
         _ => kind.not_supported(&["Exempt", "Limited"], errors),
     }
     equals_the_fixed(&spec, name, errors);
@@ -110,7 +111,7 @@ fn check_limited(limited: &Field<'_>, errors: &mut Errors) {
         "Reject" => {}
         "Queue" if queuing.is_set() => check_queuing(&queuing, errors),
         "Queue" => queuing.required("must not be empty if limited.limitResponse.type is Limited", errors),
-        "" if errors.has("DeclarativeWording") => response.at("type").required("", errors),
+        "" if errors.enabled(Change::DeclarativeWording) => response.at("type").required("", errors),
         _ => response.at("type").not_supported(&["Queue", "Reject"], errors),
     }
     lendable(limited, errors);

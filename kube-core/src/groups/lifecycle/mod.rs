@@ -6,7 +6,7 @@ mod responders;
 mod status;
 
 use apimachinery::meta::{Timestamp, names};
-use registry::resource::Resource;
+use registry::{features::FeatureGate, resource::Resource};
 
 use crate::{row::GroupVersion, strategy::Rules};
 
@@ -31,6 +31,6 @@ pub(crate) fn resources() -> Vec<Resource> {
             .strategy(REQUESTS),
         V1ALPHA1.namespaced("evictions", "Eviction", "Un48RuLRFt0=").table(printers::EVICTIONS).strategy(EVICTIONS),
     ]
-    .map(|row| row.status().gated("EvictionRequestAPI").since(37).build())
+    .map(|row| row.status().gated(FeatureGate::EvictionRequestAPI).since(37).build())
     .into()
 }

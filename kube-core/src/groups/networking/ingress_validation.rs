@@ -6,7 +6,10 @@ use apimachinery::{
     Value,
     meta::{FieldError, domains, ip::parse_sloppy, names},
 };
-use registry::{features::Features, resource::WriteContext};
+use registry::{
+    features::{FeatureGate, Features},
+    resource::WriteContext,
+};
 
 use crate::validation::{Errors, Field};
 
@@ -67,7 +70,7 @@ type NameCheck = fn(&str) -> Vec<String>;
 
 fn spec(spec: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     let (rules, backend_field) = (spec.at("rules"), spec.at("defaultBackend"));
-    let relaxed = errors.has("RelaxedServiceNameValidation") || old.is_some_and(has_relaxed_names);
+    let relaxed = errors.enabled(FeatureGate::RelaxedServiceNameValidation) || old.is_some_and(has_relaxed_names);
     let service_name: NameCheck = if relaxed { names::dns1123_label } else { names::dns1035_label };
     if rules.is_empty() && !backend_field.is_set() {
         spec.invalid_as(rules.value(), "either `defaultBackend` or `rules` must be specified", errors);

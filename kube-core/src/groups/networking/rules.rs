@@ -1,7 +1,7 @@
 //! Strategies for the networking.k8s.io kinds.
 
 use apimachinery::{Value, array};
-use registry::resource::KindTraits;
+use registry::{features::FeatureGate, resource::KindTraits};
 
 use super::{ingress_validation as ingresses, validation};
 use crate::{
@@ -28,7 +28,7 @@ pub(super) const IP_ADDRESSES: Rules =
 
 /// Rules for service CIDRs.
 pub(super) const SERVICE_CIDRS: Rules =
-    WITH_ANY_STATUS.with_status().unless("ServiceCIDRStatusFieldWiping", &WITH_ANY_STATUS);
+    WITH_ANY_STATUS.with_status().unless(FeatureGate::ServiceCIDRStatusFieldWiping, &WITH_ANY_STATUS);
 
 /// Rules for service CIDRs whose status any writer may set.
 const WITH_ANY_STATUS: Rules =

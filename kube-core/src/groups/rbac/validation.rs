@@ -1,6 +1,6 @@
 //! Validates rbac.authorization.k8s.io/v1 roles and bindings.
 
-use apimachinery::meta::names;
+use apimachinery::{compatibility::Change, meta::names};
 use registry::resource::WriteContext;
 
 use crate::validation::{Errors, Field, Go, Member, selects, shown};
@@ -104,7 +104,8 @@ fn check_subject(subject: &Field<'_>, namespaced: bool, errors: &mut Errors) {
 pub(super) fn keeps_role(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let role = new.at("roleRef");
     if !role.same(&old.at("roleRef")) {
-        let detail = if errors.has("DeclarativeWording") { "field is immutable" } else { "cannot change roleRef" };
+        let detail =
+            if errors.enabled(Change::DeclarativeWording) { "field is immutable" } else { "cannot change roleRef" };
         role.invalid_as(shown(role.value(), ROLE_REF), detail, errors);
     }
 }

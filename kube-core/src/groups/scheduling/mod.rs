@@ -4,7 +4,10 @@ mod groups;
 mod validation;
 mod workloads;
 
-use registry::resource::{KindTraits, Resource};
+use registry::{
+    features::FeatureGate,
+    resource::{KindTraits, Resource},
+};
 
 use crate::{
     printer,
@@ -45,7 +48,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .table(groups::COMPOSITE_TABLE)
             .strategy(groups::COMPOSITE_GROUPS)
             .status()
-            .gated("CompositePodGroup")
+            .gated(FeatureGate::CompositePodGroup)
             .since(37),
         pod_groups(V1ALPHA3).renamed_from(V1BETA1),
         workloads(V1ALPHA3).renamed_from(V1BETA1),
@@ -54,12 +57,12 @@ pub(crate) fn resources() -> Vec<Resource> {
             .table(groups::V1ALPHA2_TABLE)
             .strategy(groups::V1ALPHA2_GROUPS)
             .status()
-            .gated("GenericWorkload")
+            .gated(FeatureGate::GenericWorkload)
             .until(37),
         V1ALPHA2
             .namespaced("workloads", "Workload", "vSX7gJe5Mx8=")
             .table(workloads::TABLE)
-            .gated("GenericWorkload")
+            .gated(FeatureGate::GenericWorkload)
             .until(37),
     ]
     .into_iter()
@@ -73,7 +76,7 @@ fn pod_groups(version: GroupVersion) -> Row {
         .table(groups::TABLE)
         .strategy(groups::GROUPS)
         .status()
-        .gated("GenericWorkload")
+        .gated(FeatureGate::GenericWorkload)
         .since(37)
 }
 
@@ -82,6 +85,6 @@ fn workloads(version: GroupVersion) -> Row {
         .namespaced("workloads", "Workload", "Fgcxusx6IUo=")
         .table(workloads::TABLE)
         .strategy(workloads::RULES)
-        .gated("GenericWorkload")
+        .gated(FeatureGate::GenericWorkload)
         .since(37)
 }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::Value;
 use registry::{
+    features::FeatureGate,
     printer::{AGE, NAME, Table, age, items, name},
     resource::WriteContext,
 };
@@ -22,12 +23,12 @@ const MAX_DEPTH: usize = 4;
 /// Rules for workloads. The table of gated fields cannot follow a recursive type.
 pub(super) const RULES: Rules = Rules::PLAIN.conditional().validate(validate).features(&[
     FeatureRules {
-        gate: "PodGroupPreemptionPolicy",
+        gate: FeatureGate::PodGroupPreemptionPolicy,
         default: |_| {},
         take: |new, old| take(new, old, "preemptionPolicy"),
     },
     FeatureRules {
-        gate: "DRAWorkloadResourceClaims",
+        gate: FeatureGate::DRAWorkloadResourceClaims,
         default: |_| {},
         take: |new, old| take(new, old, "resourceClaims"),
     },

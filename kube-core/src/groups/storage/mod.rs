@@ -6,6 +6,7 @@ mod printers;
 mod rules;
 mod validation;
 
+use apimachinery::compatibility::Change;
 pub(crate) use default_class::effective_default;
 use registry::resource::Resource;
 
@@ -22,7 +23,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .table(printers::NODES)
             .strategy(rules::CSI_NODES)
             .status()
-            .gate_sub("status", "CSINodeStatus"),
+            .gate_sub("status", Change::CSINodeStatus),
         V1.namespaced("csistoragecapacities", "CSIStorageCapacity", "xeVl+2Ly1kE=").strategy(rules::CAPACITIES),
         V1.cluster("storageclasses", "StorageClass", "K+m6uJwbjGY=")
             .table(printers::STORAGE_CLASSES)

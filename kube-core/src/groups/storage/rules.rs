@@ -1,7 +1,10 @@
 //! Strategies for the storage.k8s.io kinds.
 
-use apimachinery::{Value, array};
-use registry::{features::Features, resource::WriteContext};
+use apimachinery::{Value, array, compatibility::Change};
+use registry::{
+    features::{Feature, FeatureGate, Features},
+    resource::WriteContext,
+};
 
 use super::validation;
 use crate::{
@@ -55,10 +58,10 @@ pub(super) const CSI_DRIVERS: Rules = Rules::PLAIN
     .returns_deleted()
     .defaults(driver)
     .features(&[
-        FeatureRules::defaults("SELinuxMountReadWriteOncePod", |driver| {
+        FeatureRules::defaults(FeatureGate::SELinuxMountReadWriteOncePod, |driver| {
             within(driver, "spec", |spec| pointer(spec, "seLinuxMount", false));
         }),
-        FeatureRules::defaults("VolumeLimitScaling", |driver| {
+        FeatureRules::defaults(FeatureGate::VolumeLimitScaling, |driver| {
             within(driver, "spec", |spec| pointer(spec, "preventPodSchedulingIfMissing", false));
         }),
     ])
@@ -69,7 +72,7 @@ pub(super) const CSI_DRIVERS: Rules = Rules::PLAIN
 
 /// Returns warnings for a driver with new token requests.
 fn driver_warnings(features: &Features, driver: &Value, old: Option<&Value>) -> Vec<String> {
-    if !features.is_on("CSIServiceAccountTokenSecrets") {
+    if !features.enabled(FeatureGate::CSIServiceAccountTokenSecrets) {
         return Vec::new();
     }
     let tokens = |driver: &Value| driver.at(&["spec", "tokenRequests"]).cloned().unwrap_or_default();
@@ -87,7 +90,7 @@ fn driver_warnings(features: &Features, driver: &Value, old: Option<&Value>) -> 
 }
 
 /// Rules for CSI nodes.
-pub(super) const CSI_NODES: Rules = STATELESS_NODES.when("CSINodeStatus", &NODES_WITH_STATUS);
+pub(super) const CSI_NODES: Rules = STATELESS_NODES.when(Feature::Change(Change::CSINodeStatus), &NODES_WITH_STATUS);
 const NODES_WITH_STATUS: Rules = STATELESS_NODES.with_status().status_alone().validate_status(super::health::status);
 const STATELESS_NODES: Rules =
     Rules::PLAIN.conditional().returns_deleted().validate(validation::node).validate_update(validation::node_update);

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     go_text::{counted_len, to_lower},
     meta::{FieldError, accessor::Meta, names, validation::validate_object_meta},
 };
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use crate::{
     groups::core::{
@@ -138,10 +139,10 @@ pub(super) fn driver(_cx: &WriteContext<'_>, driver: &Field<'_>, errors: &mut Er
     token_requests(&spec.at("tokenRequests"), errors);
     let modes = spec.at("volumeLifecycleModes");
     modes.each(|mode| modes.with(mode.value()).one_of(&["Persistent", "Ephemeral"], errors));
-    if errors.has("SELinuxMountReadWriteOncePod") {
+    if errors.enabled(FeatureGate::SELinuxMountReadWriteOncePod) {
         needed("seLinuxMount", "seLinuxMount", errors);
     }
-    if errors.has("VolumeLimitScaling") {
+    if errors.enabled(FeatureGate::VolumeLimitScaling) {
         needed("preventPodSchedulingIfMissing", "preventPodSchedulingIfMissing", errors);
     }
     let period = spec.at("nodeAllocatableUpdatePeriodSeconds");
@@ -218,7 +219,7 @@ pub(super) fn node(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Errors
 /// MutableCSINodeAllocatableCount gate.
 pub(super) fn node_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     node(cx, new, errors);
-    let may_take_more = errors.has("MutableCSINodeAllocatableCount");
+    let may_take_more = errors.enabled(FeatureGate::MutableCSINodeAllocatableCount);
     let fixed = |driver: &Value| {
         let mut fixed = driver.clone();
         if may_take_more {
@@ -273,7 +274,7 @@ fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
         let error = status.at(member);
         if counted_len(error.at("message").text()) > MAX_ERROR_BYTES {
             // Upstream used to report the metadata limit here.
-            let shown = if errors.has("VolumeErrorLimit") { MAX_ERROR_BYTES } else { MAX_ATTACHMENT_BYTES };
+            let shown = if errors.enabled(Change::VolumeErrorLimit) { MAX_ERROR_BYTES } else { MAX_ATTACHMENT_BYTES };
             errors.push(FieldError::too_long(error.at("message"), shown));
         }
         let code = error.at("errorCode");

@@ -4,6 +4,7 @@ mod rules;
 
 use apimachinery::Value;
 use registry::{
+    features::FeatureGate,
     printer::{Doc, Table, items, name, text},
     resource::Resource,
 };
@@ -26,7 +27,7 @@ fn migrations(version: GroupVersion) -> Row {
         .table(TABLE)
         .strategy(rules::RULES)
         .status()
-        .gated("StorageVersionMigrator")
+        .gated(FeatureGate::StorageVersionMigrator)
 }
 
 /// Table showing the migrated resource and its progress.

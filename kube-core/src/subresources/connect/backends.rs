@@ -1,6 +1,6 @@
 //! Finds the addresses behind a Service's port, for `services/proxy`.
 
-use apimachinery::{Str, Value, go_text::quote, meta::status::Status};
+use apimachinery::{Str, Value, fields::items, go_text::quote, meta::status::Status};
 
 use super::Outlets;
 
@@ -30,13 +30,13 @@ pub(super) async fn of_endpoints(
             true => Status::not_found(&outlets.services.group_resource(), name),
             false => status,
         })?;
-    if items(&endpoints, "subsets").is_empty() {
+    if items(&endpoints, &["subsets"]).is_empty() {
         return Err(none_for(name));
     }
     let mut backends = Vec::new();
-    for subset in items(&endpoints, "subsets") {
+    for subset in items(&endpoints, &["subsets"]) {
         let Some(port) = port_number(subset, port) else { continue };
-        backends.extend(items(subset, "addresses").iter().filter_map(|address| {
+        backends.extend(items(subset, &["addresses"]).iter().filter_map(|address| {
             let (ip, target) = (address.str_at(&["ip"])?.into(), address.get("targetRef")?.clone());
             Some(Backend { ip, port, target, is_secondary: false })
         }));
@@ -52,16 +52,16 @@ pub(super) async fn of_slices(
     port: &str,
 ) -> Result<Vec<Backend>, Status> {
     let own = outlets.services.get_value("default", "kubernetes").await.unwrap_or_default();
-    let primary = own.get("spec").and_then(|spec| items(spec, "ipFamilies").first());
+    let primary = own.get("spec").and_then(|spec| items(spec, &["ipFamilies"]).first());
     let (snapshot, mut backends) = (outlets.slices.current().await?, Vec::new());
     let slices = outlets.slices.objects(&snapshot, namespace).flatten();
     for slice in slices.filter(|slice| slice.labels().get("kubernetes.io/service-name") == Some(name)) {
         let slice = outlets.slices.decode(&slice.json())?;
         let Some(port) = port_number(&slice, port) else { continue };
         let is_ready = |endpoint: &&Value| endpoint.at(&["conditions", "ready"]) != Some(&Value::Bool(false));
-        backends.extend(items(&slice, "endpoints").iter().filter(is_ready).filter_map(|endpoint| {
+        backends.extend(items(&slice, &["endpoints"]).iter().filter(is_ready).filter_map(|endpoint| {
             let (ip, target) =
-                (items(endpoint, "addresses").first()?.as_str()?.into(), endpoint.get("targetRef")?.clone());
+                (items(endpoint, &["addresses"]).first()?.as_str()?.into(), endpoint.get("targetRef")?.clone());
             Some(Backend { ip, port, target, is_secondary: slice.get("addressType") != primary })
         }));
     }
@@ -69,9 +69,9 @@ pub(super) async fn of_slices(
 }
 
 fn port_number(holder: &Value, name: &str) -> Option<i64> {
-    items(holder, "ports").iter().find(|port| port.str_at(&["name"]).unwrap_or_default() == name)?.get("port")?.as_i64()
-}
-
-fn items<'a>(holder: &'a Value, list: &str) -> &'a [Value] {
-    holder.get(list).and_then(Value::as_array).unwrap_or_default()
+    items(holder, &["ports"])
+        .iter()
+        .find(|port| port.str_at(&["name"]).unwrap_or_default() == name)?
+        .get("port")?
+        .as_i64()
 }

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use apimachinery::{Value, go_text::quote, meta::status::Status};
+use apimachinery::{Value, compatibility::Change, go_text::quote, meta::status::Status};
 use boxed::async_trait;
 use generic_server::{
     endpoint::Endpoint,
@@ -125,10 +125,11 @@ impl Proxy {
         if let Some(local) = self.local_service(namespace, name, &port).await? {
             return Ok(self.plain(scheme, local));
         }
-        let (mut found, shown) = match self.outlets.slices.settings().features.is_on("ServiceProxyByEndpointSlices") {
-            true => (backends::of_slices(&self.outlets, namespace, name, &port).await?, name),
-            false => (backends::of_endpoints(&self.outlets, namespace, name, &port).await?, id),
-        };
+        let (mut found, shown) =
+            match self.outlets.slices.settings().features.enabled(Change::ServiceProxyByEndpointSlices) {
+                true => (backends::of_slices(&self.outlets, namespace, name, &port).await?, name),
+                false => (backends::of_endpoints(&self.outlets, namespace, name, &port).await?, id),
+            };
         found.sort_by_cached_key(|backend| (backend.is_secondary, uuid::Uuid::new_v4()));
         let mut refusal = backends::none_for(shown);
         for backend in &found {

@@ -84,7 +84,7 @@ mod tests {
 Whole
   items []Item maxItems=2 key=name unique
   fixed * immutable minimum=2 maximum=4
-  gated * -On:forbidden +On:enum=x
+  gated * -EnvFiles:forbidden +EnvFiles:enum=x
   twin * beta:minimum=1",
         )
     });
@@ -146,7 +146,7 @@ Whole
     fn a_gate_chooses_the_rules() {
         check(&[], r#"{"gated":"y"}"#, None, &["gated: Forbidden"]);
         check(&[], r#"{}"#, None, &[]);
-        check(&["On"], r#"{"gated":"x"}"#, None, &[]);
-        check(&["On"], r#"{"gated":"y"}"#, None, &[r#"gated: Unsupported value: "y": supported values: "x""#]);
+        check(&["EnvFiles"], r#"{"gated":"x"}"#, None, &[]);
+        check(&["EnvFiles"], r#"{"gated":"y"}"#, None, &[r#"gated: Unsupported value: "y": supported values: "x""#]);
     }
 }

@@ -6,6 +6,8 @@
 
 use std::{collections::HashMap, sync::OnceLock};
 
+use registry::features::FeatureGate;
+
 use super::formats::{self, Format};
 
 static RELEASES: [(u32, &str, OnceLock<Table>); 2] =
@@ -43,7 +45,7 @@ pub(super) enum Shape {
 pub(super) struct Rule {
     pub(super) is_beta: bool,
     /// A gate, and the state that it must have.
-    pub(super) gate: Option<(&'static str, bool)>,
+    pub(super) gate: Option<(FeatureGate, bool)>,
     pub(super) target: Target,
     pub(super) check: Check,
 }
@@ -136,7 +138,7 @@ fn rule(word: &'static str) -> Option<Rule> {
             "beta" => rule.is_beta = true,
             "items" => rule.target = Target::Items,
             "keys" => rule.target = Target::Keys,
-            gate => rule.gate = Some((gate.strip_prefix(['+', '-'])?, gate.starts_with('+'))),
+            gate => rule.gate = Some((FeatureGate::named(gate.strip_prefix(['+', '-'])?)?, gate.starts_with('+'))),
         }
     }
     Some(rule)

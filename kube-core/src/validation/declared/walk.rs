@@ -6,6 +6,7 @@ use apimachinery::{
     Value,
     meta::{BadValue, FieldErrorKind, field_error::FieldError},
 };
+use registry::features::FeatureGate;
 
 use super::{
     IMMUTABLE, NO_MODIFY,
@@ -68,8 +69,8 @@ impl Walk {
     /// Runs the member's rules that the gates select.
     fn run(&mut self, member: &Member, check: &dyn Fn(&Rule, &mut Errors)) {
         for rule in &member.rules {
-            let is_enforced = !rule.is_beta || self.errors.has("DeclarativeValidationBeta");
-            if is_enforced && rule.gate.is_none_or(|(gate, is_on)| self.errors.has(gate) == is_on) {
+            let is_enforced = !rule.is_beta || self.errors.enabled(FeatureGate::DeclarativeValidationBeta);
+            if is_enforced && rule.gate.is_none_or(|(gate, is_on)| self.errors.enabled(gate) == is_on) {
                 let (before, was_full) = (self.errors.len(), self.errors.is_full());
                 check(rule, &mut self.errors);
                 if rule.is_beta && !was_full {

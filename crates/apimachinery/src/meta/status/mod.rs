@@ -11,7 +11,7 @@ use super::{
     gvk::GroupResource,
     refusal::{self, RefusalCause},
 };
-use crate::{Map, Str, Value, object};
+use crate::{Map, Str, Value, fields::shared_text, object};
 
 /// The reasons of v1.36.
 pub mod reason {
@@ -219,8 +219,8 @@ impl Status {
         Some(Self {
             continue_token: value.str_at(&["metadata", "continue"]).unwrap_or("").into(),
             code: code.unwrap_or(if success { 0 } else { 500 }),
-            reason: text(value, "reason"),
-            message: text(value, "message").into(),
+            reason: shared_text(value, &["reason"]),
+            message: shared_text(value, &["message"]).into(),
             details: value.get("details").filter(|d| !d.is_null()).map(|d| Box::new(Details::from_value(d))),
         })
     }
@@ -230,10 +230,6 @@ fn put(members: &mut Map, key: &'static str, text: &str) {
     if !text.is_empty() {
         members.insert(Str::new_static(key), text);
     }
-}
-
-fn text(value: &Value, key: &str) -> Str {
-    value.get(key).and_then(Value::as_shared_str).cloned().unwrap_or_default()
 }
 
 impl Details {
@@ -255,10 +251,10 @@ impl Details {
     fn from_value(value: &Value) -> Self {
         let causes = value.get("causes").and_then(Value::as_array).unwrap_or_default();
         Self {
-            name: text(value, "name"),
-            group: text(value, "group"),
-            kind: text(value, "kind"),
-            uid: text(value, "uid"),
+            name: shared_text(value, &["name"]),
+            group: shared_text(value, &["group"]),
+            kind: shared_text(value, &["kind"]),
+            uid: shared_text(value, &["uid"]),
             causes: causes.iter().map(Cause::from_value).collect(),
             retry_after_seconds: value
                 .get("retryAfterSeconds")
@@ -280,9 +276,9 @@ impl Cause {
 
     fn from_value(value: &Value) -> Self {
         Self {
-            reason: text(value, "reason"),
-            message: text(value, "message").into(),
-            field: text(value, "field").into(),
+            reason: shared_text(value, &["reason"]),
+            message: shared_text(value, &["message"]).into(),
+            field: shared_text(value, &["field"]).into(),
         }
     }
 }

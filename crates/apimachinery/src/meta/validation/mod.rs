@@ -19,7 +19,7 @@ use super::{
     names,
     selector::validate_labels,
 };
-use crate::{Map, Str, Value, compatibility::has_change, value::Path};
+use crate::{Map, Str, Value, compatibility::Change, value::Path};
 
 /// The finalizer of an Orphan deletion.
 pub const FINALIZER_ORPHAN: &str = "orphan";
@@ -124,7 +124,7 @@ fn validate_transition(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<Fie
     if new.resource_version().is_empty() {
         errors.push(FieldError::invalid(path.field("resourceVersion"), "", "must be specified for an update"));
     }
-    if new.generation() < 0 && has_change("DeclarativeObjectMeta") {
+    if new.generation() < 0 && Change::DeclarativeObjectMeta.applies() {
         errors.push(FieldError::invalid(
             path.field("generation"),
             new.generation(),
@@ -233,7 +233,7 @@ pub fn validate_managed_fields(entries: &[Value], path: &Path<'_>) -> Vec<FieldE
         let operation = text("operation");
         if !matches!(operation, "Apply" | "Update") {
             let path = path.field("operation");
-            errors.push(match (has_change("DeclarativeObjectMeta"), operation) {
+            errors.push(match (Change::DeclarativeObjectMeta.applies(), operation) {
                 (true, "") => FieldError::required(path, "must not be empty"),
                 (true, _) => FieldError::not_supported(path, operation, ["Apply", "Update"]),
                 (false, _) => FieldError::invalid(path, operation, "must be `Apply` or `Update`"),

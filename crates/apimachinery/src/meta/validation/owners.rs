@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 
 use crate::{
-    compatibility::has_change,
+    compatibility::Change,
     json::encode_text,
     meta::{
         accessor::{Meta, OwnerReference},
@@ -43,7 +43,7 @@ pub(super) fn validate_owner_references(meta: Meta<'_>, path: &Path<'_>, errors:
 }
 
 fn validate_owner_reference(owner: OwnerReference<'_>, list: &Path<'_>, index: usize, errors: &mut Vec<FieldError>) {
-    let (is_declarative, item) = (has_change("DeclarativeObjectMeta"), list.index(index));
+    let (is_declarative, item) = (Change::DeclarativeObjectMeta.applies(), list.index(index));
     let path = if is_declarative { &item } else { list };
     let empty = |field: &'static str| match is_declarative {
         true => FieldError::required(path.field(field), "must not be empty"),

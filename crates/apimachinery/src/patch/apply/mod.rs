@@ -38,6 +38,7 @@ use updater::{Conflict, Failure, Updater};
 
 use crate::{
     Str, Value,
+    compatibility::Change,
     meta::{GroupVersion, GroupVersionKind},
     schema::Schema,
 };
@@ -384,8 +385,7 @@ fn track(
     let is_foreign =
         |entry: &Entry| entry.version != updater.version && write.versions.schema(&entry.version).is_none();
     // Later releases also keep an existing one's managers if a client sends such an entry.
-    let is_unconvertible =
-        || old.is_none() || !as_stored && crate::compatibility::has_change("ManagedFieldsAlwaysKept");
+    let is_unconvertible = || old.is_none() || !as_stored && Change::ManagedFieldsAlwaysKept.applies();
     if is_custom(schema) && is_unconvertible() && managers.0.iter().any(is_foreign) {
         return keep(new);
     }
@@ -410,9 +410,7 @@ fn track(
             managers::reuse_stored(new, live);
         }
         // This does not pass by itself, and the other version's entries would make later applies fail too.
-        Err(Failure::Mismatch { .. }) if !crate::compatibility::has_change("ManagedFieldsAlwaysKept") => {
-            drop(take_managers(new))
-        }
+        Err(Failure::Mismatch { .. }) if !Change::ManagedFieldsAlwaysKept.applies() => drop(take_managers(new)),
         // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36.2 drops all managers.
         Err(_) => keep(new),
     }

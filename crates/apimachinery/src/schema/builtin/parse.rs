@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{Message, by_short_name, in_release};
 use crate::{
-    Str, Value, json,
+    Str, Value,
+    fields::{flag, items, strings},
+    json,
     schema::{
         Embedded, Field, IntFormat, ListType, Object, PatchStrategy, ProtoField, Schema, Shape, ShortForm,
         StringFormat, TypeId,
@@ -70,14 +72,6 @@ fn text(v: &Value, key: &str) -> Option<Str> {
     v.get(key)?.as_shared_str().cloned()
 }
 
-fn flag(v: &Value, key: &str) -> bool {
-    v.get(key).and_then(Value::as_bool).unwrap_or(false)
-}
-
-fn list(v: &Value, key: &str) -> Vec<Value> {
-    v.get(key).and_then(Value::as_array).unwrap_or_default().to_vec()
-}
-
 /// Returns the releases that have a definition. Its marks follow its fields, which are not parsed for this.
 pub(super) fn releases(json: &str) -> std::ops::Range<u32> {
     let marks = if json.ends_with("}}") { "" } else { json.rsplit_once("}},").map_or(json, |(_, marks)| marks) };
@@ -91,7 +85,7 @@ fn as_of(facts: &Value, release: Option<u32>) -> Option<Value> {
     let [since, until] = ["since", "until"].map(|key| facts.get(key).and_then(Value::as_i64));
     let Some(release) = release.map(i64::from) else {
         let mut facts = facts.clone();
-        if since.or(until).is_some() && flag(&facts, "keep") {
+        if since.or(until).is_some() && flag(&facts, &["keep"]) {
             let pointer = !is_collection(&facts);
             facts.set(&["pointer"], pointer);
             facts.remove_at(&["keep"]);
@@ -140,7 +134,7 @@ pub(super) fn schema(id: TypeId, name: &str, json: &str, release: Option<u32>) -
         go_type: None,
         unions: row.get("unions").cloned(),
     };
-    Schema { atomic: flag(&row, "atomic"), ..Schema::of(Shape::Object(Arc::new(object))) }
+    Schema { atomic: flag(&row, &["atomic"]), ..Schema::of(Shape::Object(Arc::new(object))) }
 }
 
 fn is_collection(facts: &Value) -> bool {
@@ -160,7 +154,7 @@ fn proto(v: &Value) -> Option<ProtoField> {
 fn field(name: Str, facts: &Value, release: Option<u32>) -> Field {
     let list_type = match text(facts, "listType").as_deref() {
         Some("set") => ListType::Set,
-        Some("map") => ListType::Map(list(facts, "keys").iter().filter_map(|k| k.as_shared_str().cloned()).collect()),
+        Some("map") => ListType::Map(strings(facts, &["keys"])),
         _ => ListType::Atomic,
     };
     let patch = text(facts, "patch").map(|strategy| {
@@ -172,15 +166,15 @@ fn field(name: Str, facts: &Value, release: Option<u32>) -> Field {
             merge_key: text(facts, "mergeKey"),
         })
     });
-    let atomic = flag(facts, "atomic") || text(facts, "listType").as_deref() == Some("atomic");
-    let granular = flag(facts, "granular");
+    let atomic = flag(facts, &["atomic"]) || text(facts, "listType").as_deref() == Some("atomic");
+    let granular = flag(facts, &["granular"]);
     let schema = Schema { list_type, patch, atomic, granular, ..place(facts, release) };
     Field {
         name,
         schema,
-        required: flag(facts, "required"),
-        pointer: flag(facts, "pointer"),
-        keep: flag(facts, "keep"),
+        required: flag(facts, &["required"]),
+        pointer: flag(facts, &["pointer"]),
+        keep: flag(facts, &["keep"]),
         tells_empty: false,
         proto: facts.get("proto").and_then(proto),
     }
@@ -188,7 +182,7 @@ fn field(name: Str, facts: &Value, release: Option<u32>) -> Field {
 
 /// Parses a schema node's shape, default and enum values.
 fn place(facts: &Value, release: Option<u32>) -> Schema {
-    let (default, enumeration) = (facts.get("default").cloned(), list(facts, "enum"));
+    let (default, enumeration) = (facts.get("default").cloned(), items(facts, &["enum"]).to_vec());
     Schema { default, enumeration, ..Schema::of(shape(facts, release)) }
 }
 

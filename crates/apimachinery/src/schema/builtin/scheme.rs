@@ -1,7 +1,7 @@
 //! The kinds registered in upstream's schemes, served or not. An unexpected object of a registered kind is rejected as
 //! the wrong kind, provided it decodes; other kinds are rejected as unknown.
 
-use crate::{compatibility::has_change, meta::GvkRef};
+use crate::{compatibility::Change, meta::GvkRef};
 
 /// The registered kinds of one of upstream's servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ const UNVERSIONED: [&str; 5] = ["APIGroup", "APIGroupList", "APIResourceList", "
 
 /// Returns whether the kind is known in its group version without being in the table.
 fn is_other(GvkRef { group, version, kind }: GvkRef<'_>) -> bool {
-    if kind == "PodStatusResult" && has_change("PodStatusResultRemoved") {
+    if kind == "PodStatusResult" && Change::PodStatusResultRemoved.applies() {
         return false;
     }
     let of_version = OTHERS.iter().filter(|(g, v, _)| (*g, *v) == (group, version));
@@ -118,7 +118,7 @@ impl Scheme {
     /// Like [`Scheme::name`], in the server's release.
     pub fn current_name(self) -> &'static str {
         match self {
-            Scheme::Extensions if has_change("CRDSchemeMoved") => "pkg/apiserver/apiserver.go:56",
+            Scheme::Extensions if Change::CRDSchemeMoved.applies() => "pkg/apiserver/apiserver.go:56",
             _ => self.name(),
         }
     }

@@ -4,6 +4,7 @@ pub use super::defaults::RuleCheck;
 use super::{Tolerance, defaults, internal, invariants, keys::Keys, rules};
 use crate::{
     Value,
+    fields::{flag, items},
     meta::{BadValue, FieldError},
     schema::Semantics,
     value::{Path, clipped},
@@ -43,7 +44,7 @@ pub fn check_with(props: &Value, at: &Path<'_>, options: CheckOptions<'_>, seman
     if options.status_subresource {
         errors.extend(root_beside_status(props, at));
     }
-    if invariants::flag(props, "nullable") {
+    if flag(props, &["nullable"]) {
         errors.push(FieldError::forbidden(at.field("nullable"), "nullable cannot be true at the root"));
     }
     let unsupported = unsupported(props);
@@ -183,7 +184,7 @@ pub(super) fn unsupported(props: &Value) -> Option<&'static str> {
         return Some(PRESERVE);
     }
     let below = nodes_below(props, keys).find_map(unsupported);
-    below.or_else(|| (!invariants::list(props, "items").is_empty()).then_some("items"))
+    below.or_else(|| (!items(props, &["items"]).is_empty()).then_some("items"))
 }
 
 /// Returns whether an `openAPIV3Schema` node or any descendant has a default.
@@ -201,7 +202,7 @@ fn nodes_below(props: &Value, keys: Keys) -> impl Iterator<Item = &Value> {
     let single: &[&str] = if keys.any(Keys::LOGIC) { &["items", "additionalProperties", "not"] } else { &SINGLE };
     let many: &[&str] = if keys.any(Keys::LOGIC) { &["allOf", "anyOf", "oneOf"] } else { &[] };
     let single = single.iter().filter_map(|key| invariants::schema(props, key));
-    let many = many.iter().flat_map(|key| invariants::list(props, key));
+    let many = many.iter().flat_map(|key| items(props, &[key]));
     single.chain(many).chain(invariants::properties(props).map(|(_, property)| property))
 }
 

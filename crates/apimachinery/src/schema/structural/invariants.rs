@@ -4,6 +4,7 @@
 use super::keys::Keys;
 use crate::{
     Value,
+    fields::{flag, items},
     meta::{FieldError, field_error::is_full},
     schema::pattern::Regex,
     value::Path,
@@ -25,14 +26,6 @@ pub(super) fn errors(props: &Value, at: &Path<'_>) -> Vec<FieldError> {
     errors
 }
 
-pub(super) fn flag(props: &Value, key: &str) -> bool {
-    props.get(key).and_then(Value::as_bool).unwrap_or(false)
-}
-
-pub(super) fn list<'a>(props: &'a Value, key: &str) -> &'a [Value] {
-    props.get(key).and_then(Value::as_array).unwrap_or_default()
-}
-
 pub(super) fn type_of(props: &Value) -> &str {
     props.str_at(&["type"]).unwrap_or_default()
 }
@@ -50,12 +43,12 @@ fn node(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>
     if is_full(errors) {
         return;
     }
-    let items = schema(props, "items");
-    if type_of(props) == "array" && items.is_none() {
+    let item = schema(props, "items");
+    if type_of(props) == "array" && item.is_none() {
         errors.push(FieldError::required(at.field("items"), "must be specified"));
     }
-    if let Some(items) = items {
-        node(items, Level::Item, &at.field("items"), errors);
+    if let Some(item) = item {
+        node(item, Level::Item, &at.field("items"), errors);
     }
     for (name, property) in properties(props) {
         node(property, Level::Field, &at.field("properties").key(name), errors);
@@ -74,8 +67,8 @@ fn node(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>
         extensions(props, at, errors);
     }
     if keys.any(Keys::LOGIC) {
-        let either = list(props, "anyOf");
-        let within = list(props, "allOf").first().map_or(&[][..], |first| list(first, "anyOf"));
+        let either = items(props, &["anyOf"]);
+        let within = items(props, &["allOf"]).first().map_or(&[][..], |first| items(first, &["anyOf"]));
         branches(props, is_int_or_string(either), is_int_or_string(within), at, errors);
     }
     if keys.any(Keys::PATTERN) {
@@ -88,11 +81,11 @@ fn node(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>
 }
 
 fn extensions(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
-    if !flag(props, "x-kubernetes-int-or-string") {
+    if !flag(props, &["x-kubernetes-int-or-string"]) {
         return;
     }
     for key in ["x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"] {
-        if flag(props, key) {
+        if flag(props, &[key]) {
             errors.push(FieldError::invalid(
                 at.field(key),
                 true,
@@ -104,8 +97,8 @@ fn extensions(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
 
 fn node_type(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     let type_name = type_of(props);
-    let embedded = flag(props, "x-kubernetes-embedded-resource");
-    let preserving = flag(props, "x-kubernetes-preserve-unknown-fields");
+    let embedded = flag(props, &["x-kubernetes-embedded-resource"]);
+    let preserving = flag(props, &["x-kubernetes-preserve-unknown-fields"]);
     let path = at.field("type");
     if embedded && type_name != "object" {
         let detail = "must be object if x-kubernetes-embedded-resource is true";
@@ -113,7 +106,7 @@ fn node_type(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldE
             "" => FieldError::required(path, detail),
             other => FieldError::invalid(path, other, detail),
         });
-    } else if type_name.is_empty() && !preserving && !flag(props, "x-kubernetes-int-or-string") {
+    } else if type_name.is_empty() && !preserving && !flag(props, &["x-kubernetes-int-or-string"]) {
         let what = match level {
             Level::Root => "at the root",
             Level::Item => "for specified array items",
@@ -132,7 +125,7 @@ fn node_type(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldE
 
 /// Checks root and embedded objects, whose metadata schema is defined by the API.
 fn metadata(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>) {
-    let embedded = flag(props, "x-kubernetes-embedded-resource");
+    let embedded = flag(props, &["x-kubernetes-embedded-resource"]);
     let checked = level == Level::Root || embedded;
     let property = |name: &str| props.at(&["properties", name]);
     let path = at.field("properties");
@@ -149,7 +142,7 @@ fn metadata(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldEr
         let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
         errors.push(FieldError::forbidden(path.key("metadata"), detail));
     }
-    if embedded && !flag(props, "x-kubernetes-preserve-unknown-fields") && properties(props).next().is_none() {
+    if embedded && !flag(props, &["x-kubernetes-preserve-unknown-fields"]) && properties(props).next().is_none() {
         let detail =
             "must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields";
         errors.push(FieldError::required(path, detail));
@@ -183,14 +176,14 @@ fn is_int_or_string(alternatives: &[Value]) -> bool {
 
 fn branches(props: &Value, skip_any: bool, skip_first_all: bool, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     if !skip_any {
-        for (i, branch) in list(props, "anyOf").iter().enumerate() {
+        for (i, branch) in items(props, &["anyOf"]).iter().enumerate() {
             nested(branch, false, &at.field("anyOf").index(i), errors);
         }
     }
-    for (i, branch) in list(props, "allOf").iter().enumerate() {
+    for (i, branch) in items(props, &["allOf"]).iter().enumerate() {
         nested(branch, skip_first_all && i == 0, &at.field("allOf").index(i), errors);
     }
-    for (i, branch) in list(props, "oneOf").iter().enumerate() {
+    for (i, branch) in items(props, &["oneOf"]).iter().enumerate() {
         nested(branch, false, &at.field("oneOf").index(i), errors);
     }
     if let Some(not) = schema(props, "not") {
@@ -267,7 +260,7 @@ fn restrictions_complete(
         nested_complete(not, specified, at, &branch.field("not"), errors);
     }
     for key in ["allOf", "anyOf", "oneOf"] {
-        for (i, props) in list(props, key).iter().enumerate() {
+        for (i, props) in items(props, &[key]).iter().enumerate() {
             nested_complete(props, specified, at, &branch.field(key).index(i), errors);
         }
     }

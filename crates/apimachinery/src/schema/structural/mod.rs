@@ -22,7 +22,12 @@ pub use self::{
     tolerance::{Tolerance, needs_structure},
 };
 use super::{Field, IntFormat, ListType, Object, Pattern, Schema, Shape, StringFormat, Validation};
-use crate::{Str, Value, object, value::Seen};
+use crate::{
+    Value,
+    fields::{items, strings},
+    object,
+    value::Seen,
+};
 
 /// Parses an `openAPIV3Schema` (decoded as JSONSchemaProps). Non-structural parts are parsed on a best-effort basis;
 /// titles, descriptions and the like stay in the source document.
@@ -69,10 +74,10 @@ fn node(props: &Value, mode: Mode) -> Schema {
     let schema = Schema {
         nullable: flag(Keys::NULLABLE, "nullable"),
         default: props.get("default").filter(|d| !d.is_null()).cloned(),
-        enumeration: if keys.any(Keys::ENUM) { list(props, "enum").to_vec() } else { Vec::new() },
+        enumeration: if keys.any(Keys::ENUM) { items(props, &["enum"]).to_vec() } else { Vec::new() },
         list_type: match listed {
             Some("set") => ListType::Set,
-            Some("map") => ListType::Map(strings(props, "x-kubernetes-list-map-keys")),
+            Some("map") => ListType::Map(strings(props, &["x-kubernetes-list-map-keys"])),
             _ => ListType::Atomic,
         },
         atomic: listed == Some("atomic") || of_type("x-kubernetes-map-type") == Some("atomic"),
@@ -103,14 +108,6 @@ fn is_plain(schema: &Schema) -> bool {
     children && !schema.embedded_resource && matches!(schema.list_type, ListType::Atomic)
 }
 
-fn list<'a>(props: &'a Value, key: &str) -> &'a [Value] {
-    props.get(key).and_then(Value::as_array).unwrap_or_default()
-}
-
-fn strings(props: &Value, key: &str) -> Vec<Str> {
-    list(props, key).iter().filter_map(|s| s.as_shared_str().cloned()).collect()
-}
-
 fn shape(props: &Value, type_name: &str, mode: Mode) -> Shape {
     let properties = props.get("properties").and_then(Value::as_object).filter(|p| !p.is_empty());
     let additional = match props.get("additionalProperties") {
@@ -121,22 +118,22 @@ fn shape(props: &Value, type_name: &str, mode: Mode) -> Shape {
         Some(schema @ Value::Object(_)) => Some(node(schema, mode)),
         _ => None,
     };
-    let items = props.get("items").filter(|i| i.as_object().is_some());
+    let item = props.get("items").filter(|i| i.as_object().is_some());
     match type_name {
         "object" => {}
-        "array" => return Shape::List(Arc::new(items.map_or_else(Schema::default, |i| node(i, mode)))),
+        "array" => return Shape::List(Arc::new(item.map_or_else(Schema::default, |i| node(i, mode)))),
         "string" => return Shape::String(StringFormat::Plain),
         "integer" => return Shape::Integer(IntFormat::Int64),
         "number" => return Shape::Number,
         "boolean" => return Shape::Boolean,
         _ if mode == Mode::Declared => return Shape::Any,
         _ if properties.is_some() || additional.is_some() => {}
-        _ => return items.map_or(Shape::Any, |i| Shape::List(Arc::new(node(i, mode)))),
+        _ => return item.map_or(Shape::Any, |i| Shape::List(Arc::new(node(i, mode)))),
     }
     let Some(properties) = properties else {
         return additional.map_or_else(|| Shape::Object(Arc::default()), |s| Shape::Map(Arc::new(s)));
     };
-    let required: Seen<&str> = list(props, "required").iter().filter_map(Value::as_str).collect();
+    let required: Seen<&str> = items(props, &["required"]).iter().filter_map(Value::as_str).collect();
     let fields = properties.iter().map(|(name, schema)| Field {
         name: name.clone(),
         schema: node(schema, mode),
@@ -155,7 +152,7 @@ fn validation(props: &Value, type_name: &str) -> Box<Validation> {
     let number = |key: &str| props.get(key).and_then(Value::as_f64);
     let count = |key: &str| props.get(key).and_then(Value::as_i64);
     let flag = |key: &str| props.get(key).and_then(Value::as_bool).unwrap_or(false);
-    let nodes = |key: &str| list(props, key).iter().map(|s| node(s, Mode::Branch)).collect();
+    let nodes = |key: &str| items(props, &[key]).iter().map(|s| node(s, Mode::Branch)).collect();
     Box::new(Validation {
         type_name: type_name.into(),
         format: props.get("format").and_then(Value::as_shared_str).filter(|f| !f.is_empty()).cloned(),
@@ -177,12 +174,12 @@ fn validation(props: &Value, type_name: &str) -> Box<Validation> {
         multiple_of: number("multipleOf"),
         max_properties: count("maxProperties"),
         min_properties: count("minProperties"),
-        required: strings(props, "required"),
+        required: strings(props, &["required"]),
         all_of: nodes("allOf"),
         one_of: nodes("oneOf"),
         any_of: nodes("anyOf"),
         not: props.get("not").filter(|n| n.as_object().is_some()).map(|n| Box::new(node(n, Mode::Branch))),
-        rules: list(props, "x-kubernetes-validations").to_vec(),
+        rules: items(props, &["x-kubernetes-validations"]).to_vec(),
         ..Validation::default()
     })
 }

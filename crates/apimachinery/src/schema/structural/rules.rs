@@ -6,11 +6,12 @@ use super::{
     Tolerance,
     check::{Faulty, unsupported},
     field_path, internal,
-    invariants::{flag, list, properties, schema, type_of},
+    invariants::{properties, schema, type_of},
     keys::Keys,
 };
 use crate::{
     Value,
+    fields::{flag, items},
     meta::{BadValue, FieldError, field_error::is_full},
     schema::types::TYPES,
     value::{Content, Path, Seen, clipped},
@@ -58,7 +59,7 @@ impl Walk {
         let keys = Keys::of(props);
         let mut found = Vec::new();
         standard(props, keys, scope, at, &mut found);
-        if keys.any(Keys::RESTRICTING) && flag(props, "uniqueItems") {
+        if keys.any(Keys::RESTRICTING) && flag(props, &["uniqueItems"]) {
             let detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
             found.push(FieldError::forbidden(at.field("uniqueItems"), detail));
         }
@@ -80,7 +81,7 @@ impl Walk {
     }
 
     fn children(&mut self, props: &Value, keys: Keys, scope: Scope, root: bool, at: &Path<'_>) {
-        let embedded = root || (keys.any(Keys::EXTENSION) && flag(props, "x-kubernetes-embedded-resource"));
+        let embedded = root || (keys.any(Keys::EXTENSION) && flag(props, &["x-kubernetes-embedded-resource"]));
         if let Some(additional) = props.get("additionalProperties") {
             let path = at.field("additionalProperties");
             let mut scope = scope;
@@ -111,7 +112,7 @@ impl Walk {
                 self.node(not, scope, &at.field("not"));
             }
             for key in ["allOf", "oneOf", "anyOf"] {
-                for (i, branch) in list(props, key).iter().enumerate() {
+                for (i, branch) in items(props, &[key]).iter().enumerate() {
                     self.node(branch, scope, &at.field(key).index(i));
                 }
             }
@@ -122,7 +123,7 @@ impl Walk {
         if let Some(items) = schema(props, "items") {
             self.node(items, scope, &at.field("items"));
         }
-        for (i, items) in list(props, "items").iter().enumerate() {
+        for (i, items) in items(props, &["items"]).iter().enumerate() {
             self.node(items, scope, &at.field("items").index(i));
         }
         if keys.any(Keys::FOREIGN) {
@@ -158,7 +159,7 @@ fn extensions(props: &Value, scope: Scope, at: &Path<'_>, errors: &mut Vec<Field
     // Any path into an unsupported schema is accepted.
     let schema = || parsed.get_or_init(|| unsupported(props).is_none().then(|| field_path::outline(props)));
     let path_holds = |path: &str| schema().as_ref().is_none_or(|s| field_path::resolve_path(s, path, true).is_ok());
-    for (i, rule) in list(props, "x-kubernetes-validations").iter().enumerate() {
+    for (i, rule) in items(props, &["x-kubernetes-validations"]).iter().enumerate() {
         if is_full(errors) {
             break;
         }
@@ -200,10 +201,10 @@ fn standard(props: &Value, keys: Keys, scope: Scope, at: &Path<'_>, errors: &mut
             "type cannot be set to null, use nullable as an alternative",
         ));
     }
-    if !list(props, "items").is_empty() {
+    if !items(props, &["items"]).is_empty() {
         errors.push(FieldError::forbidden(at.field("items"), "items must be a schema object and not an array"));
     }
-    if scope.in_metadata && flag(props, "x-kubernetes-embedded-resource") {
+    if scope.in_metadata && flag(props, &["x-kubernetes-embedded-resource"]) {
         let path = at.field("x-kubernetes-embedded-resource");
         errors.push(FieldError::forbidden(path, "must not be used inside of resource meta"));
     }
@@ -260,7 +261,7 @@ const MAX_KEY_ERRORS: usize = 8;
 
 fn map_keys(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     let list_type = props.str_at(&["x-kubernetes-list-type"]);
-    let keys = list(props, "x-kubernetes-list-map-keys");
+    let keys = items(props, &["x-kubernetes-list-map-keys"]);
     if !keys.is_empty() && list_type != Some("map") {
         let (path, detail) =
             (at.field("x-kubernetes-list-type"), "must be map if x-kubernetes-list-map-keys is non-empty");
@@ -323,23 +324,23 @@ fn map_keys(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
 
 /// Checks that set and map list items, and map list keys, are always present.
 pub(super) fn keys_are_set(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
-    let Some(items) = schema(props, "items") else { return };
+    let Some(item) = schema(props, "items") else { return };
     let Some(list_type @ ("set" | "map")) = props.str_at(&["x-kubernetes-list-type"]) else { return };
     let path = at.field("items");
-    if flag(items, "nullable") {
+    if flag(item, &["nullable"]) {
         let detail = format!("cannot be nullable when x-kubernetes-list-type is {list_type}");
         errors.push(FieldError::forbidden(path.field("nullable"), detail));
     }
     if list_type != "map" {
         return;
     }
-    let required: Seen<Content<'_>> = list(items, "required").iter().map(Content).collect();
-    for key in list(props, "x-kubernetes-list-map-keys") {
+    let required: Seen<Content<'_>> = items(item, &["required"]).iter().map(Content).collect();
+    for key in items(props, &["x-kubernetes-list-map-keys"]) {
         if is_full(errors) {
             break;
         }
         let name = key.as_str().unwrap_or_default();
-        let Some(property) = items.at(&["properties", name]) else { continue };
+        let Some(property) = item.at(&["properties", name]) else { continue };
         let properties = path.field("properties");
         let path = properties.key(name);
         if !required.contains(Content(key)) && property.get("default").is_none() {
@@ -347,7 +348,7 @@ pub(super) fn keys_are_set(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldE
                 "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required property";
             errors.push(FieldError::required(path.field("default"), detail));
         }
-        if flag(property, "nullable") {
+        if flag(property, &["nullable"]) {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
             errors.push(FieldError::forbidden(path.field("nullable"), detail));
         }

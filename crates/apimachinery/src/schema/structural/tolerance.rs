@@ -4,10 +4,15 @@
 use super::{
     check::any_node,
     defaults,
-    invariants::{self, list, schema, type_of},
+    invariants::{self, schema, type_of},
     rules,
 };
-use crate::{Value, schema::types::TYPES, value::Path};
+use crate::{
+    Value,
+    fields::{flag, items},
+    schema::types::TYPES,
+    value::Path,
+};
 
 /// The validation rules that a schema is exempt from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,8 +65,8 @@ impl Tolerance {
 /// extensions.
 pub fn needs_structure(props: &Value) -> bool {
     any_node(props, &|p| {
-        let flag = |key: &str| invariants::flag(p, key);
-        let some = |key: &str| !list(p, key).is_empty();
+        let flag = |key: &str| flag(p, &[key]);
+        let some = |key: &str| !items(p, &[key]).is_empty();
         p.get("default").is_some_and(|d| !d.is_null())
             || flag("x-kubernetes-embedded-resource")
             || flag("x-kubernetes-int-or-string")

@@ -18,6 +18,7 @@ use outbound::{
     KubeconfigWebhook,
     egress::{Egress, Network},
 };
+use registry::features::FeatureGate;
 use tokio_util::sync::CancellationToken;
 
 use super::{read, texts};
@@ -90,7 +91,7 @@ fn issuers(
         metrics: OidcMetrics::new(
             metrics.registry(),
             server,
-            config.features.is_on("StructuredAuthenticationConfigurationJWKSMetrics"),
+            config.features.enabled(FeatureGate::StructuredAuthenticationConfigurationJWKSMetrics),
         ),
         egress: egress.clone(),
     };

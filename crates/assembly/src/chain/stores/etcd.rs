@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use apimachinery::meta::GroupResource;
 use configuration::config::{self, Config};
 use outbound::egress::{Egress, Network};
-use registry::Placement;
+use registry::{Placement, features::FeatureGate};
 use storage::{
     Store,
     etcd::{Etcd, EtcdOptions},
@@ -62,7 +62,7 @@ pub(super) async fn open(config: &Config, egress: &Egress, remote: &config::Etcd
 
 async fn connect(config: &Config, egress: &Egress, remote: &config::Etcd, servers: Vec<String>) -> Result<Arc<Etcd>> {
     let etcd = Etcd::connect(options(config, egress, remote, servers)?).await?;
-    if config.features.is_on("EtcdRangeStream") {
+    if config.features.enabled(FeatureGate::EtcdRangeStream) {
         etcd.enable_range_stream();
     }
     Ok(etcd)

@@ -1,6 +1,6 @@
 //! Parses operands: literals, names, calls, fields, indexes, lists, maps and structs.
 
-use apimachinery::{Str, compatibility::has_change};
+use apimachinery::{Str, compatibility::Change};
 
 use super::{OPERAND, Parser, Result, Stop};
 use crate::syntax::{
@@ -321,7 +321,7 @@ impl Parser {
     fn field_name(&mut self) -> Result<Token> {
         let token = self.advance();
         match token.kind {
-            TokenKind::Quoted if has_change("CELQuotedFields") => {
+            TokenKind::Quoted if Change::CELQuotedFields.applies() => {
                 Ok(Token { kind: TokenKind::Ident, text: token.text.trim_matches('`').into(), ..token })
             }
             TokenKind::Quoted => self.stop(token.at, "unsupported syntax: '`'"),

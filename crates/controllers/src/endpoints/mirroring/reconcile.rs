@@ -4,16 +4,20 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Map, Value,
-    meta::{Meta, ip, ip::Family},
+    fields::{items, text},
+    meta::{
+        Meta,
+        ip::{self, Family},
+    },
     object,
 };
 
 use super::{CONTROLLER, MAX_ADDRESSES};
 use crate::endpoints::{
-    TRIGGER_TIME, items,
+    TRIGGER_TIME,
     ports::{self, PortKey},
     slices::slice::{self, Desired, MANAGED_BY, SERVICE_NAME, Slice},
-    subsets, text,
+    subsets,
 };
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";

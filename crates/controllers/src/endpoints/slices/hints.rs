@@ -1,13 +1,13 @@
 //! Computes hints from a service's `trafficDistribution`, which proxies use to prefer nearby endpoints.
 
-use apimachinery::{Value, array, object};
-use registry::features::Features;
+use apimachinery::{Value, array, fields::text, object};
+use registry::features::{FeatureGate, Features};
 
 use super::{
     reconcile::Plan,
     slice::{Slice, is_ready},
 };
-use crate::endpoints::{service::Service, text};
+use crate::endpoints::service::Service;
 
 /// The preferred locality of endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(super) fn wanted<'a>(service: &'a Service, features: &Features) -> Option<(D
         "PreferSameNode" => Distribution::Node,
         _ => return None,
     };
-    features.is_on("PreferSameTrafficDistribution").then_some((distribution, word))
+    features.enabled(FeatureGate::PreferSameTrafficDistribution).then_some((distribution, word))
 }
 
 /// Sets or removes the hints on the endpoints of all slices.

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Map, Str, Value,
+    fields::{items, text},
     meta::{Meta, MetaMut, names},
     object,
 };
 
-use crate::endpoints::{TRIGGER_TIME, items, text};
+use crate::endpoints::TRIGGER_TIME;
 
 pub(in crate::endpoints) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 pub(in crate::endpoints) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";

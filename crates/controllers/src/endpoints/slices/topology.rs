@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use apimachinery::{
     Str, Value, array,
+    fields::{items, text},
     meta::{Meta, ip::Family, quantity::Quantity},
     object,
 };
@@ -14,10 +15,7 @@ use super::{
     reconcile::{Plan, address_type},
     slice::{Slice, is_ready},
 };
-use crate::{
-    endpoints::{items, service::Service, text},
-    objects::Key,
-};
+use crate::{endpoints::service::Service, objects::Key};
 
 /// The node zone label.
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";

@@ -12,6 +12,10 @@ fn state(minor: u32, set: &[(&str, bool)]) -> Result<GateState, Vec<String>> {
     state.map_err(|wrong| wrong.iter().map(ToString::to_string).collect())
 }
 
+fn named(name: &str) -> Feature {
+    Feature::named(name).expect("is a feature")
+}
+
 /// Returns the gates of the release that was recorded.
 fn rows() -> impl Iterator<Item = &'static Gate> {
     GATES.iter().filter(|gate| gate.is_in(BINARY))
@@ -56,7 +60,7 @@ fn versions_have_the_gates_that_the_real_server_has_when_it_emulates_them() {
         assert_eq!(found, expected, "1.{minor}");
         // Each gate has that version's default, regardless of its current one.
         let state = state(minor, &[]).expect("nothing is set");
-        assert!(expected.iter().all(|(name, (_, on, _))| state.is_on(name) == *on), "1.{minor}");
+        assert!(expected.iter().all(|(name, (_, on, _))| state.enabled(named(name)) == *on), "1.{minor}");
     }
 }
 
@@ -81,7 +85,7 @@ fn every_gate_may_be_set_in_every_version_as_its_row_says() {
             Some(_) => None,
         };
         match (state(minor, &[(gate.name, value)]), expect) {
-            (Ok(state), None) => assert_eq!(state.is_on(gate.name), value, "{} 1.{minor}", gate.name),
+            (Ok(state), None) => assert_eq!(state.enabled(named(gate.name)), value, "{} 1.{minor}", gate.name),
             (Err(refusals), Some(expect)) => assert!(refusals.iter().all(|why| why.contains(expect)), "{refusals:?}"),
             (Err(refusals), None) => {
                 let unmet = |why: &String| why.contains("depends on features that are disabled");
@@ -140,7 +144,7 @@ fn what_cannot_be_set_so_is_refused_in_upstreams_words() {
 #[test]
 fn all_alpha_and_all_beta_speak_of_those_that_nobody_has_set() {
     let check = |minor: u32, set: &[(&str, bool)], name: &str, expect: bool| {
-        assert_eq!(state(minor, set).expect("may be set").is_on(name), expect, "{set:?} {name}");
+        assert_eq!(state(minor, set).expect("may be set").enabled(named(name)), expect, "{set:?} {name}");
     };
     let unsafe_deletion = "AllowUnsafeMalformedObjectDeletion";
     check(36, &[], unsafe_deletion, false);
@@ -157,7 +161,7 @@ fn all_alpha_and_all_beta_speak_of_those_that_nobody_has_set() {
 #[test]
 fn features_are_as_they_were_in_the_emulated_version() {
     let check = |minor: u32, name: &str, expect: bool| {
-        assert_eq!(state(minor, &[]).expect("may be so").is_on(name), expect, "{name} 1.{minor}");
+        assert_eq!(state(minor, &[]).expect("may be so").enabled(named(name)), expect, "{name} 1.{minor}");
     };
     check(35, "ConstrainedImpersonation", false);
     check(36, "ConstrainedImpersonation", true);
@@ -169,7 +173,8 @@ fn features_are_as_they_were_in_the_emulated_version() {
 
 #[test]
 fn each_release_has_its_own_gates() {
-    let is_on = |minor: u32, set: &[(&str, bool)], name: &str| state(minor, set).expect("may be set").is_on(name);
+    let is_on =
+        |minor: u32, set: &[(&str, bool)], name: &str| state(minor, set).expect("may be set").enabled(named(name));
     for (minor, name) in [(36, "H2CContainerProbe"), (37, "SidecarContainers"), (37, "CSINodeStatus")] {
         assert_eq!(state(minor, &[(name, true)]).err(), Some(vec![format!("unrecognized feature gate: {name}")]));
         assert!(state(minor, &[]).expect("is valid").known().all(|(gate, ..)| gate.name != name));
@@ -180,15 +185,15 @@ fn each_release_has_its_own_gates() {
     assert!(!is_on(36, &[("AllAlpha", true)], "H2CContainerProbe"));
     assert!(!is_on(37, &[], "DRAFractionalCapacityRange"));
     assert_eq!([33, 36, 37].map(|minor| Features::of_release(minor).release()), [36, 36, 37]);
-    assert!(CHANGES.iter().all(|(name, _)| gates::find(name).is_none()));
 }
 
 #[test]
 fn unimplemented_gates_are_only_enabled_by_name() {
     let all = [("AllAlpha", true), ("AllBeta", true)];
-    for &(name, minor) in UNIMPLEMENTED {
+    for &(gate, minor) in UNIMPLEMENTED {
+        let name = gate.name();
         let unnamed = state(minor, &all).expect("nothing depends on it");
-        assert!(!unnamed.is_on(name) && unnamed.unimplemented().is_empty(), "{name}");
+        assert!(!unnamed.enabled(gate) && unnamed.unimplemented().is_empty(), "{name}");
         assert_eq!(state(minor, &[all[0], all[1], (name, true)]).expect("is a gate").unimplemented(), [name]);
     }
 }

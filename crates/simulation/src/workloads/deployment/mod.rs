@@ -58,7 +58,7 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     let outcome = rollout.advance().await;
     // After a failed step the numbers are not reported, but a condition or a collision that explains it is.
     let Rollout { owner, report: Report { mut status, .. }, .. } = rollout;
-    if !owner.context().features().is_on(TERMINATING_REPLICAS) {
+    if !owner.context().features().enabled(TERMINATING_REPLICAS) {
         status.remove_at(&["terminatingReplicas"]);
     }
     let written = owner.write_status(status).await;

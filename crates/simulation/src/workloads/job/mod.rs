@@ -12,6 +12,7 @@ use apimachinery::{
 };
 use controllers::framework::objects::Key;
 use futures_util::future::join_all;
+use registry::features::FeatureGate;
 use tally::{FAILING, Tally, Verdict};
 
 use super::{
@@ -95,7 +96,7 @@ fn start_or_suspend(owner: &Owner, status: &mut Value) -> Option<(&'static str, 
     let changes = !is_decided && is_suspended != true_condition(status, "Suspended").is_some();
     if !is_suspended && (changes || status.get("startTime").is_none()) {
         status.set(&["startTime"], timestamp(owner.now));
-    } else if changes && owner.context().features().is_on("MutableSchedulingDirectivesForSuspendedJobs") {
+    } else if changes && owner.context().features().enabled(FeatureGate::MutableSchedulingDirectivesForSuspendedJobs) {
         status.remove_at(&["startTime"]);
     }
     let (state, reason, message) = match is_suspended {

@@ -7,12 +7,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{Meta, Timestamp, status::Status},
     object,
 };
 use claims::Claims;
 use kube_core::workload_pods::{POD_NAME, identity, numbered};
 use plan::Goal;
+use registry::features::FeatureGate;
 
 use super::{
     dependents::Dependent,
@@ -58,9 +60,9 @@ fn goal<'a>(owner: &Owner, revision: &'a str, cutoff: i64) -> Goal<'a> {
         ordinals: start..start + replicas,
         is_ordered: spec.text(&["podManagementPolicy"]) != "Parallel",
         updated_from: is_rolling.then_some(start + spec.int(&["updateStrategy", "rollingUpdate", "partition"])),
-        unavailable: features.is_on("MaxUnavailableStatefulSet").then_some(unavailable.max(1)),
-        replaces_unavailable: features.is_on("StatefulSetReplacesUnavailable"),
-        recreates: strategy == "Recreate" && features.is_on("StatefulSetRecreateStrategy"),
+        unavailable: features.enabled(FeatureGate::MaxUnavailableStatefulSet).then_some(unavailable.max(1)),
+        replaces_unavailable: features.enabled(Change::StatefulSetReplacesUnavailable),
+        recreates: strategy == "Recreate" && features.enabled(FeatureGate::StatefulSetRecreateStrategy),
         revision,
         cutoff,
     }
@@ -112,7 +114,8 @@ fn status(owner: &Owner, goal: &Goal<'_>, current: &str, pods: &[&Pod]) -> Value
     let at = |revision: &str| count(pods.iter().filter(|pod| !pod.is_terminating && pod.revision == revision));
     let ready = count(pods.iter().filter(|pod| pod.is_ready()));
     let is_updated = [count(pods), ready, at(goal.revision)] == [goal.ordinals.end - goal.ordinals.start; 3];
-    let completes = goal.updated_from.is_some() || owner.context().features().is_on("StatefulSetCompletesAnyUpdate");
+    let completes =
+        goal.updated_from.is_some() || owner.context().features().enabled(Change::StatefulSetCompletesAnyUpdate);
     let current = if is_updated && completes { goal.revision } else { current };
     let mut status = object! {
         "observedGeneration" => owner.meta().generation(),

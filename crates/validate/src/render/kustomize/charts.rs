@@ -3,14 +3,10 @@
 use std::{io, path::Path};
 
 use apimachinery::{Value, object};
-use registry::fields::items;
+use registry::fields::{items, text};
 
 use super::{Stage, cleaned};
-use crate::{
-    kustomization::folded,
-    program,
-    render::{remote_charts::RemoteChart, unit::text},
-};
+use crate::{kustomization::folded, program, render::remote_charts::RemoteChart};
 
 /// The fields that become arguments of helm as they are.
 const ARGUMENTS: [&str; 5] = ["apiVersions", "kubeVersion", "nameTemplate", "namespace", "releaseName"];

@@ -15,13 +15,13 @@ use std::{
 };
 
 use apimachinery::{Value, array, config::redact_urls, json, object};
-use registry::fields::items;
+use registry::fields::{items, text};
 
 use super::{
     Request,
     chart_copy::Copier,
     excuse::Probe,
-    unit::{Job, Needs, picked, relative, text, utf8},
+    unit::{Job, Needs, picked, relative, utf8},
 };
 use crate::{
     boundary::{Boundary, LEADS_OUTSIDE},

@@ -3,14 +3,13 @@
 use std::{io, path::Path};
 
 use apimachinery::{Value, codec::yaml};
-use registry::fields::items;
+use registry::fields::{items, text};
 
 use super::{Entry, Stage};
 use crate::{
     input::Reader,
     kustomization::{self, PLUGIN_FIELDS},
     outcome::Rule,
-    render::unit::text,
 };
 
 /// With any other field, a kustomization of configurations could change the paths in them.

@@ -1,8 +1,8 @@
 //! The steps of a kustomization that fail if an object or a field is missing.
 
-use apimachinery::{Value, codec::yaml};
+use apimachinery::{Value, codec::yaml, fields::text};
 
-use crate::{kustomization::folded, render::unit::text};
+use crate::kustomization::folded;
 
 /// Removes those steps. A malformed patch stays, for kustomize to refuse it.
 pub(super) fn remove_steps(content: &mut Value) {

@@ -7,6 +7,7 @@ use apimachinery::meta::{
     int_or_percent::{validate_at_most_100_percent, validate_int_or_percent},
     names,
 };
+use registry::features::FeatureGate;
 
 use crate::validation::{Errors, Field, Go, Member, shown};
 
@@ -90,7 +91,7 @@ pub(super) fn daemon_set_strategy(strategy: &Field<'_>, errors: &mut Errors) {
 
 pub(super) fn stateful_set_strategy(strategy: &Field<'_>, old_type: Option<&str>, errors: &mut Errors) {
     let rolling = strategy.at("rollingUpdate");
-    let may_recreate = errors.has("StatefulSetRecreateStrategy") || old_type == Some("Recreate");
+    let may_recreate = errors.enabled(FeatureGate::StatefulSetRecreateStrategy) || old_type == Some("Recreate");
     let kind = strategy.at("type").text();
     let is_plain = kind == "OnDelete" || (kind == "Recreate" && may_recreate);
     match kind {

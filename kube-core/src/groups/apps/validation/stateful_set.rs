@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{Value, meta::names, object};
+use apimachinery::{Value, compatibility::Change, meta::names, object};
 
 use super::{Cx, required_selector, rollout::stateful_set_strategy};
 use crate::{
@@ -32,7 +32,7 @@ const SET_CHANGES: &[&str] = &[
 pub(crate) fn stateful_set_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, old) = (new.at("spec"), old.at("spec"));
     stateful_set_spec(&spec, Some(&old), errors);
-    if errors.has("DeclarativeWording") {
+    if errors.enabled(Change::DeclarativeWording) {
         return immutable_fields(&spec, &old, errors);
     }
     let members = [spec.value(), old.value()].into_iter().filter_map(|v| v.as_object()).flat_map(|map| map.keys());

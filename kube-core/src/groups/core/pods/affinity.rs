@@ -1,7 +1,7 @@
 //! `matchLabelKeys` and `mismatchLabelKeys`: merges the pod's own labels into the corresponding selectors.
 
 use apimachinery::{Map, Str, Value, array, object};
-use registry::features::Features;
+use registry::features::{FeatureGate, Features};
 
 use crate::defaults::{each, within};
 
@@ -10,8 +10,9 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Expands the label keys of affinity terms and spread constraints into selector expressions.
 pub(super) fn merge_label_keys(features: &Features, pod: &mut Value) {
-    let spreads = ["MatchLabelKeysInPodTopologySpread", "MatchLabelKeysInPodTopologySpreadSelectorMerge"];
-    let spreads = spreads.iter().all(|gate| features.is_on(gate));
+    let spreads =
+        [FeatureGate::MatchLabelKeysInPodTopologySpread, FeatureGate::MatchLabelKeysInPodTopologySpreadSelectorMerge];
+    let spreads = spreads.iter().all(|gate| features.enabled(*gate));
     let Some(labels) = pod.at(&["metadata", "labels"]).and_then(Value::as_object).cloned() else { return };
     within(pod, "spec", |spec| {
         within(spec, "affinity", |affinity| {

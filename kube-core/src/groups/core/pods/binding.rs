@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{
         GroupResource, GvkRef, Meta, TimeForm, Timestamp,
         field_error::{FieldError, invalid_each},
@@ -17,7 +18,11 @@ use apimachinery::{
 };
 use boxed::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
-use registry::{Preconditions, Registry, features::Features, resource::Resource};
+use registry::{
+    Preconditions, Registry,
+    features::{FeatureGate, Features},
+    resource::Resource,
+};
 
 use super::{conditions, validation::validate_bound};
 use crate::{
@@ -65,7 +70,7 @@ impl Binding {
         let place = (posted.request.info.namespace.as_str(), name.as_str());
         let features = &self.pods.settings().features;
         let is_checked =
-            !is_empty(posted.document.at(&["metadata", "annotations"])) && features.is_on("ValidatedBindings");
+            !is_empty(posted.document.at(&["metadata", "annotations"])) && features.enabled(Change::ValidatedBindings);
         let change = |pod: &mut Value| {
             let old = is_checked.then(|| pod.clone());
             assign(pod, &posted.document, features).map_err(|why| conflict(&name, &why))?;
@@ -91,7 +96,7 @@ fn validate(binding: &Value, features: &Features) -> Vec<FieldError> {
     if target("name").is_empty() {
         errors.push(FieldError::required("target.name", ""));
     }
-    if features.is_on("ValidatedBindings") {
+    if features.enabled(Change::ValidatedBindings) {
         if errors.is_empty() {
             errors.extend(invalid_each("target.name", target("name"), names::dns1123_subdomain(target("name"))));
         }
@@ -122,11 +127,14 @@ fn assign(pod: &mut Value, binding: &Value, features: &Features) -> Result<(), S
         return Err(format!("pod {name} has non-empty .spec.schedulingGates"));
     }
     pod.set(&["spec", "nodeName"], binding.str_at(&["target", "name"]).unwrap_or_default());
-    if features.is_on("ClearingNominatedNodeNameAfterBinding") {
+    if features.enabled(FeatureGate::ClearingNominatedNodeNameAfterBinding) {
         pod.remove_at(&["status", "nominatedNodeName"]);
     }
-    let copied =
-        if features.is_on("PodTopologyLabelsAdmission") { &["annotations", "labels"][..] } else { &["annotations"] };
+    let copied = if features.enabled(FeatureGate::PodTopologyLabelsAdmission) {
+        &["annotations", "labels"][..]
+    } else {
+        &["annotations"]
+    };
     for member in copied {
         for (key, value) in binding.at(&["metadata", member]).and_then(Value::as_object).into_iter().flatten() {
             pod.set(&["metadata", member, key], value.clone());

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use apimachinery::{
     Str, Value,
     codec::scan,
+    compatibility::Change,
     meta::{
         Cause, Details, FieldError, GroupKind, GroupResource, GvkRef, LabelSelector, Meta, TimeForm, Timestamp,
         status::Status,
@@ -290,7 +291,7 @@ fn take_disruption(budget: &mut Value, pod: &str, features: &Features) -> Result
     let resource = GroupResource::new("policy", "poddisruptionbudget");
     let forbidden = |why: &str, cause: &str| {
         let mut status = Status::forbidden(&resource, &name, why);
-        if features.is_on("DisruptionBudgetCauses") {
+        if features.enabled(Change::DisruptionBudgetCauses) {
             let cause = format!("The disruption budget {name} does not allow evicting pods currently: {cause}");
             status.details.get_or_insert_default().causes.push(Cause::new("DisruptionBudget", cause));
         }

@@ -2,18 +2,19 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{Str, Value};
+use apimachinery::{Str, Value, fields::items};
+use registry::features::FeatureGate;
 
 use super::{
     image,
-    validation::scope::{CONTAINERS, containers, list, name},
+    validation::scope::{CONTAINERS, containers, name},
 };
 use crate::{
     defaults::{each, each_written, is_empty, text, within},
     strategy::FeatureRules,
 };
 
-const GATE: &str = "ImageVolume";
+const GATE: FeatureGate = FeatureGate::ImageVolume;
 
 /// The image volume rules for pods.
 pub(crate) const OF_PODS: FeatureRules = FeatureRules {
@@ -69,7 +70,7 @@ fn has_empty_list(spec: &Value) -> bool {
 /// Drops image volumes and their mounts from the pod spec at a path, unless the old object has any.
 fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
     let volumes = |object: &Value| -> HashSet<Str> {
-        let of_images = object.at(path).map(|spec| list(spec, "volumes")).unwrap_or_default().iter();
+        let of_images = object.at(path).map(|spec| items(spec, &["volumes"])).unwrap_or_default().iter();
         of_images.filter(|volume| is_image(volume)).map(|volume| name(volume).into()).collect()
     };
     let taken = volumes(new);

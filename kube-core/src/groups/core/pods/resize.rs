@@ -1,7 +1,7 @@
 //! `pods/resize`: changes the CPU and memory of a running pod's containers.
 
-use apimachinery::{Map, Value, meta::FieldError};
-use registry::resource::WriteContext;
+use apimachinery::{Map, Value, compatibility::Change, fields::items, meta::FieldError};
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use super::{
     claimed,
@@ -24,12 +24,12 @@ const POD_LEVEL: [&str; 2] = ["spec", "resources"];
 const RESIZED: [&str; 2] = ["resources", "resizePolicy"];
 
 /// The gate that allows resizing non-sidecar init containers.
-const INIT_CONTAINERS: &str = "InPlacePodVerticalScalingInitContainers";
+const INIT_CONTAINERS: FeatureGate = FeatureGate::InPlacePodVerticalScalingInitContainers;
 
 /// The gate that allows resizing memory-backed volumes.
-const VOLUMES: &str = "InPlacePodVerticalScalingMemoryBackedVolumes";
+const VOLUMES: FeatureGate = FeatureGate::InPlacePodVerticalScalingMemoryBackedVolumes;
 /// The change that allows resizing pods and containers that have resource claims.
-const WITH_CLAIMS: &str = "ResizeWithClaims";
+const WITH_CLAIMS: Change = Change::ResizeWithClaims;
 
 const NO_POD_LEVEL: &str = "resize of pods with pod-level resources is forbidden when \
                             InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
@@ -59,15 +59,13 @@ fn keep_resized(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
             new.set(&["spec", list], containers);
         }
     }
-    for (gate, path) in [("InPlacePodLevelResourcesVerticalScaling", POD_LEVEL), (VOLUMES, ["spec", "volumes"])] {
-        if cx.features.is_on(gate) {
+    for (gate, path) in
+        [(FeatureGate::InPlacePodLevelResourcesVerticalScaling, POD_LEVEL), (VOLUMES, ["spec", "volumes"])]
+    {
+        if cx.features.enabled(gate) {
             restore(new, &sent, &path);
         }
     }
-}
-
-fn items<'a>(pod: &'a Value, path: &[&str]) -> &'a [Value] {
-    pod.at(path).and_then(Value::as_array).unwrap_or_default()
 }
 
 /// Returns the old containers with the new resources, or the new containers unchanged if their order differs.
@@ -111,7 +109,7 @@ fn validate(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mu
     let asks = |spec: &Value| ["requests", "limits"].iter().any(|list| !is_empty(spec.at(&["resources", list])));
     let has_pod_level = asks(spec.value()) || asks(old_spec.value());
     if has_pod_level {
-        if !errors.has("InPlacePodLevelResourcesVerticalScaling") {
+        if !errors.enabled(FeatureGate::InPlacePodLevelResourcesVerticalScaling) {
             return errors.push(FieldError::forbidden("[]", NO_POD_LEVEL));
         }
         pod_level(&spec, &old_spec, errors);
@@ -122,12 +120,12 @@ fn validate(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mu
     if errors.len() > found {
         return;
     }
-    let sidecars_only = !errors.has(INIT_CONTAINERS);
+    let sidecars_only = !errors.enabled(INIT_CONTAINERS);
     for list in ["initContainers", "containers"] {
         nothing_removed(&spec.at(list), &old_spec.at(list), sidecars_only && list == "initContainers", errors);
     }
     only_cpu_and_memory(&spec, &old_spec, errors);
-    if errors.has(VOLUMES) {
+    if errors.enabled(VOLUMES) {
         volumes(&spec.at("volumes"), &old_spec.at("volumes"), errors);
     }
     if errors.len() == 0 && !has_pod_level && spec.at("resources").is_set() != old_spec.at("resources").is_set() {
@@ -140,9 +138,9 @@ fn claims(spec: &Field<'_>, claims: &[Value], errors: &mut Errors) {
     if claims.is_empty() {
         return;
     }
-    if !errors.has(WITH_CLAIMS) {
+    if !errors.enabled(WITH_CLAIMS) {
         spec.forbidden("pods with node allocatable resource claims cannot be resized", errors);
-    } else if errors.has("DRANodeAllocatableResources")
+    } else if errors.enabled(FeatureGate::DRANodeAllocatableResources)
         && let Some(why) = claimed::shortfall(spec.value(), claims)
     {
         let own = spec.at("resources");
@@ -244,7 +242,7 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             spec.forbidden(ONLY_CPU_AND_MEMORY, errors);
         }
     }
-    let resizable = errors.has(INIT_CONTAINERS);
+    let resizable = errors.enabled(INIT_CONTAINERS);
     let containers = spec.at("initContainers");
     for (i, (new, old)) in pairs("initContainers").enumerate() {
         let place = containers.index(i);
@@ -273,11 +271,11 @@ fn changes_more(new: &Value, old: &Value, errors: &Errors) -> bool {
     for path in [["resources", "requests"], ["resources", "limits"]] {
         restore(&mut rest, old, &path);
     }
-    if !errors.has(WITH_CLAIMS) {
+    if !errors.enabled(WITH_CLAIMS) {
         restore(&mut rest, old, &["resources", "claims"]);
     }
     let [now, before] = [new, old].map(|container| container.get("resources").unwrap_or(&Value::Null));
-    (!is_empty(before.get("claims")) && !errors.has(WITH_CLAIMS))
+    (!is_empty(before.get("claims")) && !errors.enabled(WITH_CLAIMS))
         || changes_other_amounts(now, before)
         || !rest.semantic_eq(old)
 }

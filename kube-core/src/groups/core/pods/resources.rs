@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use apimachinery::{Map, Str, Value, meta::quantity::Quantity};
-use registry::features::Features;
+use apimachinery::{Map, Str, Value, compatibility::Change, fields::items, meta::quantity::Quantity};
+use registry::features::{FeatureGate, Features};
 
 use crate::{defaults::is_empty, strategy::restore};
 
 /// The gate that defaults pod-level resources after admission, when all containers are known.
-pub(super) const LATE_DEFAULTS: &str = "PodLevelResourcesFixDefaulting";
+pub(super) const LATE_DEFAULTS: FeatureGate = FeatureGate::PodLevelResourcesFixDefaulting;
 
 /// Quantities by resource name.
 pub(crate) type Amounts = BTreeMap<Str, Quantity>;
@@ -49,10 +49,6 @@ pub(crate) fn raise(to: &mut Amounts, more: &Amounts) {
     }
 }
 
-fn list<'a>(spec: &'a Value, name: &str) -> &'a [Value] {
-    spec.get(name).and_then(Value::as_array).unwrap_or_default()
-}
-
 pub(super) fn is_sidecar(container: &Value) -> bool {
     container.str_at(&["restartPolicy"]) == Some("Always")
 }
@@ -87,11 +83,11 @@ pub(crate) fn pod_amounts(spec: &Value, kind: &str, of_container: &dyn Fn(&Value
 
 fn aggregate(spec: &Value, of_container: &dyn Fn(&Value) -> Amounts) -> Amounts {
     let mut running = Amounts::new();
-    for container in list(spec, "containers") {
+    for container in items(spec, &["containers"]) {
         add(&mut running, &of_container(container));
     }
     let (mut sidecars, mut worst) = (Amounts::new(), Amounts::new());
-    for container in list(spec, "initContainers") {
+    for container in items(spec, &["initContainers"]) {
         let mut own = of_container(container);
         if is_sidecar(container) {
             add(&mut running, &own);
@@ -122,8 +118,8 @@ pub(crate) fn is_pod_level(name: &str) -> bool {
 pub(super) fn default_late(features: &Features, pod: &mut Value) {
     let has_own = ["requests", "limits"].into_iter().any(|list| !is_empty(pod.at(&["spec", "resources", list])));
     if has_own
-        && features.is_on(LATE_DEFAULTS)
-        && features.is_on("PodLevelResources")
+        && features.enabled(LATE_DEFAULTS)
+        && features.enabled(FeatureGate::PodLevelResources)
         && let Some(spec) = pod.get_mut("spec")
     {
         default_pod_huge_pages(spec);
@@ -134,7 +130,7 @@ pub(super) fn default_late(features: &Features, pod: &mut Value) {
 
 /// Keeps the pod-level resources that an update omits, as clients that do not know the field do.
 pub(super) fn keep_pod_level(features: &Features, new: &mut Value, old: &Value) {
-    if features.is_on(LATE_DEFAULTS) && new.at(&["spec", "resources"]).is_none_or(Value::is_null) {
+    if features.enabled(LATE_DEFAULTS) && new.at(&["spec", "resources"]).is_none_or(Value::is_null) {
         restore(new, old, &["spec", "resources"]);
     }
 }
@@ -196,7 +192,7 @@ pub(crate) fn qos_class(spec: &Value) -> &'static str {
     let pod_level = spec.get("resources").is_some_and(|resources| !resources.is_null());
     let holders: Vec<&Value> = match pod_level {
         true => vec![spec],
-        false => list(spec, "containers").iter().chain(list(spec, "initContainers")).collect(),
+        false => items(spec, &["containers"]).iter().chain(items(spec, &["initContainers"])).collect(),
     };
     let (mut requests, mut limits) = (Amounts::new(), Amounts::new());
     let mut all_limited = true;
@@ -215,18 +211,18 @@ pub(crate) fn qos_class(spec: &Value) -> &'static str {
 
 /// Like [`qos_class`], as the features define it: the class that CPU and memory have in every container.
 pub(crate) fn qos_class_with(features: &Features, spec: &Value) -> &'static str {
-    if !features.is_on("ComputedQOSClass") {
+    if !features.enabled(Change::ComputedQOSClass) {
         return qos_class(spec);
     }
-    let has_own = match features.is_on("PodLevelResourcesFixKubeletQOSClass") {
+    let has_own = match features.enabled(FeatureGate::PodLevelResourcesFixKubeletQOSClass) {
         true => {
             ["requests", "limits"].into_iter().any(|list| amounts(spec, list).keys().any(|name| is_pod_level(name)))
         }
         false => spec.get("resources").is_some_and(|resources| !resources.is_null()),
     };
-    let holders: Vec<&Value> = match has_own && features.is_on("PodLevelResources") {
+    let holders: Vec<&Value> = match has_own && features.enabled(FeatureGate::PodLevelResources) {
         true => vec![spec],
-        false => list(spec, "containers").iter().chain(list(spec, "initContainers")).collect(),
+        false => items(spec, &["containers"]).iter().chain(items(spec, &["initContainers"])).collect(),
     };
     let class = |holder: &Value, name: &str| {
         let amount =

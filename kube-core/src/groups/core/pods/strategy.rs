@@ -4,10 +4,14 @@ use std::collections::{HashMap, VecDeque};
 
 use apimachinery::{
     Str, Value, array,
+    compatibility::Change,
     meta::{TimeForm, Timestamp},
     object,
 };
-use registry::resource::{KindTraits, WriteContext};
+use registry::{
+    features::{Feature, FeatureGate},
+    resource::{KindTraits, WriteContext},
+};
 
 use super::{
     affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, warnings,
@@ -18,14 +22,18 @@ use crate::{
 };
 
 /// The rules for pods.
-pub(crate) const RULES: Rules =
-    ALL_FEATURES.unless("PodLevelResources", &WITHOUT_POD_LEVEL).when(resources::LATE_DEFAULTS, &WITHOUT_POD_LEVEL);
+pub(crate) const RULES: Rules = ALL_FEATURES
+    .unless(FeatureGate::PodLevelResources, &WITHOUT_POD_LEVEL)
+    .when(Feature::Gate(resources::LATE_DEFAULTS), &WITHOUT_POD_LEVEL);
 
 const WITHOUT_POD_LEVEL: Rules = ALL_FEATURES.defaults(|pod| defaults::pod_with(pod, |_| {}));
 
 const ALL_FEATURES: Rules = Rules {
     defaults: defaults::pod,
-    features: &[image_volumes::OF_PODS, FeatureRules::defaults("H2CContainerProbe", defaults::http_protocols)],
+    features: &[
+        image_volumes::OF_PODS,
+        FeatureRules::defaults(FeatureGate::H2CContainerProbe, defaults::http_protocols),
+    ],
     create,
     update,
     status_update,
@@ -47,8 +55,9 @@ const ALL_FEATURES: Rules = Rules {
 
 fn create(cx: &WriteContext<'_>, pod: &mut Value) {
     resources::default_late(cx.features, pod);
-    let given =
-        pod.str_at(&["status", "qosClass"]).filter(|class| !class.is_empty() && !cx.features.is_on("ComputedQOSClass"));
+    let given = pod
+        .str_at(&["status", "qosClass"])
+        .filter(|class| !class.is_empty() && !cx.features.enabled(Change::ComputedQOSClass));
     let class = Str::from(
         given.unwrap_or_else(|| resources::qos_class_with(cx.features, pod.get("spec").unwrap_or(&Value::Null))),
     );
@@ -96,7 +105,7 @@ fn status_update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         new.set(&["status", "qosClass"], class.clone());
     }
     keep_observed_generations(new, old);
-    if cx.features.is_on("PreservedClaimStatuses") {
+    if cx.features.enabled(Change::PreservedClaimStatuses) {
         // Older clients drop these. An empty list still clears one.
         for member in ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"] {
             if old.at(&["status", member]).is_some() && new.at(&["status", member]).is_none_or(Value::is_null) {
@@ -157,6 +166,9 @@ mod tests {
             pod.at(&["spec", "resources", "requests"]).cloned()
         };
         assert_eq!(requests(&RULES), Some(object! { "cpu" => "1" }));
-        assert_eq!(RULES.older.map(|(gate, rules)| (gate, requests(rules))), Some(("PodLevelResources", None)));
+        assert_eq!(
+            RULES.older.map(|(gate, rules)| (gate, requests(rules))),
+            Some((FeatureGate::PodLevelResources, None))
+        );
     }
 }

@@ -2,9 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use apimachinery::{Value, meta::go_text::quote};
+use apimachinery::{
+    Value,
+    fields::{has, items, text},
+    meta::go_text::quote,
+};
 
-use super::validation::scope::{has, list, name, text};
+use super::validation::scope::name;
 
 /// The cap on conflicts collected for a path. It exceeds what fits in a response's warnings.
 const NAMED: usize = 200;
@@ -18,8 +22,8 @@ pub(super) fn in_volume(volume: &Value, mut note: impl FnMut(String)) {
         ("downwardAPI", "DownwardAPI", None),
     ];
     for (member, kind, named) in sources {
-        let Some(source) = volume.get(member).filter(|source| has(source, "items")) else { continue };
-        let of = named.map(|named| format!(" {}", quote(text(source, named)))).unwrap_or_default();
+        let Some(source) = volume.get(member).filter(|source| has(source, &["items"])) else { continue };
+        let of = named.map(|named| format!(" {}", quote(text(source, &[named])))).unwrap_or_default();
         let mut files = Files::default();
         for path in paths(source) {
             files.add(path, "", |what| note(format!("volume {shown} ({kind}{of}): overlapping paths: {what}")));
@@ -31,11 +35,11 @@ pub(super) fn in_volume(volume: &Value, mut note: impl FnMut(String)) {
 }
 
 fn paths(source: &Value) -> Vec<&str> {
-    list(source, "items").iter().map(|item| text(item, "path")).collect()
+    items(source, &["items"]).iter().map(|item| text(item, &["path"])).collect()
 }
 
 fn in_projection(projected: &Value, volume: &str, note: &mut impl FnMut(String)) {
-    let sources: Vec<Option<Projected<'_>>> = list(projected, "sources").iter().map(projection).collect();
+    let sources: Vec<Option<Projected<'_>>> = items(projected, &["sources"]).iter().map(projection).collect();
     let mut files = Files::default();
     for source in &sources {
         let Some(source) = source else {
@@ -57,7 +61,7 @@ fn projection(source: &Value) -> Option<Projected<'_>> {
         return None;
     }
     let all = |held, of: String| paths(held).into_iter().map(|path| (path, of.clone())).collect();
-    let listed = |member| source.get(member).filter(|held: &&Value| has(held, "items"));
+    let listed = |member| source.get(member).filter(|held: &&Value| has(held, &["items"]));
     if let Some(held) = listed("configMap") {
         return Some(all(held, format!("ConfigMap {}", quote(name(held)))));
     }
@@ -69,15 +73,15 @@ fn projection(source: &Value) -> Option<Projected<'_>> {
     }
     let single = |member| source.get(member).filter(|held: &&Value| !held.is_null());
     if let Some(token) = single("serviceAccountToken") {
-        return Some(vec![(text(token, "path"), "ServiceAccountToken".to_owned())]);
+        return Some(vec![(text(token, &["path"]), "ServiceAccountToken".to_owned())]);
     }
     if let Some(bundle) = single("clusterTrustBundle") {
-        let named = if has(bundle, "name") { name(bundle) } else { text(bundle, "signerName") };
-        return Some(vec![(text(bundle, "path"), format!("ClusterTrustBundle {}", quote(named)))]);
+        let named = if has(bundle, &["name"]) { name(bundle) } else { text(bundle, &["signerName"]) };
+        return Some(vec![(text(bundle, &["path"]), format!("ClusterTrustBundle {}", quote(named)))]);
     }
     let Some(certificate) = single("podCertificate") else { return Some(Vec::new()) };
     let parts = [("certificateChainPath", "chain"), ("keyPath", "key"), ("credentialBundlePath", "credential bundle")];
-    let named = parts.map(|(member, what)| (text(certificate, member), format!("PodCertificate {what}")));
+    let named = parts.map(|(member, what)| (text(certificate, &[member]), format!("PodCertificate {what}")));
     Some(named.into_iter().filter(|(path, _)| !path.is_empty()).collect())
 }
 

@@ -4,13 +4,14 @@ use std::collections::{HashMap, HashSet};
 
 use apimachinery::{
     Value,
+    fields::{has, items, text},
     meta::{Quantity, go_text::quote, ip, names},
     value::Path,
 };
-use registry::features::Features;
+use registry::features::{FeatureGate, Features};
 
 use super::{
-    validation::scope::{each_container, has, list, name, text},
+    validation::scope::{each_container, name},
     volume_path_conflicts,
 };
 use crate::validation::{Field, Seen};
@@ -233,8 +234,8 @@ pub(crate) fn old_source(member: &str) -> Option<(&'static str, &'static str)> {
 fn volumes(features: &Features, volumes: &Field<'_>, notes: &mut Notes) {
     volumes.each_item(|volume, value| {
         for (member, shown, what) in OLD_SOURCES {
-            if has(value, member) {
-                let is_usable = member == "gitRepo" && features.is_on("GitRepoVolumeDriver");
+            if has(value, &[member]) {
+                let is_usable = member == "gitRepo" && features.enabled(FeatureGate::GitRepoVolumeDriver);
                 let what = if is_usable { "deprecated in v1.11" } else { what };
                 notes.add(&volume.at(shown), what);
             }
@@ -251,8 +252,8 @@ fn twice(spec: &Field<'_>, notes: &mut Notes) {
     for (member, key, what) in [("hostAliases", "ip", "ip"), ("imagePullSecrets", "name", "name")] {
         let mut seen = Seen::default();
         spec.at(member).each_item(|item, value| {
-            if !seen.insert(text(value, key)) {
-                notes.add(&item.at(key), format_args!("duplicate {what} {}", quote(text(value, key))));
+            if !seen.insert(text(value, &[key])) {
+                notes.add(&item.at(key), format_args!("duplicate {what} {}", quote(text(value, &[key]))));
             }
         });
     }
@@ -346,8 +347,8 @@ fn variables(variables: &Field<'_>, notes: &mut Notes) {
         }
         // Referencing the previous value is fine.
         let reference = format!("$({})", name(value));
-        let own = text(value, "value");
-        if has(value, "valueFrom") || own == reference || !own.contains(&reference) {
+        let own = text(value, &["value"]);
+        if has(value, &["valueFrom"]) || own == reference || !own.contains(&reference) {
             let shown = quote(name(value));
             let what = format_args!("hides previous definition of {shown}, which may be dropped when using apply");
             notes.add(&variable, what);
@@ -363,24 +364,24 @@ struct Port<'a> {
 }
 
 fn ports(spec: &Field<'_>, notes: &mut Notes) {
-    let all: usize = super::validation::scope::containers(spec.value()).map(|c| list(c, "ports").len()).sum();
+    let all: usize = super::validation::scope::containers(spec.value()).map(|c| items(c, &["ports"]).len()).sum();
     let mut known: HashMap<(i64, &str), Vec<Port<'_>>> = HashMap::with_capacity(all);
     for member in super::validation::scope::CONTAINERS {
         let containers = spec.at(member);
-        for (i, container) in list(spec.value(), member).iter().enumerate() {
+        for (i, container) in items(spec.value(), &[member]).iter().enumerate() {
             let field = containers.index(i);
             let ports = field.at("ports");
-            for (j, port) in list(container, "ports").iter().enumerate() {
+            for (j, port) in items(container, &["ports"]).iter().enumerate() {
                 let place = ports.index(j);
                 let number = |member| port.get(member).and_then(Value::as_i64).unwrap_or_default();
-                let (host, address) = (number("hostPort"), text(port, "hostIP"));
+                let (host, address) = (number("hostPort"), text(port, &["hostIP"]));
                 if !address.is_empty() && host == 0 {
                     notes.add(&place, format_args!("hostIP set without hostPort: {}", shown(port)));
                 }
                 if all < 2 {
                     continue;
                 }
-                let others = known.entry((number("containerPort"), text(port, "protocol"))).or_default();
+                let others = known.entry((number("containerPort"), text(port, &["protocol"]))).or_default();
                 for other in others.iter() {
                     if notes.are_full() {
                         break;
@@ -399,7 +400,8 @@ fn ports(spec: &Field<'_>, notes: &mut Notes) {
 
 /// Warns of a port name that an earlier container has too.
 fn port_names(spec: &Field<'_>, notes: &mut Notes) {
-    let mut with_ports = super::validation::scope::containers(spec.value()).filter(|c| !list(c, "ports").is_empty());
+    let mut with_ports =
+        super::validation::scope::containers(spec.value()).filter(|c| !items(c, &["ports"]).is_empty());
     if with_ports.nth(1).is_none() {
         return;
     }
@@ -437,8 +439,8 @@ fn shown(port: &Value) -> String {
         name(port),
         number("hostPort"),
         number("containerPort"),
-        text(port, "protocol"),
-        text(port, "hostIP")
+        text(port, &["protocol"]),
+        text(port, &["hostIP"])
     )
 }
 

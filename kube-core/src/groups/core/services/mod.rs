@@ -9,7 +9,7 @@ mod validation;
 mod warnings;
 
 use apimachinery::{Value, meta::names, object};
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 pub(crate) use reserve::Pools;
 pub(crate) use warnings::balancer_warnings;
 
@@ -20,7 +20,7 @@ use crate::{
 
 /// Rules for services.
 pub(crate) const SERVICES: Rules =
-    STRICTLY_NAMED.names(names::name_is_dns_label).unless("RelaxedServiceNameValidation", &STRICTLY_NAMED);
+    STRICTLY_NAMED.names(names::name_is_dns_label).unless(FeatureGate::RelaxedServiceNameValidation, &STRICTLY_NAMED);
 
 /// Rules for services with the older, strict DNS label names.
 const STRICTLY_NAMED: Rules = Rules {

@@ -11,7 +11,7 @@ use apimachinery::{
         selector::validate_labels,
     },
 };
-use registry::resource::WriteContext;
+use registry::{features::FeatureGate, resource::WriteContext};
 
 use crate::{
     allocators::service::{NONE, Service, family_name, family_of},
@@ -94,7 +94,8 @@ fn whole(service: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let distribution = spec.at("trafficDistribution");
     if distribution.is_set() {
         let all = &["PreferClose", "PreferSameZone", "PreferSameNode"];
-        distribution.one_of(if errors.has("PreferSameTrafficDistribution") { all } else { &all[..1] }, errors);
+        distribution
+            .one_of(if errors.enabled(FeatureGate::PreferSameTrafficDistribution) { all } else { &all[..1] }, errors);
     }
 }
 

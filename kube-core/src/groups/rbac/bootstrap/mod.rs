@@ -10,7 +10,11 @@ use std::sync::Arc;
 use apimachinery::{Str, Value, codec::json, meta::status::Status, object};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use generic_server::tasks::{Task, TaskResult};
-use registry::{Registry, features::Features, options::DeleteOptions};
+use registry::{
+    Registry,
+    features::{Feature, Features},
+    options::DeleteOptions,
+};
 
 use super::authorizer::{Coverage, Rule};
 use crate::strategy::restore;
@@ -84,7 +88,10 @@ async fn split_from_discovery(bindings: &Registry, wanted: &Value) -> Result<(),
 /// Returns whether an entry, rule or path applies with these features.
 fn is_wanted(part: &Value, features: &Features) -> bool {
     let mut gates = part.str_at(&["gate"]).unwrap_or_default().split_whitespace();
-    gates.all(|gate| features.is_on(gate.trim_start_matches('!')) != gate.starts_with('!'))
+    gates.all(|gate| {
+        let feature = Feature::named(gate.trim_start_matches('!')).expect("the policy names features: a test reads it");
+        features.enabled(feature) != gate.starts_with('!')
+    })
 }
 
 /// Returns the permissions common to all nodes: the rules of the `system:node` role.
@@ -230,8 +237,7 @@ mod tests {
         let parts = rules.flat_map(|rule| items(&rule, "nonResourceURLs").into_iter().chain([rule]));
         for gate in parts.chain(entries.iter().cloned()).filter_map(|part| part.str_at(&["gate"]).map(str::to_owned)) {
             for name in gate.replace('!', "").split(' ') {
-                let is_change = apimachinery::compatibility::CHANGES.iter().any(|(change, _)| *change == name);
-                assert!(is_change || registry::features::gates::find(name).is_some(), "{name}");
+                assert!(Feature::named(name).is_some(), "{name}");
             }
         }
     }

@@ -2,14 +2,18 @@
 
 use std::collections::HashSet;
 
-use apimachinery::meta::{Quantity, field_error::FieldError};
+use apimachinery::{
+    compatibility::Change,
+    meta::{Quantity, field_error::FieldError},
+};
+use registry::features::FeatureGate;
 
 use super::attributes::entries;
 use crate::validation::{Errors, Field};
 
 const MAX_VALUES: usize = 10;
-const FRACTIONS: &str = "DRAFractionalCapacityRange";
-const BOUNDED: &str = "BoundedCapacityRange";
+const FRACTIONS: FeatureGate = FeatureGate::DRAFractionalCapacityRange;
+const BOUNDED: Change = Change::BoundedCapacityRange;
 
 /// Validates a device's capacity.
 pub(super) fn capacity(device: &Field<'_>, errors: &mut Errors) {
@@ -65,7 +69,7 @@ fn valid_values(values: &Field<'_>, default: &Quantity, most: &Quantity, errors:
         let mut seen = HashSet::new();
         for i in 0..values.len() {
             let value = values.index(i).quantity();
-            let key = if errors.has(FRACTIONS) && is_fractional(&value) {
+            let key = if errors.enabled(FRACTIONS) && is_fractional(&value) {
                 value.as_f64().to_string()
             } else {
                 value.value().to_string()
@@ -86,7 +90,7 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
         return min.required("required when validRange is defined", errors);
     }
     let least = min.quantity();
-    let [too_low, too_high] = if errors.has(BOUNDED) { [range.at("default"); 2] } else { [min, max] };
+    let [too_low, too_high] = if errors.enabled(BOUNDED) { [range.at("default"); 2] } else { [min, max] };
     if least > *most {
         let detail = format!("min is larger than capacity value: {}", most.text());
         min.invalid_as(least.text(), detail, errors);
@@ -109,13 +113,13 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
     }
     let given = [min, max, step].into_iter().filter(Field::is_set).map(|field| (field, field.quantity()));
     let all: Vec<_> = [(range.at("default"), default.clone())].into_iter().chain(given).collect();
-    let in_thousandths = errors.has(FRACTIONS) && all.iter().any(|(_, amount)| is_fractional(amount));
+    let in_thousandths = errors.enabled(FRACTIONS) && all.iter().any(|(_, amount)| is_fractional(amount));
     if in_thousandths && !are_exact(&all, milli_error, errors) {
         return;
     }
     if step.is_set()
         && first_step(&step, &least, most, errors)
-        && (in_thousandths || !errors.has(BOUNDED) || are_exact(&all, integer_error, errors))
+        && (in_thousandths || !errors.enabled(BOUNDED) || are_exact(&all, integer_error, errors))
     {
         let unit: fn(&Quantity) -> i64 =
             if in_thousandths { Quantity::milli_value } else { |amount| amount.wrapping_scaled(0) };
@@ -154,7 +158,7 @@ fn integer_error(amount: &Quantity) -> Option<&'static str> {
 fn first_step(step: &Field<'_>, least: &Quantity, most: &Quantity, errors: &mut Errors) -> bool {
     let size = step.quantity();
     // Before it had bounds, upstream divided by zero here, and accepted a negative step.
-    let (is_refused, detail) = if errors.has(BOUNDED) {
+    let (is_refused, detail) = if errors.enabled(BOUNDED) {
         (size.sign() <= 0, "must be greater than zero")
     } else {
         (size.value() == 0, "must not be zero")

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use cel::Type;
-use registry::printer::items;
+use registry::{features::FeatureGate, printer::items};
 
 use super::{named, requests::MAX_ITEMS, selector};
 use crate::validation::{Errors, Field};
@@ -19,7 +19,7 @@ pub(super) fn attributes(devices: &Field<'_>, errors: &mut Errors) {
         constrained.extend(names.map(|name| (name, attribute.unwrap_or_default())));
     }
     let is_valid_type: fn(&Type) -> Result<(), &'static str> =
-        if errors.has("DRAListTypeAttributes") { scalar_or_list } else { scalar };
+        if errors.enabled(FeatureGate::DRAListTypeAttributes) { scalar_or_list } else { scalar };
     let mut cost = 0_u64;
     let mut check = |choice: &Field<'_>, request: &str| {
         let list = choice.at("derivedAttributes");

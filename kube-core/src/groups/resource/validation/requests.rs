@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use apimachinery::Value;
+use registry::features::FeatureGate;
 
 use super::{config, list, named, names, selector, taints, texts};
 use crate::validation::{Errors, Field};
@@ -124,7 +125,7 @@ fn constraint(constraint: &Field<'_>, requests: &Requests<'_>, errors: &mut Erro
         names::fully_qualified(&same, errors);
     } else if distinct.is_set() {
         names::fully_qualified(&distinct, errors);
-    } else if !errors.has("DRAConsumableCapacity") {
+    } else if !errors.enabled(FeatureGate::DRAConsumableCapacity) {
         same.required("", errors);
     } else {
         let detail =

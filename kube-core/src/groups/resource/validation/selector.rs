@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use apimachinery::{codec::json, meta::field_error::FieldError, schema::structural};
 use cel::{Decl, Env, StoredExpressions, Type};
+use registry::features::FeatureGate;
 
 use crate::validation::{Errors, Field};
 
@@ -52,10 +53,13 @@ pub(super) fn typed(
         errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
         return 0;
     }
-    let device: &Arc<Decl> =
-        if stored || errors.has("DRAConsumableCapacity") { &SHAPE } else { &SHAPE_WITHOUT_CONSUMABLE_CAPACITY };
+    let device: &Arc<Decl> = if stored || errors.enabled(FeatureGate::DRAConsumableCapacity) {
+        &SHAPE
+    } else {
+        &SHAPE_WITHOUT_CONSUMABLE_CAPACITY
+    };
     let env = Env::new().with_bindings().variable_with("device", device);
-    let env = if stored || errors.has("DRAListTypeAttributes") { env.with_includes() } else { env };
+    let env = if stored || errors.enabled(FeatureGate::DRAListTypeAttributes) { env.with_includes() } else { env };
     let env = env.limiting_new((!stored).then(StoredExpressions::default).as_ref());
     match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),

@@ -1,10 +1,11 @@
 //! Validates legacy pod annotations that predate the corresponding fields.
 
-use apimachinery::{Value, config, meta::field_error::FieldError};
+use apimachinery::{Value, config, fields::text, meta::field_error::FieldError};
+use registry::features::FeatureGate;
 
 use super::{
     paths, scheduling,
-    scope::{Scope, containers, each_container, name, text},
+    scope::{Scope, containers, each_container, name},
 };
 use crate::validation::{Errors, Field, Seen};
 
@@ -22,12 +23,12 @@ pub(super) fn known(annotations: &Field<'_>, old: Option<&Value>, scope: &Scope<
         return;
     }
     let mirror = annotations.key(MIRROR);
-    if mirror.is_set() && text(scope.spec, "nodeName").is_empty() {
+    if mirror.is_set() && text(scope.spec, &["nodeName"]).is_empty() {
         mirror.invalid("must set spec.nodeName if mirror pod annotation is set", errors);
     }
     tolerations(annotations, scope, errors);
     let cost = annotations.key(DELETION_COST);
-    if errors.has("PodDeletionCost") && cost.is_set() && !is_cost(cost.text()) {
+    if errors.enabled(FeatureGate::PodDeletionCost) && cost.is_set() && !is_cost(cost.text()) {
         let before = old.and_then(|old| old.get(DELETION_COST)).and_then(Value::as_str);
         if before.is_none_or(is_cost) {
             cost.invalid("must be a 32bit integer", errors);

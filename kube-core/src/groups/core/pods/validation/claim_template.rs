@@ -8,6 +8,7 @@ use apimachinery::{
         validation,
     },
 };
+use registry::features::FeatureGate;
 
 use crate::validation::{Errors, Field, amount};
 
@@ -82,7 +83,7 @@ pub(crate) fn spec(spec: &Field<'_>, errors: &mut Errors) {
     spec.at("storageClassName").check_some(names::dns1123_subdomain, errors);
     spec.at("volumeMode").some_one_of(&["Block", "Filesystem"], errors);
     data_sources(spec, errors);
-    if errors.has("VolumeAttributesClass") {
+    if errors.enabled(FeatureGate::VolumeAttributesClass) {
         attributes_class(spec, errors);
     }
 }

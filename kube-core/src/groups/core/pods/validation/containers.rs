@@ -2,12 +2,14 @@
 
 use apimachinery::{
     Value,
+    fields::{items, text},
     meta::{BadValue, field_error::FieldError, names},
 };
+use registry::features::FeatureGate;
 
 use super::{
     env, internal, mounts, probes, resources,
-    scope::{Scope, list, name, text},
+    scope::{Scope, name},
     security,
 };
 use crate::validation::{Errors, Field, Seen};
@@ -29,13 +31,13 @@ pub(super) fn regular(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Er
     });
     let mut ports = Seen::default();
     containers.each_item(|container, value| {
-        host_ports(list(value, "ports"), &container.at("ports"), &mut ports, errors);
+        host_ports(items(value, &["ports"]), &container.at("ports"), &mut ports, errors);
     });
 }
 
 /// Validates init containers, including sidecars.
 pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
-    let mut names_seen: Seen<&str> = list(scope.spec, "containers").iter().map(name).collect();
+    let mut names_seen: Seen<&str> = items(scope.spec, &["containers"]).iter().map(name).collect();
     containers.each_item(|container, value| {
         common(&container, scope, errors);
         init_restart_policy(&container, scope, errors);
@@ -46,8 +48,8 @@ pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
         }
         // Init containers run sequentially, so their host ports cannot conflict. Upstream reports each at index 0.
         let first = containers.index(0);
-        host_ports(list(value, "ports"), &first.at("ports"), &mut Seen::default(), errors);
-        if text(value, "restartPolicy") == "Always" {
+        host_ports(items(value, &["ports"]), &first.at("ports"), &mut Seen::default(), errors);
+        if text(value, &["restartPolicy"]) == "Always" {
             probes::lifecycle(&container.at("lifecycle"), scope, errors);
             probes::all(&container, scope, errors);
         } else {
@@ -65,7 +67,8 @@ pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut 
     if containers.is_empty() {
         return;
     }
-    let others = || ["containers", "initContainers"].into_iter().flat_map(|member| list(scope.spec, member)).map(name);
+    let others =
+        || ["containers", "initContainers"].into_iter().flat_map(|member| items(scope.spec, &[member])).map(name);
     let targets: Seen<&str> = others().collect();
     let mut names_seen: Seen<&str> = others().collect();
     containers.each_item(|container, value| {
@@ -81,8 +84,8 @@ pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut 
         for member in FORBIDDEN_IN_EPHEMERAL {
             let held = container.at(member);
             // Go holds resources by value, and drops even an empty list of rules while their gate is off.
-            let may_be_empty =
-                *member == "resources" || (*member == "restartPolicyRules" && !errors.has("ContainerRestartRules"));
+            let may_be_empty = *member == "resources"
+                || (*member == "restartPolicyRules" && !errors.enabled(FeatureGate::ContainerRestartRules));
             if held.is_set() && !(may_be_empty && held.is_empty()) {
                 held.forbidden(NOT_IN_EPHEMERAL, errors);
             }
@@ -178,7 +181,7 @@ fn host_ports<'a>(
 ) {
     for (i, port) in ports.iter().enumerate() {
         let number = port.get("hostPort").and_then(apimachinery::Value::as_i64).unwrap_or_default();
-        let (protocol, address) = (text(port, "protocol"), text(port, "hostIP"));
+        let (protocol, address) = (text(port, &["protocol"]), text(port, &["hostIP"]));
         if number != 0 && !taken.insert((protocol, address, number)) {
             let port = place.index(i);
             errors.push(FieldError::duplicate(port.at("hostPort"), format!("{protocol}/{address}/{number}")));
@@ -189,7 +192,7 @@ fn host_ports<'a>(
 fn resize_policy(policies: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let mut seen = Seen::default();
     policies.each_item(|item, value| {
-        let (resource, policy) = (text(value, "resourceName"), text(value, "restartPolicy"));
+        let (resource, policy) = (text(value, &["resourceName"]), text(value, &["restartPolicy"]));
         if !seen.insert(resource) {
             errors.push(FieldError::duplicate(item, resource));
         }
@@ -204,17 +207,17 @@ fn resize_policy(policies: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
 
 /// Validates an init container's resize policy. Only sidecars may restart on resize, and originally none could.
 fn init_resize_policy(container: &Field<'_>, value: &Value, scope: &Scope<'_>, errors: &mut Errors) {
-    let (policies, given) = (container.at("resizePolicy"), list(value, "resizePolicy"));
-    let stays = |container: &Value| text(container, "restartPolicy") == "Always";
+    let (policies, given) = (container.at("resizePolicy"), items(value, &["resizePolicy"]));
+    let stays = |container: &Value| text(container, &["restartPolicy"]) == "Always";
     let first = |spec: &Value, found: fn(&Value) -> bool, staying: bool| {
-        list(spec, "initContainers").iter().any(|container| stays(container) == staying && found(container))
+        items(spec, &["initContainers"]).iter().any(|container| stays(container) == staying && found(container))
     };
     let restarts = |container: &Value| {
-        list(container, "resizePolicy").iter().any(|policy| text(policy, "restartPolicy") == "RestartContainer")
+        items(container, &["resizePolicy"]).iter().any(|policy| text(policy, &["restartPolicy"]) == "RestartContainer")
     };
-    let has_any = |container: &Value| !list(container, "resizePolicy").is_empty();
+    let has_any = |container: &Value| !items(container, &["resizePolicy"]).is_empty();
     if !given.is_empty()
-        && !errors.has("InPlacePodVerticalScaling")
+        && !errors.enabled(FeatureGate::InPlacePodVerticalScaling)
         && !scope.tolerates(|old| first(old, has_any, true))
     {
         let shown: Vec<String> =
@@ -297,18 +300,20 @@ fn restart_rules(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) 
 
 /// Returns whether containers may have restart policies and rules: the gate is on, or the old spec has them.
 pub(super) fn has_restart_rules(scope: &Scope<'_>, errors: &Errors) -> bool {
-    let of_init =
-        |c: &Value| !matches!(text(c, "restartPolicy"), "" | "Always") || !list(c, "restartPolicyRules").is_empty();
-    let used = |old: &Value| {
-        list(old, "initContainers").iter().any(of_init)
-            || list(old, "containers").iter().any(|c| !text(c, "restartPolicy").is_empty())
+    let of_init = |c: &Value| {
+        !matches!(text(c, &["restartPolicy"]), "" | "Always") || !items(c, &["restartPolicyRules"]).is_empty()
     };
-    errors.has("ContainerRestartRules") || scope.tolerates(used)
+    let used = |old: &Value| {
+        items(old, &["initContainers"]).iter().any(of_init)
+            || items(old, &["containers"]).iter().any(|c| !text(c, &["restartPolicy"]).is_empty())
+    };
+    errors.enabled(FeatureGate::ContainerRestartRules) || scope.tolerates(used)
 }
 
 /// Returns whether a rule may restart all containers: the gate is on, or the old spec relies on it.
 pub(super) fn may_restart_all(scope: &Scope<'_>, errors: &Errors) -> bool {
-    let of_sidecar = |c: &Value| text(c, "restartPolicy") == "Always" && !list(c, "restartPolicyRules").is_empty();
-    let used = |old: &Value| super::status::all_restart(old) || list(old, "initContainers").iter().any(of_sidecar);
-    errors.has("RestartAllContainersOnContainerExits") || scope.tolerates(used)
+    let of_sidecar =
+        |c: &Value| text(c, &["restartPolicy"]) == "Always" && !items(c, &["restartPolicyRules"]).is_empty();
+    let used = |old: &Value| super::status::all_restart(old) || items(old, &["initContainers"]).iter().any(of_sidecar);
+    errors.enabled(FeatureGate::RestartAllContainersOnContainerExits) || scope.tolerates(used)
 }

@@ -4,12 +4,14 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Value,
+    fields::{has, items, text},
     meta::{go_text::to_lower, names, quantity::Quantity},
 };
+use registry::features::FeatureGate;
 
 use super::{
     paths,
-    scope::{Scope, containers, each_container, has, list, name, text},
+    scope::{Scope, containers, each_container, name},
 };
 use crate::validation::{Errors, Field};
 
@@ -63,7 +65,7 @@ const RESOURCES: &[&str] = &[
 fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
     let is_relaxed = |name: &str| !names::env_var_name(name).is_empty() && names::relaxed_env_var_name(name).is_empty();
     let stays = |old: &Value| names_in(scope.spec).any(|name| is_relaxed(name) && names_in(old).any(|old| old == name));
-    match errors.has("RelaxedEnvironmentVariableValidation") || scope.tolerates(stays) {
+    match errors.enabled(FeatureGate::RelaxedEnvironmentVariableValidation) || scope.tolerates(stays) {
         true => names::relaxed_env_var_name,
         false => names::env_var_name,
     }
@@ -72,8 +74,8 @@ fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
 /// Returns a spec's variable names and the prefixes of variables imported from objects.
 fn names_in(spec: &Value) -> impl Iterator<Item = &str> {
     containers(spec).flat_map(|container| {
-        let prefixes = list(container, "envFrom").iter().map(|source| text(source, "prefix"));
-        list(container, "env").iter().map(name).chain(prefixes)
+        let prefixes = items(container, &["envFrom"]).iter().map(|source| text(source, &["prefix"]));
+        items(container, &["env"]).iter().map(name).chain(prefixes)
     })
 }
 
@@ -105,7 +107,7 @@ fn value_from(from: &Field<'_>, value: &str, errors: &mut Errors) {
         }
     }
     match sources {
-        0 if !errors.has("EnvFiles") => {
+        0 if !errors.enabled(FeatureGate::EnvFiles) => {
             let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`";
             from.invalid_as("", detail, errors);
         }
@@ -137,10 +139,10 @@ fn file_key(reference: &Field<'_>, errors: &mut Errors) {
 /// Validates that each file-sourced variable refers to a directory shared between containers.
 pub(super) fn file_volumes(spec: &Field<'_>, errors: &mut Errors) {
     let is_from_file = |variable: &Value| variable.at(&["valueFrom", "fileKeyRef"]).is_some();
-    if !containers(spec.value()).any(|container| list(container, "env").iter().any(is_from_file)) {
+    if !containers(spec.value()).any(|container| items(container, &["env"]).iter().any(is_from_file)) {
         return;
     }
-    let volumes: HashMap<&str, &Value> = list(spec.value(), "volumes").iter().map(|v| (name(v), v)).collect();
+    let volumes: HashMap<&str, &Value> = items(spec.value(), &["volumes"]).iter().map(|v| (name(v), v)).collect();
     each_container(spec, |container, _| {
         container.at("env").each(|variable| {
             let from = variable.at("valueFrom");
@@ -151,7 +153,7 @@ pub(super) fn file_volumes(spec: &Field<'_>, errors: &mut Errors) {
             let volume = reference.at("volumeName");
             match volumes.get(volume.text()) {
                 None => volume.not_found_text(errors),
-                Some(v) if !has(v, "emptyDir") => {
+                Some(v) if !has(v, &["emptyDir"]) => {
                     volume.invalid_text("referenced volume must be of type emptyDir", errors);
                 }
                 Some(_) => {}
@@ -166,7 +168,7 @@ pub(super) fn object_field(reference: &Field<'_>, allowed: &[&str], errors: &mut
     if !reference.at("apiVersion").is_given(errors) || !path.is_given(errors) {
         return;
     }
-    let version = text(reference.value(), "apiVersion");
+    let version = text(reference.value(), &["apiVersion"]);
     let given = path.text();
     let (field, subscript) = match subscripted(given) {
         Some((field, subscript)) => (field, Some(subscript)),

@@ -1,17 +1,20 @@
 //! Validates volume mounts and volume devices of containers.
 
-use apimachinery::Value;
+use apimachinery::{
+    Value,
+    fields::{has, items, text},
+};
 
 use super::{
     paths,
-    scope::{Scope, has, list, name, text},
+    scope::{Scope, name},
 };
 use crate::validation::{Errors, Field, Seen};
 
 /// Validates a container's mounts, whose names and paths must not collide with its devices.
 pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let list_field = container.at("volumeMounts");
-    let devices = list(container.value(), "volumeDevices");
+    let devices = items(container.value(), &["volumeDevices"]);
     let device_names: Seen<&str> = devices.iter().map(name).collect();
     let device_paths = last_paths(devices, "devicePath");
     let context = container.at("securityContext");
@@ -24,7 +27,7 @@ pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
             name.not_found_text(errors);
         }
         path.is_given(errors);
-        if !points.insert(text(value, "mountPath")) {
+        if !points.insert(text(value, &["mountPath"])) {
             path.invalid_text("must be unique", errors);
         }
         if device_names.contains(name.text()) {
@@ -43,7 +46,7 @@ pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
 /// Returns the paths of mounts or devices. As upstream, only the last use of each volume counts.
 fn last_paths<'a>(items: &'a [Value], member: &str) -> Seen<&'a str> {
     let mut names = Seen::default();
-    items.iter().rev().filter(|item| names.insert(name(item))).map(|item| text(item, member)).collect()
+    items.iter().rev().filter(|item| names.insert(name(item))).map(|item| text(item, &[member])).collect()
 }
 
 /// Validates subpaths. Upstream reports errors on the list, not the item.
@@ -99,20 +102,20 @@ pub(super) fn devices(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     if field.is_empty() {
         return;
     }
-    let mounts = list(container.value(), "volumeMounts");
+    let mounts = items(container.value(), &["volumeMounts"]);
     let mount_names: Seen<&str> = mounts.iter().map(name).collect();
     let mount_paths = last_paths(mounts, "mountPath");
     let (mut names, mut paths_seen) = (Seen::default(), Seen::default());
     field.each_item(|device, value| {
         let (name, path) = (device.at("name"), device.at("devicePath"));
-        let (name_text, path_text) = (text(value, "name"), text(value, "devicePath"));
+        let (name_text, path_text) = (text(value, &["name"]), text(value, &["devicePath"]));
         name.is_given(errors);
         if names.contains(name_text) {
             name.invalid_text("must be unique", errors);
         }
         match scope.volume(name_text) {
             None => name.not_found_text(errors),
-            Some(volume) if !has(volume, "persistentVolumeClaim") && !has(volume, "ephemeral") => {
+            Some(volume) if !has(volume, &["persistentVolumeClaim"]) && !has(volume, &["ephemeral"]) => {
                 let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
                 name.invalid_text(detail, errors);
             }
@@ -151,7 +154,7 @@ fn bind_options(mount: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
             option.duplicate_text(errors);
         }
     });
-    if scope.volume(name(mount.value())).is_some_and(|volume| has(volume, "image")) {
+    if scope.volume(name(mount.value())).is_some_and(|volume| has(volume, &["image"])) {
         options.invalid("bindMountOptions may not be used with image volumes", errors);
     }
 }

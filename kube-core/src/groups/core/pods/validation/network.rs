@@ -6,6 +6,7 @@ use apimachinery::{
     Value,
     meta::{field_error::FieldError, names},
 };
+use registry::features::FeatureGate;
 
 use super::scope::Scope;
 use crate::validation::{Errors, Field};
@@ -62,7 +63,7 @@ fn searches(searches: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         let searches = old.at(&["dnsConfig", "searches"]).and_then(Value::as_array).unwrap_or_default();
         searches.iter().filter_map(Value::as_str).any(|search| search == "." || search.contains('_'))
     };
-    let is_relaxed = errors.has("RelaxedDNSSearchValidation") || scope.tolerates(relaxed);
+    let is_relaxed = errors.enabled(FeatureGate::RelaxedDNSSearchValidation) || scope.tolerates(relaxed);
     let rule = if is_relaxed { names::dns1123_subdomain_with_underscore } else { names::dns1123_subdomain };
     searches.each(|search| {
         if is_relaxed && search.text() == "." {

@@ -1,6 +1,7 @@
 //! Validates probes and lifecycle hooks.
 
 use apimachinery::{Value, meta::names};
+use registry::features::FeatureGate;
 
 use super::scope::{Scope, containers};
 use crate::validation::{Errors, Field};
@@ -126,7 +127,8 @@ fn port(port: &Field<'_>, errors: &mut Errors) {
 fn sleep(action: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let seconds = action.at("seconds").int_or_zero();
     let Some(grace) = scope.grace_period() else { return };
-    let may_be_zero = errors.has("PodLifecycleSleepActionAllowZero") || scope.tolerates(sleeps_not_at_all);
+    let may_be_zero =
+        errors.enabled(FeatureGate::PodLifecycleSleepActionAllowZero) || scope.tolerates(sleeps_not_at_all);
     if seconds > grace || seconds < 0 || (seconds == 0 && !may_be_zero) {
         let what = if may_be_zero { "non-negative" } else { "greater than 0" };
         let more = if may_be_zero {

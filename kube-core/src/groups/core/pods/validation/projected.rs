@@ -4,21 +4,18 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    fields::{items, text},
     meta::selector::{LabelSelectorRules, validate_label_selector},
 };
 
-use super::{
-    env, internal, paths,
-    scope::{list, text},
-    signers, sources,
-};
+use super::{env, internal, paths, signers, sources};
 use crate::validation::{Errors, Field};
 
 /// Validates a downward API volume.
 pub(super) fn downward(source: &Field<'_>, errors: &mut Errors) {
     sources::mode(&source.at("defaultMode"), errors);
     sources::owner(&source.at("defaultUser"), errors);
-    for file in list(source.value(), "items") {
+    for file in items(source.value(), &["items"]) {
         downward_file(&source.with(file), errors);
     }
 }
@@ -59,16 +56,16 @@ pub(super) fn projected(volume: &Field<'_>, errors: &mut Errors) {
             match kind {
                 "secret" | "configMap" => keys(volume, &part, held, &mut taken, errors),
                 "downwardAPI" => {
-                    for file in list(held, "items") {
+                    for file in items(held, &["items"]) {
                         downward_file(&part.with(file), errors);
-                        let path = text(file, "path");
+                        let path = text(file, &["path"]);
                         take(volume, path, path, &mut taken, errors);
                     }
                 }
                 "serviceAccountToken" => token(volume, &part, errors),
                 "clusterTrustBundle" => {
                     trust_bundle(&part, errors);
-                    let path = text(held, "path");
+                    let path = text(held, &["path"]);
                     if !taken.insert(path) {
                         volume.invalid_as(path, CONFLICT, errors);
                     }
@@ -79,10 +76,10 @@ pub(super) fn projected(volume: &Field<'_>, errors: &mut Errors) {
                         let path = part.at(member);
                         if !path.is_empty() {
                             paths::local(&path, errors);
-                            take(volume, text(held, member), path.text(), &mut taken, errors);
+                            take(volume, text(held, &[member]), path.text(), &mut taken, errors);
                         }
                     }
-                    if CERTIFICATE_PATHS.iter().all(|member| text(held, member).is_empty()) {
+                    if CERTIFICATE_PATHS.iter().all(|member| text(held, &[member]).is_empty()) {
                         let detail = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath";
                         part.required(detail, errors);
                     }
@@ -114,10 +111,10 @@ fn keys<'a>(
 ) {
     let name = object.at("name");
     name.is_given(errors);
-    let items = object.at("items");
-    for (i, item) in list(held, "items").iter().enumerate() {
-        sources::key_to_path(&items.index(i), errors);
-        take(volume, text(item, "path"), name.text(), taken, errors);
+    let list = object.at("items");
+    for (i, item) in items(held, &["items"]).iter().enumerate() {
+        sources::key_to_path(&list.index(i), errors);
+        take(volume, text(item, &["path"]), name.text(), taken, errors);
     }
 }
 
@@ -145,8 +142,9 @@ fn token(volume: &Field<'_>, token: &Field<'_>, errors: &mut Errors) {
 
 /// Returns whether a token has an invalid path that older versions accepted.
 pub(super) fn has_odd_token_path(spec: &Value) -> bool {
-    let sources = list(spec, "volumes").iter().filter_map(|v| v.get("projected")).flat_map(|p| list(p, "sources"));
-    let mut paths = sources.filter_map(|source| source.get("serviceAccountToken")).map(|token| text(token, "path"));
+    let sources =
+        items(spec, &["volumes"]).iter().filter_map(|v| v.get("projected")).flat_map(|p| items(p, &["sources"]));
+    let mut paths = sources.filter_map(|source| source.get("serviceAccountToken")).map(|token| text(token, &["path"]));
     paths.any(|path| !paths::is_local(path))
 }
 

@@ -2,10 +2,11 @@
 
 use apimachinery::{
     Value,
+    fields::{items, text},
     meta::{field_error::FieldError, names, quantity::Quantity},
 };
 
-use super::scope::{Scope, containers, list, name, text};
+use super::scope::{Scope, containers, name};
 use crate::{
     groups::core::pods::resources as totals,
     validation::{
@@ -139,7 +140,7 @@ fn has_broken_pages(spec: &Value) -> bool {
 fn claims(claims: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let (mut whole, mut parts, mut referenced) = (Seen::default(), Seen::default(), Seen::default());
     claims.each_item(|claim, value| {
-        let (claim_name, request) = (name(value), text(value, "request"));
+        let (claim_name, request) = (name(value), text(value, &["request"]));
         if claim_name.is_empty() {
             return claim.required("", errors);
         }
@@ -189,7 +190,7 @@ fn consistency(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         at_most(&sum, &limits, &name, "limits", errors);
     }
     let place = resources.at("containers");
-    for (i, container) in list(scope.spec, "containers").iter().enumerate() {
+    for (i, container) in items(scope.spec, &["containers"]).iter().enumerate() {
         let own = container.at(&["resources", "limits"]).and_then(Value::as_object);
         for (name, value) in own.into_iter().flatten() {
             let parse = |v| Quantity::from_value(v).ok();

@@ -4,14 +4,16 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Value,
+    fields::{items, text},
     meta::{
         field_error::FieldError,
         names,
         selector::{LabelSelectorRules, validate_label_selector},
     },
 };
+use registry::features::FeatureGate;
 
-use super::scope::{Scope, list, name, text};
+use super::scope::{Scope, name};
 use crate::validation::{Errors, Field, Seen, not_an_int64};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -101,13 +103,14 @@ fn node_fields(requirement: &Field<'_>, errors: &mut Errors) {
 
 fn has_odd_node_values(spec: &Value) -> bool {
     let required = spec.at(&["affinity", "nodeAffinity", REQUIRED]).unwrap_or(&Value::Null);
-    let expressions = list(required, "nodeSelectorTerms").iter().flat_map(|term| list(term, "matchExpressions"));
+    let expressions =
+        items(required, &["nodeSelectorTerms"]).iter().flat_map(|term| items(term, &["matchExpressions"]));
     has_odd_values(expressions)
 }
 
 fn has_odd_values<'a>(mut expressions: impl Iterator<Item = &'a Value>) -> bool {
     let odd = |value: &Value| !names::label_value(value.as_str().unwrap_or_default()).is_empty();
-    expressions.any(|expression| list(expression, "values").iter().any(odd))
+    expressions.any(|expression| items(expression, &["values"]).iter().any(odd))
 }
 
 fn pod_term(term: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
@@ -138,11 +141,11 @@ fn selector(selector: &Field<'_>, any_values: &dyn Fn() -> bool, errors: &mut Er
 fn has_odd_pod_values(spec: &Value) -> bool {
     let Some(affinity) = spec.get("affinity") else { return false };
     ["podAffinity", "podAntiAffinity"].iter().filter_map(|side| affinity.get(side)).any(|side| {
-        let required = list(side, REQUIRED).iter();
-        let preferred = list(side, PREFERRED).iter().filter_map(|term| term.get("podAffinityTerm"));
+        let required = items(side, &[REQUIRED]).iter();
+        let preferred = items(side, &[PREFERRED]).iter().filter_map(|term| term.get("podAffinityTerm"));
         required.chain(preferred).any(|term| {
             let selectors = ["labelSelector", "namespaceSelector"].iter().filter_map(|member| term.get(member));
-            selectors.into_iter().any(|selector| has_odd_values(list(selector, "matchExpressions").iter()))
+            selectors.into_iter().any(|selector| has_odd_values(items(selector, &["matchExpressions"]).iter()))
         })
     })
 }
@@ -157,7 +160,7 @@ fn label_keys(holder: &Field<'_>, errors: &mut Errors) {
             _ => keys.each(|key| key.check(names::qualified_name, errors)),
         }
     }
-    let keys = list(holder.value(), "matchLabelKeys");
+    let keys = items(holder.value(), &["matchLabelKeys"]);
     if keys.is_empty() {
         return;
     }
@@ -166,8 +169,8 @@ fn label_keys(holder: &Field<'_>, errors: &mut Errors) {
         let places: HashMap<&str, usize> = keys.iter().filter_map(Value::as_str).zip(0..).collect();
         let own = selector.get("matchLabels").and_then(Value::as_object);
         let mut used: Seen<&str> = own.into_iter().flatten().map(|(key, _)| key.as_str()).collect();
-        for expression in list(selector, "matchExpressions") {
-            let key = text(expression, "key");
+        for expression in items(selector, &["matchExpressions"]) {
+            let key = text(expression, &["key"]);
             if let Some(i) = places.get(key)
                 && used.contains(key)
             {
@@ -177,7 +180,7 @@ fn label_keys(holder: &Field<'_>, errors: &mut Errors) {
             used.insert(key);
         }
     }
-    let others: Seen<&str> = list(holder.value(), "mismatchLabelKeys").iter().filter_map(Value::as_str).collect();
+    let others: Seen<&str> = items(holder.value(), &["mismatchLabelKeys"]).iter().filter_map(Value::as_str).collect();
     holder.at("matchLabelKeys").each(|key| {
         if others.contains(key.text()) {
             key.invalid("exists in both matchLabelKeys and mismatchLabelKeys", errors);
@@ -237,8 +240,9 @@ fn compared_number(value: &Field<'_>, errors: &mut Errors) {
 
 /// Returns whether tolerations may compare numbers: the gate is on, or the old spec already did.
 pub(super) fn may_compare(scope: &Scope<'_>, errors: &Errors) -> bool {
-    let compares = |old: &Value| list(old, "tolerations").iter().any(|t| matches!(text(t, "operator"), "Lt" | "Gt"));
-    errors.has("TaintTolerationComparisonOperators") || scope.tolerates(compares)
+    let compares =
+        |old: &Value| items(old, &["tolerations"]).iter().any(|t| matches!(text(t, &["operator"]), "Lt" | "Gt"));
+    errors.enabled(FeatureGate::TaintTolerationComparisonOperators) || scope.tolerates(compares)
 }
 
 /// Validates scheduling gates.
@@ -293,7 +297,7 @@ pub(super) fn spread(constraints: &Field<'_>, scope: &Scope<'_>, errors: &mut Er
 
 /// Returns the pair that identifies a constraint.
 fn pair(constraint: &Value) -> (&str, &str) {
-    (text(constraint, "topologyKey"), text(constraint, "whenUnsatisfiable"))
+    (text(constraint, &["topologyKey"]), text(constraint, &["whenUnsatisfiable"]))
 }
 
 fn positive(number: &Field<'_>, errors: &mut Errors) {
@@ -304,7 +308,7 @@ fn positive(number: &Field<'_>, errors: &mut Errors) {
 
 fn spread_keys(constraint: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let before = errors.len();
-    if !errors.has("MatchLabelKeysInPodTopologySpreadSelectorMerge") {
+    if !errors.enabled(FeatureGate::MatchLabelKeysInPodTopologySpreadSelectorMerge) {
         old_spread_keys(constraint, errors);
         if errors.len() > before && scope.tolerates(|old| has_odd_spread_keys(old, old_spread_keys)) {
             errors.truncate(before);
@@ -330,7 +334,7 @@ fn old_spread_keys(constraint: &Field<'_>, errors: &mut Errors) {
         keys.forbidden("must not be specified when labelSelector is not set", errors);
     }
     let labels = selector.value().get("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let expressions = list(selector.value(), "matchExpressions").iter().map(|e| text(e, "key"));
+    let expressions = items(selector.value(), &["matchExpressions"]).iter().map(|e| text(e, &["key"]));
     let used: Seen<&str> = labels.map(|(key, _)| key.as_str()).chain(expressions).collect();
     keys.each(|key| {
         key.check(names::qualified_name, errors);
@@ -341,7 +345,7 @@ fn old_spread_keys(constraint: &Field<'_>, errors: &mut Errors) {
 }
 
 fn has_odd_spread_keys(spec: &Value, rule: fn(&Field<'_>, &mut Errors)) -> bool {
-    list(spec, "topologySpreadConstraints").iter().any(|constraint| {
+    items(spec, &["topologySpreadConstraints"]).iter().any(|constraint| {
         let mut errors = Errors::default();
         rule(&Field::root(constraint), &mut errors);
         errors.len() > 0
@@ -352,7 +356,7 @@ fn spread_selector(selector: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors)
     let check = |selector: &Value, path| validate_label_selector(selector, LabelSelectorRules::default(), path);
     let found = check(selector.value(), selector.path());
     let had = |spec: &Value| {
-        let mut selectors = list(spec, "topologySpreadConstraints").iter().filter_map(|c| c.get("labelSelector"));
+        let mut selectors = items(spec, &["topologySpreadConstraints"]).iter().filter_map(|c| c.get("labelSelector"));
         selectors.any(|selector| !check(selector, &apimachinery::value::Path::ROOT).is_empty())
     };
     if !found.is_empty() && !scope.tolerates(had) {

@@ -2,7 +2,10 @@
 
 use std::cell::OnceCell;
 
-use apimachinery::Value;
+use apimachinery::{
+    Value,
+    fields::{flag, items, text},
+};
 
 use crate::validation::Field;
 
@@ -32,7 +35,8 @@ impl<'a> Scope<'a> {
         old: Option<&'a Value>,
         metadata: Option<&'a Value>,
     ) -> Self {
-        let mut claims: Vec<&str> = list(spec, "resourceClaims").iter().map(name).filter(|n| !n.is_empty()).collect();
+        let mut claims: Vec<&str> =
+            items(spec, &["resourceClaims"]).iter().map(name).filter(|n| !n.is_empty()).collect();
         claims.sort_unstable();
         claims.dedup();
         Scope {
@@ -73,7 +77,7 @@ impl<'a> Scope<'a> {
 
     /// Returns whether the spec shares a host namespace: `hostNetwork`, `hostPID` or `hostIPC`.
     pub(in crate::groups::core::pods) fn shares(&self, namespace: &str) -> bool {
-        is_true(self.spec, namespace)
+        flag(self.spec, &[namespace])
     }
 
     /// Returns the termination grace period, in seconds.
@@ -83,7 +87,7 @@ impl<'a> Scope<'a> {
 
     /// Returns whether terminated containers are never restarted.
     pub(in crate::groups::core::pods) fn never_restarts(&self) -> bool {
-        text(self.spec, "restartPolicy") == "Never"
+        text(self.spec, &["restartPolicy"]) == "Never"
     }
 
     /// Returns the pod's operating system, if specified.
@@ -108,34 +112,14 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// Returns a list's items, or an empty slice if absent.
-pub(in crate::groups::core::pods) fn list<'a>(holder: &'a Value, member: &str) -> &'a [Value] {
-    holder.get(member).and_then(Value::as_array).unwrap_or_default()
-}
-
-/// Returns a string member, or an empty string if absent.
-pub(in crate::groups::core::pods) fn text<'a>(holder: &'a Value, member: &str) -> &'a str {
-    holder.get(member).and_then(Value::as_str).unwrap_or_default()
-}
-
 /// Returns the `name` member.
 pub(in crate::groups::core::pods) fn name(holder: &Value) -> &str {
-    text(holder, "name")
-}
-
-/// Returns whether a member is present and true.
-pub(in crate::groups::core::pods) fn is_true(holder: &Value, member: &str) -> bool {
-    holder.get(member).and_then(Value::as_bool) == Some(true)
-}
-
-/// Returns whether a member is present.
-pub(in crate::groups::core::pods) fn has(holder: &Value, member: &str) -> bool {
-    holder.get(member).is_some_and(|v| !v.is_null())
+    text(holder, &["name"])
 }
 
 /// Iterates over a spec's init, regular and ephemeral containers.
 pub(in crate::groups::core::pods) fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
-    CONTAINERS.into_iter().flat_map(|member| list(spec, member))
+    CONTAINERS.into_iter().flat_map(|member| items(spec, &[member]))
 }
 
 /// Visits every container of a spec with its field path.

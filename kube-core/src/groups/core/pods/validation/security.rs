@@ -2,12 +2,15 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
+    fields::{flag, items},
     meta::{field_error::FieldError, names},
 };
+use registry::features::FeatureGate;
 
 use super::{
     internal, paths,
-    scope::{Scope, is_true, list, name},
+    scope::{Scope, name},
     windows,
 };
 use crate::{
@@ -41,7 +44,7 @@ pub(super) fn container(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
 fn has_confined_admin(spec: &Value) -> bool {
     super::scope::containers(spec).filter_map(|container| container.get("securityContext")).any(|context| {
         let added = context.at(&["capabilities", "add"]).and_then(Value::as_array).unwrap_or_default();
-        !is_true(context, "allowPrivilegeEscalation") && added.iter().any(|c| c.as_str() == Some("CAP_SYS_ADMIN"))
+        !flag(context, &["allowPrivilegeEscalation"]) && added.iter().any(|c| c.as_str() == Some("CAP_SYS_ADMIN"))
     })
 }
 
@@ -56,7 +59,7 @@ fn escalation(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
     let added = context.value().at(&["capabilities", "add"]).and_then(Value::as_array).unwrap_or_default();
     for _ in added.iter().filter(|c| c.as_str() == Some("CAP_SYS_ADMIN")) {
-        if errors.has("ToleratedSysAdmin")
+        if errors.enabled(Change::ToleratedSysAdmin)
             && *scope.had_confined_admin.get_or_init(|| scope.tolerates(has_confined_admin))
         {
             return;
@@ -75,7 +78,7 @@ pub(super) fn pod(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         context.at(member).check_some_int(names::unix_id, errors);
     }
     context.at("supplementalGroups").each(|group| group.check_int(names::unix_id, errors));
-    if !errors.has("TopLevelHostNamespaces") {
+    if !errors.enabled(Change::TopLevelHostNamespaces) {
         process_namespace(context, scope, errors);
     }
     sysctls(&context.at("sysctls"), scope, errors);
@@ -86,8 +89,11 @@ pub(super) fn pod(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     context.at("supplementalGroupsPolicy").some_one_of(&["Merge", "Strict"], errors);
     let had_policy =
         scope.tolerates(|old| old.at(&["securityContext", "seLinuxChangePolicy"]).is_some_and(|p| !p.is_null()));
-    let policies =
-        if errors.has("SELinuxMount") || had_policy { &["MountOption", "Recursive"][..] } else { &["Recursive"] };
+    let policies = if errors.enabled(FeatureGate::SELinuxMount) || had_policy {
+        &["MountOption", "Recursive"][..]
+    } else {
+        &["Recursive"]
+    };
     context.at("seLinuxChangePolicy").some_one_of(policies, errors);
 }
 
@@ -190,9 +196,9 @@ fn shared_by(parameter: &str, spec: &Value) -> Option<&'static str> {
     let dotted = dotted(parameter);
     let ipc =
         dotted.starts_with("fs.mqueue.") || dotted.strip_prefix("kernel.").is_some_and(|name| IPC.contains(&name));
-    if is_true(spec, "hostNetwork") && dotted.starts_with("net.") {
+    if flag(spec, &["hostNetwork"]) && dotted.starts_with("net.") {
         Some("hostNetwork")
-    } else if is_true(spec, "hostIPC") && ipc {
+    } else if flag(spec, &["hostIPC"]) && ipc {
         Some("hostIPC")
     } else {
         None
@@ -215,7 +221,7 @@ fn dotted(parameter: &str) -> std::borrow::Cow<'_, str> {
 }
 
 fn has_shared_sysctls(spec: &Value) -> bool {
-    let parameters = spec.get("securityContext").map(|context| list(context, "sysctls")).unwrap_or_default();
+    let parameters = spec.get("securityContext").map(|context| items(context, &["sysctls"])).unwrap_or_default();
     parameters.iter().any(|parameter| shared_by(name(parameter), spec).is_some())
 }
 
@@ -226,8 +232,9 @@ pub(super) fn host_users(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
         return;
     }
     let has_own = |old: &Value| old.get("hostUsers").and_then(Value::as_bool) == Some(false);
-    let with_network = |old: &Value| has_own(old) && super::scope::is_true(old, "hostNetwork");
-    let may_share_network = errors.has("UserNamespacesHostNetworkSupport") || scope.tolerates(with_network);
+    let with_network = |old: &Value| has_own(old) && flag(old, &["hostNetwork"]);
+    let may_share_network =
+        errors.enabled(FeatureGate::UserNamespacesHostNetworkSupport) || scope.tolerates(with_network);
     // Upstream spells the last two like this.
     for (namespace, shown) in [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")] {
         if scope.shares(namespace) && !(namespace == "hostNetwork" && may_share_network) {
@@ -238,14 +245,14 @@ pub(super) fn host_users(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
         return;
     }
     super::scope::each_container(spec, |container, value| {
-        if !list(value, "volumeDevices").is_empty() {
+        if !items(value, &["volumeDevices"]).is_empty() {
             container.at("volumeDevices").forbidden(DETAIL, errors);
         }
     });
 }
 
 fn has_devices(spec: &Value) -> bool {
-    super::scope::containers(spec).any(|container| !list(container, "volumeDevices").is_empty())
+    super::scope::containers(spec).any(|container| !items(container, &["volumeDevices"]).is_empty())
 }
 
 /// Checks that the containers share only one process namespace. The error is reported below `parent`.

@@ -2,13 +2,13 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
+    fields::items,
     meta::{field_error::FieldError, names, selector::validate_labels},
 };
 
 use super::{
-    annotations, containers, env, internal, network, resources, scheduling,
-    scope::{Scope, list},
-    security, volumes, windows,
+    annotations, containers, env, internal, network, resources, scheduling, scope::Scope, security, volumes, windows,
 };
 use crate::validation::{Errors, Field, Seen};
 
@@ -37,7 +37,7 @@ pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors)
         errors.extend(validate_labels(labels, selector.path()));
     }
     security::pod(&spec.at("securityContext"), scope, errors);
-    if errors.has("TopLevelHostNamespaces") {
+    if errors.enabled(Change::TopLevelHostNamespaces) {
         security::process_namespace(spec, scope, errors);
     }
     scheduling::affinity(&spec.at("affinity"), scope, errors);
@@ -140,7 +140,7 @@ pub(super) fn only_new_pods(pod: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     if !spec.at("ephemeralContainers").is_empty() {
         spec.at("ephemeralContainers").forbidden("cannot be set on create", errors);
     }
-    if !spec.at("nodeName").is_empty() && !list(scope.spec, "schedulingGates").is_empty() {
+    if !spec.at("nodeName").is_empty() && !items(scope.spec, &["schedulingGates"]).is_empty() {
         let detail = "cannot be set until all schedulingGates have been cleared";
         spec.at("nodeName").forbidden(detail, errors);
     }

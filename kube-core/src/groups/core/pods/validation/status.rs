@@ -7,13 +7,20 @@ use std::{
 
 use apimachinery::{
     Value,
-    meta::{field_error::FieldError, ip, ip::Family, names},
+    compatibility::Change,
+    fields::{has, items, text},
+    meta::{
+        field_error::FieldError,
+        ip::{self, Family},
+        names,
+    },
 };
+use registry::features::FeatureGate;
 
 use super::{
     containers::{has_restart_rules, may_restart_all},
     internal, network,
-    scope::{Scope, has, list, name, text},
+    scope::{Scope, name},
 };
 use crate::{
     groups::core::pods,
@@ -36,17 +43,17 @@ pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &m
     nominated(&status.at("nominatedNodeName"), old_status, old_spec, errors);
     generation(&status.at("observedGeneration"), errors);
     let class = status.at("qosClass");
-    if class.text() != text(old_status, "qosClass") {
+    if class.text() != text(old_status, &["qosClass"]) {
         class.invalid_text("field is immutable", errors);
     }
     for (member, containers) in STATUSES {
-        transitions(&status.at(member), list(old_status, member), old_spec, containers, scope, errors);
+        transitions(&status.at(member), items(old_status, &[member]), old_spec, containers, scope, errors);
     }
     claim_statuses(&status.at("resourceClaimStatuses"), scope, errors);
     extended_claim(&status.at("extendedResourceClaimStatus"), scope, errors);
     node_allocatable_claims(&status, scope, errors);
     volumes(&status.at("volumeHealth"), scope, errors);
-    addresses(&status.at("podIPs"), list(old_status, "podIPs"), "PodIP", errors);
+    addresses(&status.at("podIPs"), items(old_status, &["podIPs"]), "PodIP", errors);
     host_addresses(&status, old_status, errors);
     for (member, _) in STATUSES {
         users(&status.at(member), scope, errors);
@@ -78,11 +85,11 @@ fn generation(generation: &Field<'_>, errors: &mut Errors) {
 }
 
 fn nominated(node: &Field<'_>, old_status: &Value, old_spec: &Value, errors: &mut Errors) {
-    if node.is_empty() || node.text() == text(old_status, "nominatedNodeName") {
+    if node.is_empty() || node.text() == text(old_status, &["nominatedNodeName"]) {
         return;
     }
     node.check(names::dns1123_subdomain, errors);
-    if errors.has("ClearingNominatedNodeNameAfterBinding") && !text(old_spec, "nodeName").is_empty() {
+    if errors.enabled(FeatureGate::ClearingNominatedNodeNameAfterBinding) && !text(old_spec, &["nodeName"]).is_empty() {
         node.forbidden("may not be set on pods that are already bound to a node", errors);
     }
 }
@@ -104,7 +111,7 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, s
     for status in new.items().iter().filter(|status| ended(status).is_none()) {
         *unended.entry(name(status)).or_default() += 1;
     }
-    let by_name = by_name(list(spec, containers));
+    let by_name = by_name(items(spec, &[containers]));
     for (i, before) in old.iter().enumerate() {
         let Some(terminated) = ended(before) else { continue };
         let Some(&namesakes) = unended.get(name(before)) else { continue };
@@ -132,9 +139,9 @@ fn by_name(containers: &[Value]) -> HashMap<&str, &Value> {
 /// Returns whether any container's exit can restart all containers.
 pub(super) fn all_restart(spec: &Value) -> bool {
     let restarts = |container: &Value| {
-        list(container, "restartPolicyRules").iter().any(|rule| text(rule, "action") == "RestartAllContainers")
+        items(container, &["restartPolicyRules"]).iter().any(|rule| text(rule, &["action"]) == "RestartAllContainers")
     };
-    ["containers", "initContainers"].iter().any(|member| list(spec, member).iter().any(restarts))
+    ["containers", "initContainers"].iter().any(|member| items(spec, &[member]).iter().any(restarts))
 }
 
 /// Returns whether a container restarts after this exit code, based on its rules, its policy or the pod's. `all`
@@ -142,20 +149,20 @@ pub(super) fn all_restart(spec: &Value) -> bool {
 fn restarts(container: &Value, spec: &Value, code: i64, all: bool) -> bool {
     let applies = |rule: &&Value| {
         let Some(codes) = rule.get("exitCodes") else { return false };
-        let named = list(codes, "values").iter().any(|v| v.as_i64() == Some(code));
-        match text(codes, "operator") {
+        let named = items(codes, &["values"]).iter().any(|v| v.as_i64() == Some(code));
+        match text(codes, &["operator"]) {
             "In" => named,
             "NotIn" => !named,
             _ => false,
         }
     };
-    match list(container, "restartPolicyRules").iter().find(applies).map(|rule| text(rule, "action")) {
+    match items(container, &["restartPolicyRules"]).iter().find(applies).map(|rule| text(rule, &["action"])) {
         Some("Restart") => return true,
         Some("RestartAllContainers") if all => return true,
         _ => {}
     }
-    let own = text(container, "restartPolicy");
-    match if own.is_empty() { text(spec, "restartPolicy") } else { own } {
+    let own = text(container, &["restartPolicy"]);
+    match if own.is_empty() { text(spec, &["restartPolicy"]) } else { own } {
         "Never" => false,
         "OnFailure" => code != 0,
         _ => true,
@@ -187,7 +194,7 @@ fn extended_claim(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if mappings.is_empty() {
         mappings.required("at least one request mapping is required", errors);
     }
-    let lists = ["initContainers", "containers"].into_iter().flat_map(|member| list(scope.spec, member));
+    let lists = ["initContainers", "containers"].into_iter().flat_map(|member| items(scope.spec, &[member]));
     let containers: HashMap<&str, &Value> = lists.map(|c| (name(c), c)).collect();
     let mut seen = Seen::default();
     mappings.each_item(|mapping, value| {
@@ -207,7 +214,7 @@ fn extended_claim(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         let place = status.at("requestName");
         let request = mapping.at("requestName");
         place.with(request.value()).check(names::dns1123_label, errors);
-        let key = [text(value, "containerName"), text(value, "resourceName"), text(value, "requestName")];
+        let key = [text(value, &["containerName"]), text(value, &["resourceName"]), text(value, &["requestName"])];
         if !seen.insert(key) {
             for member in [&container, &resource, &request] {
                 member.duplicate_text(errors);
@@ -220,12 +227,13 @@ fn extended_claim(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
 /// Validates the node's own resources that the pod's claims use.
 fn node_allocatable_claims(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let known = LazyCell::new(|| -> HashSet<&str> {
-        let claims = list(scope.spec, "resourceClaims").iter().chain(list(status.value(), "resourceClaimStatuses"));
+        let claims =
+            items(scope.spec, &["resourceClaims"]).iter().chain(items(status.value(), &["resourceClaimStatuses"]));
         claims.filter_map(|claim| claim.str_at(&["resourceClaimName"])).collect()
     });
     status.at("nodeAllocatableResourceClaimStatuses").each(|claim| {
         let (claim_name, resources) = (claim.at("resourceClaimName"), claim.at("resources"));
-        let has_overhead = errors.has("NodeAllocatableOverhead");
+        let has_overhead = errors.enabled(Change::NodeAllocatableOverhead);
         match claim_name.is_empty() {
             // The declared rules report it.
             true if has_overhead => return,
@@ -253,7 +261,7 @@ fn node_allocatable_claims(status: &Field<'_>, scope: &Scope<'_>, errors: &mut E
 }
 
 fn volumes(health: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
-    let known = LazyCell::new(|| by_name(list(scope.spec, "volumes")));
+    let known = LazyCell::new(|| by_name(items(scope.spec, &["volumes"])));
     health.each(|volume| {
         let name = volume.at("name");
         if !name.is_empty() && !known.contains_key(name.text()) {
@@ -270,7 +278,7 @@ pub(crate) fn volume_health(health: &Field<'_>, errors: &mut Errors) {
 
 /// Validates that there is at most one address per family. Existing malformed addresses are tolerated.
 fn addresses(new: &Field<'_>, old: &[Value], kind: &str, errors: &mut Errors) {
-    let known: Seen<&str> = old.iter().map(|address| text(address, "ip")).collect();
+    let known: Seen<&str> = old.iter().map(|address| text(address, &["ip"])).collect();
     new.each(|address| {
         let ip = address.at("ip");
         if !known.contains(ip.text()) {
@@ -281,9 +289,9 @@ fn addresses(new: &Field<'_>, old: &[Value], kind: &str, errors: &mut Errors) {
     if new.len() < 2 {
         return;
     }
-    let family = |address: &Value| ip::parse_sloppy(text(address, "ip")).map(ip::family);
+    let family = |address: &Value| ip::parse_sloppy(text(address, &["ip"])).map(ip::family);
     if let Some((i, address)) = new.items().iter().enumerate().find(|(_, address)| family(address).is_none()) {
-        let why = format!("failed to check for dual stack with error:invalid IP[{i}]: {}", text(address, "ip"));
+        let why = format!("failed to check for dual stack with error:invalid IP[{i}]: {}", text(address, &["ip"]));
         errors.push(FieldError::internal(new, why));
     }
     let families: Vec<Option<Family>> = new.items().iter().take(3).map(family).collect();
@@ -297,11 +305,11 @@ fn addresses(new: &Field<'_>, old: &[Value], kind: &str, errors: &mut Errors) {
 fn host_addresses(status: &Field<'_>, old_status: &Value, errors: &mut Errors) {
     let all = status.at("hostIPs");
     let Some(first) = all.items().first() else { return };
-    if text(first, "ip") != status.at("hostIP").text() {
+    if text(first, &["ip"]) != status.at("hostIP").text() {
         let item = all.index(0);
         item.at("ip").invalid_text("must be equal to `hostIP`", errors);
     }
-    addresses(&all, list(old_status, "hostIPs"), "HostIP", errors);
+    addresses(&all, items(old_status, &["hostIPs"]), "HostIP", errors);
 }
 
 /// Validates the user that each container runs as.
@@ -315,7 +323,8 @@ fn users(statuses: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         match scope.os() {
             Some("windows") => linux.forbidden("cannot be set for a windows pod", errors),
             None | Some("linux") => {
-                let highest = if errors.has("UnsignedStatusUID") { i64::from(u32::MAX) } else { i64::from(i32::MAX) };
+                let highest =
+                    if errors.enabled(Change::UnsignedStatusUID) { i64::from(u32::MAX) } else { i64::from(i32::MAX) };
                 linux.at("uid").check_int(|uid| names::in_range(uid, 0, highest), errors);
                 linux.at("gid").check_int(names::unix_id, errors);
                 linux.at("supplementalGroups").each(|group| group.check_int(names::unix_id, errors));
@@ -330,7 +339,7 @@ const MAX_MESSAGE: usize = 1024;
 
 /// Validates the status of each container's allocated devices.
 fn allocated(statuses: &Field<'_>, containers: &str, extended: &Value, scope: &Scope<'_>, errors: &mut Errors) {
-    let by_name = LazyCell::new(|| by_name(list(scope.spec, containers)));
+    let by_name = LazyCell::new(|| by_name(items(scope.spec, &[containers])));
     let generated = LazyCell::new(|| generated_requests(extended, &by_name));
     statuses.each_item(|status, value| {
         let all = status.at("allocatedResourcesStatus");
@@ -345,9 +354,9 @@ fn allocated(statuses: &Field<'_>, containers: &str, extended: &Value, scope: &S
         all.each(|resource| {
             let resource_name = resource.at("name");
             let request = resource_name.text().strip_prefix("claim:").and_then(|claim| claim.split_once('/'));
-            let is_generated = errors.has("ExtendedClaimHealth")
+            let is_generated = errors.enabled(Change::ExtendedClaimHealth)
                 && request.is_some_and(|(claim, request)| {
-                    claim == text(extended, "resourceClaimName") && generated.contains(&(name(value), request))
+                    claim == text(extended, &["resourceClaimName"]) && generated.contains(&(name(value), request))
                 });
             if let Some(container) = container
                 && !is_generated
@@ -362,21 +371,21 @@ fn allocated(statuses: &Field<'_>, containers: &str, extended: &Value, scope: &S
 /// Returns the containers and requests of the claim that the scheduler made for extended resources.
 fn generated_requests<'a>(extended: &'a Value, containers: &HashMap<&str, &Value>) -> HashSet<(&'a str, &'a str)> {
     let is_requested = |mapping: &&Value| {
-        let container = containers.get(text(mapping, "containerName"));
-        let amount = container.and_then(|it| it.at(&["resources", "requests", text(mapping, "resourceName")]));
+        let container = containers.get(text(mapping, &["containerName"]));
+        let amount = container.and_then(|it| it.at(&["resources", "requests", text(mapping, &["resourceName"])]));
         amount.is_some_and(|amount| !Field::root(amount).quantity().is_zero())
     };
-    list(extended, "requestMappings")
+    items(extended, &["requestMappings"])
         .iter()
         .filter(is_requested)
-        .map(|mapping| (text(mapping, "containerName"), text(mapping, "requestName")))
+        .map(|mapping| (text(mapping, &["containerName"]), text(mapping, &["requestName"])))
         .collect()
 }
 
 /// Returns a container's claims, each with the request it refers to.
 fn claimed(container: &Value) -> HashSet<(&str, Option<&str>)> {
-    let claims = container.get("resources").map_or(&[][..], |asked| list(asked, "claims"));
-    claims.iter().map(|claim| (name(claim), Some(text(claim, "request")).filter(|r| !r.is_empty()))).collect()
+    let claims = container.get("resources").map_or(&[][..], |asked| items(asked, &["claims"]));
+    claims.iter().map(|claim| (name(claim), Some(text(claim, &["request"])).filter(|r| !r.is_empty()))).collect()
 }
 
 fn asked_for(resource: &Field<'_>, container: &Value, claims: &HashSet<(&str, Option<&str>)>, errors: &mut Errors) {
@@ -385,7 +394,7 @@ fn asked_for(resource: &Field<'_>, container: &Value, claims: &HashSet<(&str, Op
         Some(claim) => {
             let part = claim.split_once('/').map(|(claim, request)| (claim, Some(request)));
             let found = claims.contains(&(claim, None)) || part.is_some_and(|part| claims.contains(&part));
-            let detail = if errors.has("ExtendedClaimHealth") {
+            let detail = if errors.enabled(Change::ExtendedClaimHealth) {
                 "must match one of the container's resource claims as 'claim:<claimName>/<requestName>' when \
                  container.resources.claims[*].request is set or 'claim:<claimName>' when it is empty"
             } else {
@@ -414,7 +423,7 @@ fn devices(devices: &Field<'_>, errors: &mut Errors) {
         } else if apimachinery::go_text::counted_len(message.text()) > MAX_MESSAGE {
             errors.push(FieldError::too_long(message, MAX_MESSAGE));
         }
-        if !seen.insert(text(value, "resourceID")) {
+        if !seen.insert(text(value, &["resourceID"])) {
             device.at("resourceID").duplicate_text(errors);
         }
     });
@@ -428,7 +437,7 @@ fn images(statuses: &Field<'_>, errors: &mut Errors) {
     statuses.each(|status| {
         status.at("volumeMounts").each(|mount| {
             let volume = mount.at("volumeStatus");
-            if !has(volume.value(), "image") {
+            if !has(volume.value(), &["image"]) {
                 return;
             }
             let (place, image) = (volume.at("imageVolumeStatus"), volume.at("image"));

@@ -2,11 +2,15 @@
 
 use std::collections::{HashMap, HashSet};
 
-use apimachinery::{Value, meta::names};
+use apimachinery::{
+    Value,
+    fields::{has, items, text},
+    meta::names,
+};
 
 use super::{
     annotations, containers, internal, scheduling,
-    scope::{Scope, has, list, name, text},
+    scope::{Scope, name},
 };
 use crate::validation::{Errors, Field};
 
@@ -24,7 +28,7 @@ pub(super) fn changes(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &
     let old = super::spec::of(old);
     for member in ["containers", "initContainers"] {
         let list_field = spec.at(member);
-        if list_field.len() != list(old, member).len() {
+        if list_field.len() != items(old, &[member]).len() {
             return list_field.forbidden("pod updates may not add or remove containers", errors);
         }
         list_field.each(|container| {
@@ -35,8 +39,8 @@ pub(super) fn changes(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &
     if !deadline(&spec.at("activeDeadlineSeconds"), old.get("activeDeadlineSeconds"), errors) {
         return;
     }
-    only_more_tolerations(&spec.at("tolerations"), list(old, "tolerations"), scope, errors);
-    only_fewer_gates(&spec.at("schedulingGates"), list(old, "schedulingGates"), errors);
+    only_more_tolerations(&spec.at("tolerations"), items(old, &["tolerations"]), scope, errors);
+    only_fewer_gates(&spec.at("schedulingGates"), items(old, &["schedulingGates"]), errors);
     if !spec.value().semantic_eq(old) {
         spec_changes(&spec, old, errors);
     }
@@ -76,7 +80,7 @@ fn in_bounds(deadline: &Field<'_>, errors: &mut Errors) -> bool {
 
 /// Returns a toleration's fields, excluding its seconds.
 fn identity(toleration: &Value) -> [&str; 4] {
-    ["key", "operator", "value", "effect"].map(|member| text(toleration, member))
+    ["key", "operator", "value", "effect"].map(|member| text(toleration, &[member]))
 }
 
 fn only_more_tolerations(new: &Field<'_>, old: &[Value], scope: &Scope<'_>, errors: &mut Errors) {
@@ -108,7 +112,7 @@ fn only_fewer_gates(new: &Field<'_>, old: &[Value], errors: &mut Errors) {
 fn spec_changes(spec: &Field<'_>, old: &Value, errors: &mut Errors) {
     let mut rest = spec.value().clone();
     for member in ["containers", "initContainers"] {
-        let images = list(old, member).iter().map(|container| container.get("image"));
+        let images = items(old, &[member]).iter().map(|container| container.get("image"));
         let held = rest.get_mut(member).and_then(Value::as_array_mut);
         for (container, image) in held.into_iter().flatten().zip(images) {
             put_back(container, "image", image);
@@ -121,7 +125,7 @@ fn spec_changes(spec: &Field<'_>, old: &Value, errors: &mut Errors) {
     if grace(old).is_some_and(|seconds| seconds < 0) && grace(&rest) == Some(1) {
         put_back(&mut rest, "terminationGracePeriodSeconds", old.get("terminationGracePeriodSeconds"));
     }
-    if !list(old, "schedulingGates").is_empty() {
+    if !items(old, &["schedulingGates"]).is_empty() {
         gated(spec, old, &mut rest, errors);
     }
     if !rest.semantic_eq(old) {
@@ -164,11 +168,11 @@ fn gated(spec: &Field<'_>, old: &Value, rest: &mut Value, errors: &mut Errors) {
     let required = node.at(REQUIRED);
     terms(
         &required.at("nodeSelectorTerms"),
-        list(old_node.get(REQUIRED).unwrap_or(&Value::Null), "nodeSelectorTerms"),
+        items(old_node.get(REQUIRED).unwrap_or(&Value::Null), &["nodeSelectorTerms"]),
         errors,
     );
-    let others = |affinity: &Value| has(affinity, "podAffinity") || has(affinity, "podAntiAffinity");
-    if !has(old, "affinity") && !others(affinity.value()) {
+    let others = |affinity: &Value| has(affinity, &["podAffinity"]) || has(affinity, &["podAntiAffinity"]);
+    if !has(old, &["affinity"]) && !others(affinity.value()) {
         put_back(rest, "affinity", None);
     } else {
         put_back(rest.at_mut(&["affinity"]), "nodeAffinity", Some(old_node).filter(|v| !v.is_null()));
@@ -196,11 +200,11 @@ fn terms(new: &Field<'_>, old: &[Value], errors: &mut Errors) {
 fn is_narrower(new: &Value, old: &Value) -> bool {
     const PARTS: [&str; 2] = ["matchExpressions", "matchFields"];
     // An empty term matches nothing, so adding a requirement would widen it.
-    if PARTS.iter().all(|part| list(old, part).is_empty()) {
-        return PARTS.iter().all(|part| list(new, part).is_empty());
+    if PARTS.iter().all(|part| items(old, &[part]).is_empty()) {
+        return PARTS.iter().all(|part| items(new, &[part]).is_empty());
     }
     PARTS.iter().all(|part| {
-        let (new, old) = (list(new, part), list(old, part));
+        let (new, old) = (items(new, &[part]), items(old, &[part]));
         new.len() >= old.len() && new.iter().zip(old).all(|(a, b)| a.semantic_eq(b))
     })
 }
@@ -210,7 +214,7 @@ pub(crate) fn ephemeral_containers(pod: &Field<'_>, old: &Value, errors: &mut Er
     let spec = pod.at("spec");
     let new = spec.at("ephemeralContainers");
     let known: HashMap<&str, &Value> = new.items().iter().map(|c| (name(c), c)).collect();
-    for before in list(super::spec::of(old), "ephemeralContainers") {
+    for before in items(super::spec::of(old), &["ephemeralContainers"]) {
         let shown = apimachinery::meta::go_text::quote(name(before));
         match known.get(name(before)) {
             None => new.forbidden(format!("existing ephemeral containers {shown} may not be removed\n"), errors),

@@ -1,6 +1,6 @@
 //! Validates OS-specific pod fields.
 
-use apimachinery::{Value, meta::names};
+use apimachinery::{Value, compatibility::Change, meta::names};
 
 use super::scope::{Scope, each_container};
 use crate::validation::{Errors, Field};
@@ -183,7 +183,7 @@ fn only_windows(spec: &Field<'_>, errors: &mut Errors) {
     const DETAIL: &str = "cannot be set for a windows pod";
     if spec.at("securityContext").is_set() {
         let mut order: Vec<_> = NOT_OF_WINDOWS.iter().collect();
-        if errors.has("TopLevelHostNamespaces") {
+        if errors.enabled(Change::TopLevelHostNamespaces) {
             order.sort_by_key(|(_, of_context)| of_context.is_empty());
         }
         for (member, of_context) in order {
