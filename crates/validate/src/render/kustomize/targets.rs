@@ -1,8 +1,8 @@
 //! The steps of a kustomization that fail if an object or a field is missing.
 
-use apimachinery::{Value, codec::yaml, object};
+use apimachinery::{Value, codec::yaml, fields::text, object};
 
-use crate::{kustomization::folded, render::unit::text};
+use crate::kustomization::folded;
 
 const DELETION: &str = "{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}";
 
