@@ -2,8 +2,8 @@
 //! upgrades through.
 
 use apimachinery::meta::status::Status;
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 use generic_server::{
     Body,
     endpoint::Endpoint,

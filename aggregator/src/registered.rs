@@ -11,7 +11,7 @@ use apimachinery::{
     meta::{GroupVersion, names, status::Status},
 };
 use arc_swap::ArcSwap;
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     openapi::RemoteSpec,
     table::{Lookup, ResourceTable, TableSource},

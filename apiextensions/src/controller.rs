@@ -19,7 +19,7 @@ use std::{
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status};
 use arc_swap::ArcSwap;
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use generic_server::{
     endpoint::AfterWrite,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::meta::{GroupVersion, status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 
 use crate::{request::Request, response::Response};
 

@@ -12,8 +12,8 @@ use std::{
 };
 
 use apimachinery::request::RequestInfo;
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use apimachinery::meta::{go_text::quote, status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::StatusCode;
 pub use slis::Slis;
 use storage::encrypt::KmsError;

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 pub(crate) use access::AccessMetrics;
 use apimachinery::{Str, meta::status::Status, request::Verb};
-use boxed::async_trait;
+use async_trait::async_trait;
 pub use clients::{ClientTraffic, Counts};
 pub use filter::MetricsFilter;
 use histograms::{HistogramVec, LATENCY_BUCKETS, owned::Removable, register};

@@ -7,8 +7,8 @@ use apimachinery::{
     Str, Value,
     meta::{Meta, status::Status},
 };
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 use generic_server::{
     audit::Recorder,
     endpoint::Endpoint,

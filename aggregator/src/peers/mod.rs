@@ -24,7 +24,7 @@ use apimachinery::{
     request::RequestInfo,
 };
 use arc_swap::{ArcSwap, Guard};
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     discovery::Group,
     endpoint::Endpoint,

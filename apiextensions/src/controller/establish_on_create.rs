@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{Reservation, Reserve};
 use storage::Revision;
 use tokio::sync::OwnedRwLockWriteGuard;

@@ -10,7 +10,7 @@ use apimachinery::{
     Str,
     meta::{names, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::table::{Lookup, TableSource};
 use registry::read_error;
 use storage::{

@@ -16,8 +16,8 @@ use apimachinery::{
     meta::{Meta, kind_of, status::Status},
     request::{RequestInfo, Verb},
 };
+use async_trait::async_trait;
 use auth::Authorizer;
-use boxed::async_trait;
 use generic_server::offload;
 use registry::{
     Backing,

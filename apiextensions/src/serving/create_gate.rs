@@ -10,7 +10,7 @@ use apimachinery::{
     Value,
     meta::{GroupResource, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{Reservation, Reserve};
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status, object, schema};
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::custom::CustomStrategy;
 use histograms::owned::Owner;
 use outbound::{Call, Resolver};

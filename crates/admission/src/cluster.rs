@@ -10,7 +10,7 @@ use apimachinery::{
     Str, Value,
     meta::{GroupVersionKind, Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     server::{PluginContext, PluginSet, StartedPlugins},
     tasks::{Task, TaskContext},

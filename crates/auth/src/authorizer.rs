@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, meta::status::Status, request::RequestInfo, value::Seen};
-use boxed::async_trait;
+use async_trait::async_trait;
 
 use super::{User, undecided};
 

@@ -3,8 +3,8 @@
 use std::{error::Error, fmt, sync::Arc};
 
 use apimachinery::{Str, go_text::quote, meta::status::Status};
+use async_trait::async_trait;
 use auth::{User, undecided};
-use boxed::async_trait;
 
 /// The identity that a token authenticates.
 #[derive(Clone, Debug)]

@@ -8,12 +8,12 @@ use std::{
 };
 
 use apimachinery::Str;
+use async_trait::async_trait;
 use auth::ExpiringCache;
 use aws_lc_rs::{
     hmac,
     rand::{SecureRandom as _, SystemRandom},
 };
-use boxed::async_trait;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio::sync::OnceCell;
 

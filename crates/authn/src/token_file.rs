@@ -4,8 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{Str, go_text::is_print};
 use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 
 use super::{CsvError, TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of, csv};
 

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value, codec::json, go_text::quote, object, value::Seen};
+use async_trait::async_trait;
 use auth::{User, undecided::AuthError};
-use boxed::async_trait;
 use outbound::{Backoff, CallError, KnownKinds, KubeconfigWebhook, ReviewKind};
 
 use crate::{TokenAuthenticator, TokenError, TokenOwner};

@@ -8,8 +8,8 @@ use apimachinery::{
     meta::go_text::WrongType,
     schema::Schema,
 };
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules};
-use boxed::async_trait;
 
 /// The wildcard for any user, group, namespace, resource or path.
 const ALL: &str = "*";

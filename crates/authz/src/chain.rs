@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, Mode, SystemMasters, User, UserRules};
-use boxed::async_trait;
 use cel::SelectorSupport;
 use outbound::{KubeconfigError, KubeconfigWebhook, egress::Dial};
 

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use apimachinery::{Str, Value, codec::json, schema::DecodeError};
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, ExpiringCache, User, UserRules, Verdict, undecided::AuthError};
-use boxed::async_trait;
 use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 
 use super::{

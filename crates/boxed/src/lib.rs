@@ -1,11 +1,9 @@
 //! Macros that box futures, so that the compiler does its work on each of them once.
 
 mod function;
-mod methods;
 
 use proc_macro::TokenStream;
 use quote::quote;
-use syn::parse_macro_input;
 
 /// Runs the body of an `async fn` behind a `Box<dyn Future + Send>`. Its signature stays as it is.
 ///
@@ -36,46 +34,19 @@ pub fn future(_: TokenStream, item: TokenStream) -> TokenStream {
     function::expand(item)
 }
 
-/// `async_trait::async_trait`, with implementations that compile faster. The crate must depend on async-trait too.
-///
-/// To prove that a future is `Send`, the compiler visits every type that it can reach. It shares the results only among
-/// functions with the same bounds, and each method of an `async_trait` has bounds of its own. So this moves the body to
-/// an inherent method that has none. An implementation for a type of another crate cannot have one, and uses the original.
-///
-/// ```
-/// #[boxed::async_trait]
-/// trait Append {
-///     async fn append(&self, list: &mut Vec<&str>, pair: (&'static str, u8)) -> usize;
-/// }
-///
-/// struct Twice<T>(T);
-///
-/// #[boxed::async_trait]
-/// impl<T: Sync> Append for Twice<T> {
-///     async fn append(&self, list: &mut Vec<&str>, (first, _): (&'static str, u8)) -> usize {
-///         list.extend([first, first]);
-///         list.len()
-///     }
-/// }
-///
-/// use std::task::{Context, Poll, Waker};
-/// let mut list = vec!["a"];
-/// let polled = Twice(0).append(&mut list, ("b", 0)).as_mut().poll(&mut Context::from_waker(Waker::noop()));
-/// assert_eq!((polled, list), (Poll::Ready(3), vec!["a", "b", "b"]));
-/// ```
+/// Another name for `async_trait::async_trait`. The crate must depend on async-trait too.
+#[deprecated(note = "use `async_trait::async_trait`")]
 #[proc_macro_attribute]
 pub fn async_trait(_: TokenStream, item: TokenStream) -> TokenStream {
-    let mut expanded = TokenStream::from(quote!(#[::async_trait::async_trait] #[::boxed::move_bodies]));
+    let mut expanded = TokenStream::from(quote!(#[::async_trait::async_trait]));
     expanded.extend(item);
     expanded
 }
 
-/// The step of [`macro@async_trait`] that follows the original macro.
+/// Leaves the item as it is.
+#[deprecated(note = "remove the attribute")]
 #[doc(hidden)]
 #[proc_macro_attribute]
 pub fn move_bodies(_: TokenStream, item: TokenStream) -> TokenStream {
-    match parse_macro_input!(item) {
-        syn::Item::Impl(implementation) => methods::move_bodies(implementation),
-        other => quote!(#other).into(),
-    }
+    item
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     grants::{CertificateTracker, Grant, NotAdmitted, Withdrawal},
     health::{Check, Unhealthy},

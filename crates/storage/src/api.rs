@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{Error, restores::RestoreGate};

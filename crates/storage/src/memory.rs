@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{

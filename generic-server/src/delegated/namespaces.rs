@@ -5,7 +5,7 @@ use apimachinery::{
     codec::scan,
     meta::{GroupResource, names, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use outbound::ClusterClient;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, SystemMasters, Verdict};
 use authn::{CacheMetrics, CachedTokens, TokenAuthenticator, webhook::WebhookTokens};
 use authz::{AuthorizerMetrics, ReviewVersion, WebhookAuthorizer, WebhookSettings};
-use boxed::async_trait;
 use outbound::ClusterClient;
 
 use super::{DelegationError, READ};

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::SystemTime};
 
 use apimachinery::meta::{TimeForm, Timestamp, status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::StatusCode;
 
 use super::FlowControl;

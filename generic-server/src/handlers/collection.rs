@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::meta::status::Status;
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::StreamExt as _;
 use registry::{Lister, external::External, read_error};
 use storage::cache::{CacheError, Start, WatchEvent, WatchOptions, Watcher};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Value, meta::status::Status, request::Verb};
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::StatusCode;
 use registry::{features::Features, resource::Resource};
 

@@ -18,7 +18,7 @@ use apimachinery::{
     schema::{Notation, Origin, Schema, builtin::Scheme, raw},
     value::Size,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use registry::{
     Change, Registry, Write,

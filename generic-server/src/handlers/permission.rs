@@ -6,8 +6,8 @@ use apimachinery::{
     meta::{gvk::GroupResource, status::Status},
     request::{RequestInfo, Verb},
 };
+use async_trait::async_trait;
 use auth::{Authorizer, User, authorize_info};
-use boxed::async_trait;
 use registry::Change;
 
 use crate::request::Request;

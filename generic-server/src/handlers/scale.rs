@@ -19,7 +19,7 @@ use apimachinery::{
     schema::{Schema, Shape, builtin},
     value::Path,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Change, Write,
     decode::{check_name, check_namespace},

@@ -1,7 +1,7 @@
 //! PUT of an object, or of its status.
 
 use apimachinery::{Value, meta::status::Status, schema::Notation};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Change, Replace, ReplaceOrCreate, Write,
     decode::{check_name, check_namespace, inspect_update},

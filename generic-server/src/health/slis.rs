@@ -1,7 +1,7 @@
 //! `/metrics/slis`: success metrics for health checks.
 
 use apimachinery::meta::status::Status;
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::StatusCode;
 use prometheus::{Encoder as _, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder};
 

@@ -18,7 +18,7 @@ use std::{
 };
 
 use apimachinery::{Value, meta::status::Status, value::Size};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::Change;
 
 pub(crate) use self::bodies::{Buffered, unless_evicted};

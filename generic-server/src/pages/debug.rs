@@ -1,7 +1,7 @@
 //! `/debug` endpoints: runtime control of log verbosity, and the profile index.
 
 use apimachinery::{go_text::quote, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
 
 use crate::{

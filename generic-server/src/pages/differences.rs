@@ -22,8 +22,8 @@ use apimachinery::{
     request::resource_info,
 };
 use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use auth::authorize_info;
-use boxed::async_trait;
 use bytes::Bytes;
 use futures_util::stream;
 use http::{Method, StatusCode};

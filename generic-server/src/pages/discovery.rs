@@ -11,7 +11,7 @@ use apimachinery::{
     meta::{GroupVersion, status::Status},
 };
 use arc_swap::{ArcSwap, ArcSwapOption};
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
 
 use super::discovery_metrics::{Event, count};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use apimachinery::{Map, Str, Value, meta::status::Status, object};
-use boxed::async_trait;
+use async_trait::async_trait;
 
 use super::{heading, page};
 use crate::{endpoint::Endpoint, request::Request, response::Response};

@@ -24,8 +24,8 @@ use apimachinery::{
     object,
     request::resource_info,
 };
+use async_trait::async_trait;
 use auth::authorize_info;
-use boxed::async_trait;
 use http::{Method, StatusCode};
 use storage::embedded::Embedded;
 use tokio::task::spawn_blocking;

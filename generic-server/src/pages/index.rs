@@ -3,7 +3,7 @@
 use std::sync::Weak;
 
 use apimachinery::{Map, Str, Value, codec::Media, meta::status::Status, object};
-use boxed::async_trait;
+use async_trait::async_trait;
 use histograms::register;
 use http::{Method, StatusCode};
 use prometheus::{IntGaugeVec, Opts};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use apimachinery::meta::status::Status;
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
 use tokio::{
     fs::File,

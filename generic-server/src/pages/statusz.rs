@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{TimeForm, Timestamp, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::features::{Minor, Versions};
 
 use super::{heading, page};

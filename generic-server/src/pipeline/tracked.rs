@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use apimachinery::request::Verb;
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision};
-use boxed::async_trait;
 
 use super::Pipeline;
 use crate::{

@@ -20,7 +20,7 @@ use apimachinery::{
     schema::{self, LazySchema, Schema, structural, structural::CheckOptions},
     value::Path,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::resource::RemoteConversion;
 use schemars::{JsonSchema, generate::SchemaSettings};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -10,7 +10,7 @@ use apimachinery::{
     object,
     request::{Verb, Verbs},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use http::{HeaderName, HeaderValue, StatusCode};

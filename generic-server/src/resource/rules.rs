@@ -14,7 +14,7 @@ use apimachinery::{
         status::Status,
     },
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use registry::{Complete, Previous, Write, admission::PartialVersions};
 

@@ -9,7 +9,7 @@ use apimachinery::{
     object,
     request::Verb,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use registry::{
     Registry,

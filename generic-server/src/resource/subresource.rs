@@ -9,7 +9,7 @@ use apimachinery::{
     schema,
     value::Path,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::StatusCode;
 use registry::{

@@ -12,11 +12,11 @@ use apimachinery::{
     config::{Untyped, Warning, nearest},
     go_text::quote,
 };
+use async_trait::async_trait;
 use audit::{
     Auditor, Metrics, Policy,
     backend::{Backend, Deliver, DeliveryError, Log, Output, Webhook},
 };
-use boxed::async_trait;
 use bytes::Bytes;
 use outbound::{Call, KubeconfigWebhook, egress::Dial};
 

@@ -8,7 +8,7 @@ use apimachinery::meta::{
     status::{Details, Status},
 };
 use arc_swap::ArcSwap;
-use boxed::async_trait;
+use async_trait::async_trait;
 use tokio::sync::watch;
 
 use super::ResourceTable;

@@ -126,7 +126,7 @@ fn typed_webhook_compares_with_old_object() {
     const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
     let server = Server::start();
     let webhook = admitting(|request: &AdmissionRequest<Deployment>, response| {
-        let replicas = |object: &Option<Deployment>| object.as_ref()?.spec.as_ref()?.replicas;
+        let replicas = |object: &Option<Deployment>| object.as_ref()?.spec.replicas;
         let user = request.user_info.username.as_deref().unwrap_or_default();
         match (&request.operation, replicas(&request.old_object), replicas(&request.object)) {
             (Operation::Update, Some(old), Some(new)) if new > 2 * old => response.deny(format!("{old} to {new}")),

@@ -125,6 +125,7 @@ fn compressed_snapshot_opens_whole() {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn store_of_95ee99a2_opens_whole() {
     opens_whole("format3-95ee99a2", 3, &["stopped", "killed"]);
 }
@@ -160,6 +161,7 @@ fn compressed_backup_restores_whole() {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn backup_of_95ee99a2_restores_whole() {
     restores_whole("backup1-95ee99a2");
 }
@@ -187,6 +189,7 @@ fn continuous_backup_restores_whole() {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn continuous_backup_of_95ee99a2_restores_whole() {
     let dir = unpack("continuous1-95ee99a2");
     let expected = expected(dir.path());

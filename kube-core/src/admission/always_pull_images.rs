@@ -6,7 +6,7 @@ use apimachinery::{
     Value,
     meta::{field_error::FieldError, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{aggregated, writes_pod};

@@ -4,7 +4,7 @@ use apimachinery::{
     Value,
     meta::{Meta, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use super::{resource_of, writes_pod};

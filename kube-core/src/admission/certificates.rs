@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use apimachinery::{Value, codec::base64, go_text::quote, meta::status::Status};
+use async_trait::async_trait;
 use auth::{Authorizer, User};
-use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use crate::groups::{

@@ -6,7 +6,7 @@ use apimachinery::{
     Value,
     meta::{Quantity, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{Quantity, go_text::quote, status::Status},
     schema::{Schema, align_quantities},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

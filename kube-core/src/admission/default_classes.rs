@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{Str, Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Derived, Lister,
     admission::{Admission, Attributes, Operation, Steps},

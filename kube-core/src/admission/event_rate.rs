@@ -10,7 +10,7 @@ use apimachinery::{
     Value,
     meta::{field_error::FieldError, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{PluginConfigError, aggregated};

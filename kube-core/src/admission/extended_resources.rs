@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use apimachinery::{Value, meta::status::Status, object};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use super::writes_pod;

@@ -1,7 +1,7 @@
 //! DenyServiceExternalIPs: rejects adding external IPs to services.
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 /// The DenyServiceExternalIPs plugin.

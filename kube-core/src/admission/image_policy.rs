@@ -9,8 +9,8 @@ use apimachinery::{
     object,
     schema::DecodeError,
 };
+use async_trait::async_trait;
 use auth::ExpiringCache;
-use boxed::async_trait;
 use generic_server::audit::Level;
 use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 use registry::admission::{Admission, Attributes, Operation, Steps};

@@ -8,7 +8,7 @@ use std::{
 };
 
 use apimachinery::{Str, Value, codec::scan, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

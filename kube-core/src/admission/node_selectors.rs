@@ -7,7 +7,7 @@ use apimachinery::{
     Str, Value,
     meta::{Meta, field_error::FieldError, names, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Steps},

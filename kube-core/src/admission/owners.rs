@@ -9,8 +9,8 @@ use apimachinery::{
     meta::{GvkRef, GvrRef, go_text::quote, status::Status},
     request::{RequestInfo, resource_info},
 };
+use async_trait::async_trait;
 use auth::Authorizer;
-use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 /// The OwnerReferencesPermissionEnforcement plugin.

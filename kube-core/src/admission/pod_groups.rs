@@ -8,7 +8,7 @@ use apimachinery::{
     Value,
     meta::{Meta, go_text::quote, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

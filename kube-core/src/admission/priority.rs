@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{refusal::RefusalCause, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::tasks::Task;
 use registry::{
     Derived, Lister, Registry,

@@ -6,7 +6,7 @@ use apimachinery::{
     Value,
     meta::{Quantity, refusal::RefusalCause, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Steps},

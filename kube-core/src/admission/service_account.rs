@@ -9,7 +9,7 @@ use apimachinery::{
     meta::{Meta, go_text::quote, names, refusal::RefusalCause, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

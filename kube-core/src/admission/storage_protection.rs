@@ -4,7 +4,7 @@ use apimachinery::{
     Value,
     meta::{MetaMut, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::creates;

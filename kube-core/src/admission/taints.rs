@@ -1,7 +1,7 @@
 //! TaintNodesByCondition: taints new nodes as not ready.
 
 use apimachinery::{Value, meta::status::Status, object};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use super::creates;

@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{Meta, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

@@ -1,7 +1,7 @@
 //! DefaultTolerationSeconds: adds tolerations that keep pods on not-ready or unreachable nodes for a limited time.
 
 use apimachinery::{Value, meta::status::Status, object};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use super::PluginSettings;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

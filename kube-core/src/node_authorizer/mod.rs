@@ -8,8 +8,8 @@ mod related;
 mod volumes;
 
 use apimachinery::{Str, compatibility::Change, go_text::quote, request::RequestInfo};
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
-use boxed::async_trait;
 use registry::{
     Listers,
     features::{FeatureGate, Features},

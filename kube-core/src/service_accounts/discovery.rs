@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{Details, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     Body,
     endpoint::Endpoint,

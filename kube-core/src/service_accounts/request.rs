@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{FieldError, GroupKind, GroupResource, GroupVersionKind, GvkRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Registry, features::FeatureGate};
 use storage::cache::ReadAt;

@@ -3,9 +3,9 @@
 use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{Str, meta::Timestamp};
+use async_trait::async_trait;
 use auth::{ExpiringCache, User};
 use authn::{TokenAuthenticator, TokenError, TokenNotes, TokenOwner, jwt::Token};
-use boxed::async_trait;
 use registry::Registry;
 
 use super::{

@@ -14,7 +14,7 @@ use apimachinery::{
     codec::json,
     meta::{Meta, names},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use generic_server::offload;
 use outbound::{Call, CallError, ClusterClient, WatchLines};

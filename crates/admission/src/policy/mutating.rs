@@ -9,7 +9,7 @@ use apimachinery::{
         status::{Cause, Status},
     },
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Steps};
 
 use crate::{

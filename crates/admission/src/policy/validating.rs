@@ -13,7 +13,7 @@ use apimachinery::{
         status::{Cause, Status},
     },
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use cel::Value as CelValue;
 use generic_server::audit;
 use registry::admission::{Admission, Attributes, Steps};

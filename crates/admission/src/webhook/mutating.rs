@@ -10,7 +10,7 @@ use apimachinery::{
     patch::{json_patch, text},
     schema::{self, Origin, builtin, raw},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{
     admission::{Admission, Attributes, Steps},
     resource::{Converter, Resource},

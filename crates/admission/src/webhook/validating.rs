@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use registry::admission::{Admission, Attributes, Steps};
 

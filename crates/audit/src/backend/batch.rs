@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::{
     sync::{Notify, Semaphore, mpsc},

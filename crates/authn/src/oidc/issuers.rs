@@ -4,8 +4,8 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use apimachinery::{Str, meta::field_error::FieldError};
 use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use auth::aggregate;
-use boxed::async_trait;
 use outbound::{
     ClientError,
     egress::{Egress, EgressConfigError},

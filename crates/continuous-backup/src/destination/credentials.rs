@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result, bail};
-use boxed::async_trait;
+use async_trait::async_trait;
 use object_store::{CredentialProvider, aws::AwsCredential};
 
 /// Returns an environment variable, unless it is empty.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::{Method, Response, Uri};
 use http_body_util::BodyExt as _;
 use object_store::{

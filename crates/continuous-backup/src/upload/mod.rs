@@ -15,8 +15,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use async_trait::async_trait;
 use backup::Source;
-use boxed::async_trait;
 use configuration::config::{Config, ContinuousBackup};
 use generic_server::server::PreparedServer;
 use storage::{Layer, Store};

@@ -1,7 +1,7 @@
 //! The unconditional plugins AlwaysAdmit and AlwaysDeny.
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 
 use super::{Admission, Attributes, Steps};
 

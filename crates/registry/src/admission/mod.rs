@@ -19,9 +19,9 @@ use apimachinery::{
     },
     object,
 };
+use async_trait::async_trait;
 use audit::Recorder;
 use auth::User;
-use boxed::async_trait;
 pub use metrics::AdmissionMetrics;
 use metrics::{Step, Times};
 pub use reinvocation::Reinvocation;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 
 /// A pure converter between a served version and the storage version. It preserves everything that the storage version
 /// can represent.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use storage::{Error as StoreError, Expect, KeyValue, Revision};
 

@@ -1,8 +1,8 @@
 //! Validation that depends on other objects or on the user's permissions, which a kind's pure strategy cannot access.
 
 use apimachinery::{Value, meta::field_error::FieldError, request::Verb};
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 
 use super::{Registry, Write};
 

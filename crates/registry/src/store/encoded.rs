@@ -7,7 +7,7 @@ use apimachinery::{
     codec::{cbor, json, protobuf},
     schema::raw,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use storage::{Error, Expect, Layer, Revision, Store, limits::MAX_VALUE};
 

@@ -12,7 +12,7 @@ use apimachinery::{
         status::Status,
     },
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use storage::{

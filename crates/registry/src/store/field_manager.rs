@@ -14,7 +14,7 @@ use apimachinery::{
     schema::{self, Notation, NotationReader, Schema, builtin},
     value::Size,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{

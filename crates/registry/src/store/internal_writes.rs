@@ -7,8 +7,8 @@ use apimachinery::{
     codec::{Media, json},
     meta::status::Status,
 };
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 use bytes::Bytes;
 use storage::RestoreHold;
 

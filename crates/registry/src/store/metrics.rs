@@ -7,7 +7,7 @@ use std::{
 };
 
 use apimachinery::Str;
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use histograms::{
     Histogram, HistogramVec, LATENCY_BUCKETS,

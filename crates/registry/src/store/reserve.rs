@@ -4,7 +4,7 @@
 //! only if the store reports that it failed. The kind's repair task finds leaks.
 
 use apimachinery::{Value, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use storage::Revision;
 
 use super::{

@@ -11,8 +11,8 @@ use apimachinery::{
     schema::{Notation, NotationReader},
     value::Path,
 };
+use async_trait::async_trait;
 use audit::Layer;
-use boxed::async_trait;
 use bytes::Bytes;
 use traces::Span;
 

@@ -54,7 +54,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use redb::{Database, ReadTransaction, ReadableDatabase};
 use tokio::sync::{oneshot, watch};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::rule::Rule;

@@ -35,7 +35,7 @@ use std::{
     time::Duration,
 };
 
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

@@ -10,7 +10,7 @@ use std::{
 
 use apimachinery::meta::Status;
 use arc_swap::{ArcSwap, ArcSwapOption};
-use boxed::async_trait;
+use async_trait::async_trait;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use self::documents::{Documents, Shared};

@@ -84,6 +84,7 @@ fn memory_limit_has_no_excuse() {
 }
 
 #[test]
+#[ignore = "needs kustomize"]
 fn deleted_objects_do_not_collide() {
     let tree = Tree::new("\n== kustomization.yaml\nresources: [a.yaml, base]");
     let namespace = |name: &str| format!("apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}");

@@ -14,8 +14,8 @@ use apimachinery::{
     go_text::{Quoted, quote},
     meta::{Meta, status::Status},
 };
+use async_trait::async_trait;
 use auth::Authorizer;
-use boxed::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},

@@ -23,7 +23,7 @@ use apimachinery::{
         status::Status,
     },
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use checks::{Finding, Pod, findings, reasons, told};
 use generic_server::audit;
 pub use policy::PodSecuritySettings;

@@ -19,7 +19,7 @@ use apimachinery::{
     Str, Value,
     meta::{Meta, field_error::FieldError, status::Status},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use charge::Ask;
 use evaluator::Evaluator;
 use extended_resources::ExtendedResources;

@@ -8,8 +8,8 @@ use apimachinery::{
     request::{RequestInfo, resource_info},
 };
 use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, User};
-use boxed::async_trait;
 use generic_server::{server::GenericServer, table::ResourceTable};
 use registry::{Consult, Lister, ValidationRequest};
 

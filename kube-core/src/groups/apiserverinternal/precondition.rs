@@ -14,7 +14,7 @@ use apimachinery::{
     meta::Status,
     request::{RequestInfo, Verb},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     endpoint::{Endpoint, VersionEndpoints},
     request::Request,

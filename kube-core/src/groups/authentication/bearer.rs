@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value};
+use async_trait::async_trait;
 use authn::{
     CacheMetrics, CachedTokens, NoRandomNumbers, TokenAuthenticator, TokenAuthenticators, TokenError,
     bootstrap::{BootstrapTokens, Secrets},
 };
-use boxed::async_trait;
 use registry::{Lister, Listers};
 
 /// How long a successful token authentication is cached (as in upstream).

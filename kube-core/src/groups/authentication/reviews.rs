@@ -5,8 +5,8 @@ use apimachinery::{
     meta::{TimeForm, Timestamp, status::Status},
     object,
 };
+use async_trait::async_trait;
 use auth::User;
-use boxed::async_trait;
 
 use crate::review::{Judge, Review, complete_status};
 

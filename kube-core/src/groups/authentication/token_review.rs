@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, meta::status::Status};
+use async_trait::async_trait;
 use authn::TokenAuthenticators;
-use boxed::async_trait;
 
 use super::reviews::user_info;
 use crate::review::{Judge, Review, complete_status};

@@ -9,8 +9,8 @@ use apimachinery::{
     object,
     request::{RequestInfo, resource_info},
 };
+use async_trait::async_trait;
 use auth::{Authorizer, Decision, User, Verdict};
-use boxed::async_trait;
 use registry::features::FeatureGate;
 
 use super::{

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, meta::status::Status, object};
+use async_trait::async_trait;
 use auth::{Authorizer, UserRules, aggregate};
-use boxed::async_trait;
 
 use crate::review::{Judge, Review, complete_status};
 

@@ -5,7 +5,7 @@ use apimachinery::{
     codec::{base64, pem},
     meta::Status,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use prometheus::{IntCounterVec, Opts};
 use registry::{Reservation, Reserve};
 use x509::Certificate;

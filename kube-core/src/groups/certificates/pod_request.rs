@@ -11,8 +11,8 @@ use apimachinery::{
         names,
     },
 };
+use async_trait::async_trait;
 use auth::Authorizer;
-use boxed::async_trait;
 use registry::{
     Consult, ValidationRequest,
     features::Feature,

@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{gvk::GroupResource, status::Status},
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use generic_server::{
     endpoint::Endpoint,

@@ -11,8 +11,8 @@ use apimachinery::{
     meta::{GvrRef, field_error::FieldError, names},
     request::{RequestInfo, resource_info},
 };
+use async_trait::async_trait;
 use auth::{Authorizer, User, authorize_info, service_account_of_name};
-use boxed::async_trait;
 use registry::{Consult, Lister, ValidationRequest};
 
 use super::identity::DeviceId;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use apimachinery::meta::{Timestamp, status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use bytes::Bytes;
 use generic_server::{
     endpoint::Endpoint,

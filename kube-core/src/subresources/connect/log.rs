@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{FieldError, GroupKind, GroupResource, TimeForm, Timestamp, status::Status},
     request::Query,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     Body, endpoint::Endpoint, handlers::transform, negotiate::Offer, request::Request, response, response::Response,
 };

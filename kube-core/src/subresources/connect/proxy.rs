@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use apimachinery::{Value, compatibility::Change, go_text::quote, meta::status::Status};
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     endpoint::Endpoint,
     proxy::{ForwardError, forward_at, headers_of, refuse_dry_run, target_of, wants_upgrade},

@@ -6,7 +6,7 @@ use apimachinery::{
     meta::{GroupResource, status::Status},
     request::{Query, RequestInfo, Verb},
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{
     endpoint::Endpoint,
     proxy::{ForwardError, forward_at, headers_of, refuse_dry_run, wants_upgrade},

@@ -16,7 +16,7 @@ use apimachinery::{
     object,
     value::Path,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{
     Preconditions, Registry,

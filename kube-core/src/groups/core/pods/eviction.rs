@@ -12,7 +12,7 @@ use apimachinery::{
     },
     object,
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
 

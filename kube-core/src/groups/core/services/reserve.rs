@@ -15,7 +15,7 @@ use apimachinery::{
         refusal::{self, RefusalCause},
     },
 };
-use boxed::async_trait;
+use async_trait::async_trait;
 use registry::{Reservation, Reserve, options::DeleteOptions};
 
 use super::{dependent_fields, ip_families};

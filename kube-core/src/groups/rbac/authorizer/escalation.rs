@@ -9,8 +9,8 @@ use apimachinery::{
     meta::{GroupResource, GvrRef, status::Status},
     request::{RequestInfo, resource_info},
 };
+use async_trait::async_trait;
 use auth::{Authorizer, User};
-use boxed::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{Coverage, Held, Policy, Rbac, RoleRef, Rule, rule::Texts};

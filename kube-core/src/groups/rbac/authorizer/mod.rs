@@ -16,8 +16,8 @@ use std::sync::{
 
 use apimachinery::meta::Status;
 use arc_swap::ArcSwapOption;
+use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules, aggregate};
-use boxed::async_trait;
 pub(crate) use coverage::Coverage;
 pub(crate) use escalation::{NoEscalation, same_but_for_owners};
 use futures_util::future::try_join_all;
