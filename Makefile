@@ -33,12 +33,12 @@ ifeq ($(USES_RBAC),new)
 else ifeq ($(USES_RBAC)$(OWN_MODE),)
 	@echo "$(DATA) was created without RBAC. To turn it on, run: touch $(DATA)/use-rbac" >&2
 endif
-	$(or $(SERVER),cargo run --release --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
+	$(or $(SERVER),tools/tuned cargo run --release --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
 
 .PHONY: build install help
 # Builds the server, as target/release/kube-apiserver.
 build:
-	cargo build --release --locked
+	tools/tuned cargo build --release --locked
 
 # Installs the server of `make build`, its man page and its completions in PREFIX (/usr/local). DESTDIR is a staging
 # directory, and SERVER names another binary. It never builds, so that `sudo make install` does not run cargo as root.
@@ -126,8 +126,8 @@ public-api:
 
 # Compares the start of a control plane in process with that of a process, and measures its memory.
 bench-in-process:
-	$(if $(SERVER),,cargo build --release)
-	cargo build --release -p bench --example in_process
+	$(if $(SERVER),,tools/tuned cargo build --release)
+	tools/tuned cargo build --release -p bench --example in_process
 	@integration-tests/bench/run 600 "$(TARGET)/release/examples/in_process" in-process \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
@@ -143,7 +143,7 @@ soak: deps
 SEEDS = 1-100
 JOBS = 2
 chaos: deps
-	cargo build --release
+	tools/tuned cargo build --release
 	$(CHAOS) -m chaos "$(TARGET)/release/kube-apiserver" --seeds=$(SEEDS) --jobs=$(JOBS) --max-recovery=5
 
 # Tests the checks of `make chaos`, and runs one seed of each topology against the debug build.
@@ -158,7 +158,7 @@ LIFECYCLE = PYTHONPATH="integration-tests:$$HOME/.cache/kube-apiserver-tests/pyt
 lifecycle: SEEDS = 1-200
 lifecycle: JOBS = 4
 lifecycle: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m lifecycle "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) $(ARGS)
 
 # Tests the model of `make lifecycle`, and takes the debug build through every kind of step, with every kind of object.
@@ -175,7 +175,7 @@ survival: SEEDS = 1-200
 survival: FAULT_SEEDS = 1-100
 survival: JOBS = 16
 survival: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) \
 		--fault-seeds=$(FAULT_SEEDS) --jobs=$(JOBS) $(ARGS)
 
@@ -188,7 +188,7 @@ survival-short: deps
 # machine. ARGS=--help lists the options.
 aggregation: SEEDS = 1-40
 aggregation: deps
-	cargo build --release -p kube-apiserver -p samples
+	tools/tuned cargo build --release -p kube-apiserver -p samples
 	$(LIFECYCLE) -m aggregation "$(TARGET)/release/kube-apiserver" --mistakes --seeds=$(SEEDS) --max-recovery=10 \
 		--rollout="$(TARGET)/release/lamp-apiserver" $(ARGS)
 
@@ -210,7 +210,7 @@ cluster: deps dist
 # Sends generated requests to this server and the stock Go server, and prints each difference as a scenario
 # (integration-tests/differential/README.md). SERVER names a binary to use instead of a release build.
 differential: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 	$(if $(ARGS),,$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --families=combinations)
 
@@ -230,25 +230,25 @@ compare: deps
 
 # Compares the verdicts of `validate` with those of the stock server, on the manifests in the directories SOURCES.
 agreement: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	rm -rf "$(TARGET)/agreement"
 	$(LIFECYCLE) -m agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
 
 .PHONY: crd-releases bench-crd-changes
 # Compares the warnings on CRD changes with what the Go server prunes. Each of PROJECTS has a directory for each release.
 crd-releases: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m crd_changes.releases "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(PROJECTS)
 
 # Measures the warnings on CRD changes at 10,000 and 100,000 objects.
 bench-crd-changes:
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m crd_changes.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs the same workloads on simulated nodes and under the stock controller manager and scheduler, and compares the
 # results (integration-tests/simulation/README.md). SERVER names a binary to use instead of a release build.
 simulation: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m simulation "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Tests the comparison of `make simulation`, and runs a few of its scenarios against the debug build.
@@ -260,7 +260,7 @@ simulation-short: deps
 # Takes generated graphs of owners apart under our garbage collector and namespace controller, and under the stock ones
 # (integration-tests/ownership/README.md). SERVER names a binary to use instead of a release build.
 ownership: deps
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m ownership "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs each form of owner reference of `make ownership` once, against the debug build.
@@ -281,7 +281,7 @@ status-page:
 
 # Compares the CPU time of a status report with that of one list of 150,000 pods.
 bench-status:
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(CHAOS) -m status.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Replays the recordings of the Go server, if they are beside the checkout.
@@ -330,14 +330,14 @@ bench:
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds.
 bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
-	$(if $(SERVER),,cargo build --release -p kube-apiserver -p etcd-server)
-	$(if $(BENCH),,cargo build --release -p kube-apiserver -p bench --bin bench)
+	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p etcd-server)
+	$(if $(BENCH),,tools/tuned cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
 # Counts the instructions of each operation, and compares them with their ceilings. Needs valgrind.
 instructions:
-	$(if $(SERVER),,cargo build --release)
+	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(if $(BENCH),,$(BUILD_DEBUG))
 	integration-tests/bench/instructions "$(or $(BENCH),$(TARGET)/debug/bench)" \
 		"$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
