@@ -308,9 +308,9 @@ scenarios:
 release-check: docs public-api outside-crate instructions
 	bash .ci/library
 	tools/hakari generate --diff
-	bash .ci/packager
 	cargo build --locked --workspace --examples
 	bash .ci/fuzz 10
+	bash .ci/packager
 
 # Checks the format, and runs clippy and the linters for scripts.
 lint: deps
