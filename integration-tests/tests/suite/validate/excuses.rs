@@ -97,3 +97,21 @@ fn deleted_objects_do_not_collide() {
     let (status, said) = tree.run("validate --render");
     assert!(status == 0 && said.contains("without what was left out"), "{said}");
 }
+
+#[test]
+#[ignore = "needs kustomize"]
+fn variables_of_a_complete_base_are_no_error() {
+    let tree = Tree::new(
+        "
+== kustomization.yaml
+resources: [base, 'https://a.invalid/b']
+replicas: [{name: remote, count: 2}]
+== base/kustomization.yaml
+resources: [a.yaml]
+vars: [{name: A, objref: {apiVersion: v1, kind: ConfigMap, name: a}}]
+== base/a.yaml
+{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}",
+    );
+    let (status, said) = tree.run("validate --render");
+    assert!(status == 0 && said.contains("without what was left out"), "{said}");
+}

@@ -164,7 +164,8 @@ impl Stage<'_> {
             targets::remove_steps(content);
             return Ok(true);
         }
-        Ok(is_changed)
+        let had_vars = self.probe.is_some() && targets::remove_vars(content);
+        Ok(is_changed || had_vars)
     }
 
     fn localize_paths(&mut self, file: &Path, content: &mut Value, fields: Fields) -> io::Result<bool> {

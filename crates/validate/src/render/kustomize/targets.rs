@@ -34,6 +34,14 @@ pub(super) fn remove_steps(content: &mut Value) {
     }
 }
 
+/// Removes the variables, and returns whether there were any. Even those of a complete base are resolved at the end of
+/// the whole build, when [`remove_steps`] may have deleted their objects.
+pub(super) fn remove_vars(content: &mut Value) -> bool {
+    let mut fields = content.as_object_mut().into_iter().flat_map(|fields| fields.iter_mut());
+    let vars = fields.find(|(field, _)| folded(field) == "vars").and_then(|(_, vars)| vars.as_array_mut());
+    vars.map(|vars| vars.clear()).is_some()
+}
+
 fn is_malformed(patch: &Value) -> bool {
     let mut fields = patch.as_object().into_iter().flatten();
     fields.any(|(name, _)| !["options", "patch", "path", "target"].contains(&folded(name).as_str()))
