@@ -111,8 +111,7 @@ async fn leave_connection() {
 }
 
 async fn turn(who: &str) -> Result<Turn, Status> {
-    static TURNS: LazyLock<Turns> =
-        LazyLock::new(|| Turns::new(std::thread::available_parallelism().map_or(1, usize::from), MAX_WAITING));
+    static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(platform::capacity::cpus(), MAX_WAITING));
     TURNS.take(who).await.ok_or_else(|| Status::too_many_requests("too many large requests", 1))
 }
 

@@ -22,6 +22,8 @@ use crate::{
 pub(crate) fn isolated(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env_remove("KUBE_APISERVER_TEST_FLAGS");
+    // The bounds on memory are then the same on every machine.
+    command.env("GOMEMLIMIT", "4GiB");
     for (name, _) in std::env::vars_os() {
         let upper = name.to_string_lossy().to_uppercase();
         if upper.ends_with("_PROXY") || upper.starts_with("OTEL_") || upper.contains("HTTP2") {

@@ -25,7 +25,7 @@ use crate::definition::Definition;
 
 /// Upstream's call timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum number of concurrent calls to one webhook; further calls wait.
+/// The maximum number of concurrent calls to one webhook, for every two CPUs; further calls wait.
 const CALLS: usize = 8;
 /// The response size limit: a multiple of the request size, plus a fixed number of bytes.
 const GROWTH: usize = 4;
@@ -71,7 +71,7 @@ impl Webhook {
             review: versions.iter().find_map(known),
             strategy: strategy.clone(),
             hook: outbound::Webhook::of_config(config, services.clone()),
-            calls: Semaphore::new(CALLS),
+            calls: Semaphore::new(platform::capacity::by_cpus(CALLS)),
             metrics: metrics.clone(),
             _series: definition.versions().map(|version| metrics.owner(name, &version.name())).collect(),
         }))

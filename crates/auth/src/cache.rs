@@ -45,6 +45,11 @@ impl<V: Clone> ExpiringCache<V> {
         }
     }
 
+    /// Creates a cache whose capacity grows with the memory that the process may use.
+    pub fn scaled(minimum: usize) -> Self {
+        Self::new(platform::capacity::by_memory(minimum))
+    }
+
     /// Returns the cached value for a key.
     pub fn get(&self, key: &[u8]) -> Option<V> {
         let Shard { entries, uses } = &mut *self.shard(key);

@@ -121,7 +121,7 @@ impl CachedTokens {
             success_ttl,
             failure_ttl,
             hash: hmac::Key::new(hmac::HMAC_SHA256, &secret),
-            verdicts: ExpiringCache::new(CAPACITY),
+            verdicts: ExpiringCache::scaled(CAPACITY),
             judging: Mutex::default(),
             metrics,
         })

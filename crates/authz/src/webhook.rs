@@ -63,7 +63,7 @@ impl WebhookAuthorizer {
     /// Creates an authorizer that calls this webhook.
     pub fn new(settings: WebhookSettings, webhook: KubeconfigWebhook, metrics: &super::AuthorizerMetrics) -> Self {
         let metrics = metrics.webhook(&settings.name);
-        WebhookAuthorizer { settings, webhook, answers: ExpiringCache::new(MAX_ANSWERS), metrics }
+        WebhookAuthorizer { settings, webhook, answers: ExpiringCache::scaled(MAX_ANSWERS), metrics }
     }
 
     fn matches(&self, spec: &Value) -> Result<bool, String> {

@@ -2,6 +2,7 @@
 //!
 //! `linux.rs` and `portable.rs` define the same items. The second uses only POSIX, and is tested on Linux too.
 
+pub mod capacity;
 pub mod host;
 #[cfg(target_os = "linux")]
 mod linux;

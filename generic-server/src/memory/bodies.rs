@@ -5,20 +5,21 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{LazyLock, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use apimachinery::{Str, meta::status::Status};
+use platform::capacity;
 use tokio::sync::oneshot;
 
-/// The budget, in bytes: 32 bodies of the maximum size.
+/// The smallest budget, in bytes: 32 bodies of the maximum size.
 const BUDGET: usize = 96 << 20;
 
 /// The time after which a body that is still arriving counts as slow.
 const SLOW: Duration = Duration::from_secs(1);
 
-static BODIES: Bodies = Bodies::new(BUDGET, SLOW);
+static BODIES: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW));
 
 /// One body's place in the budget, given up on drop.
 pub(crate) struct Buffered {
@@ -97,7 +98,8 @@ pub(crate) async fn unless_evicted<T>(body: &mut Option<Buffered>, wait: impl Fu
 }
 
 fn refused() -> Status {
-    Status::too_many_requests(format!("too many large requests: the limit on buffered bodies is {BUDGET} bytes"), 1)
+    let budget = capacity::by_memory(BUDGET);
+    Status::too_many_requests(format!("too many large requests: the limit on buffered bodies is {budget} bytes"), 1)
 }
 
 impl Bodies {

@@ -13,12 +13,13 @@ mod leases;
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::{Mutex, PoisonError},
+    sync::{LazyLock, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use apimachinery::{Value, meta::status::Status, value::Size};
 use async_trait::async_trait;
+use platform::capacity;
 use registry::Change;
 
 pub(crate) use self::bodies::{Buffered, unless_evicted};
@@ -28,7 +29,7 @@ use crate::request::Request;
 /// The estimate up to which a write needs no lease.
 pub(crate) const FREE: usize = 1 << 20;
 
-/// The budget for leases, in bytes.
+/// The smallest budget for leases, in bytes.
 const BUDGET: usize = 256 << 20;
 
 /// The largest lease. Two of them leave room for others.
@@ -37,7 +38,7 @@ const MAX_LEASE: usize = 96 << 20;
 /// The longest wait of a request that has no deadline.
 const MAX_WAIT: Duration = Duration::from_secs(45);
 
-static LEASES: Leases = Leases::new(BUDGET);
+static LEASES: LazyLock<Leases> = LazyLock::new(|| Leases::new(capacity::by_memory(BUDGET)));
 
 /// The size of a request's lease.
 #[derive(Clone, Copy)]
@@ -115,7 +116,8 @@ pub(crate) fn cover(request: &Request, object: &Value, current: Option<&Value>) 
 }
 
 fn exhausted() -> Status {
-    Status::too_many_requests(format!("too many large requests: the limit on their memory is {BUDGET} bytes"), 1)
+    let budget = capacity::by_memory(BUDGET);
+    Status::too_many_requests(format!("too many large requests: the limit on their memory is {budget} bytes"), 1)
 }
 
 /// A patch whose result is [`cover`]ed.

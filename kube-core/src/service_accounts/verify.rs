@@ -59,7 +59,7 @@ impl TokenAuthenticator for Verifier {
 impl Verifier {
     /// Creates a verifier with these keys and audiences. `lookup` finds bound objects.
     pub fn new(settings: TokenSettings, lookup: Lookup) -> Self {
-        Verifier { settings, lookup, verified: ExpiringCache::new(CAPACITY), secrets: None, uses: Uses::default() }
+        Verifier { settings, lookup, verified: ExpiringCache::scaled(CAPACITY), secrets: None, uses: Uses::default() }
     }
 
     /// Enables token usage metrics. Only one verifier per registry may do so.

@@ -2,12 +2,17 @@
 //!
 //! Nothing waits for a budget. While one is exceeded, those who hold more than an equal part of it keep less.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{
+    LazyLock,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use platform::capacity;
 
 /// For the replaced objects in all windows.
-pub(super) static WINDOWS: Budget = Budget::new(256 << 20);
+pub(super) static WINDOWS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(256 << 20)));
 /// For all chunks of the store's history, kept or being read.
-pub(super) static HISTORY: Budget = Budget::new(96 << 20);
+pub(super) static HISTORY: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(96 << 20)));
 /// What a share may always hold, in bytes, so that its watchers make progress.
 const GUARANTEED: usize = 256 << 10;
 

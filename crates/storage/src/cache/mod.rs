@@ -90,7 +90,7 @@ impl Default for CacheOptions {
             page: 5000,
             patience: Duration::from_secs(3),
             bookmark_every: Duration::from_secs(60),
-            form_bytes: 16 << 20,
+            form_bytes: platform::capacity::by_memory(16 << 20),
         }
     }
 }
