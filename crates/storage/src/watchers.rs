@@ -75,7 +75,7 @@ impl Watcher {
     }
 }
 
-/// All open watches by prefix. Owned by the only code that feeds sinks, so it needs no lock of its own.
+/// All open watches by prefix.
 #[derive(Default)]
 pub(crate) struct Watchers {
     by_prefix: BTreeMap<String, Vec<Watcher>>,

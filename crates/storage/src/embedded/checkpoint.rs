@@ -407,6 +407,10 @@ impl Writer {
     }
 
     fn start_checkpoint(&mut self) {
+        if !self.freezing.is_empty() {
+            // A snapshot is never ahead of the revision that the store reports.
+            self.deliveries.wait();
+        }
         let entries = self.shared.pending_mut().begin_checkpoint();
         let revision = self.shared.index().revision;
         let upto = entries.get_max().map_or(revision, |(last, _)| *last);

@@ -1,8 +1,8 @@
 //! The embedded durable store: a journal, history in a redb file, an index in memory, one writer with group commit.
 //!
 //! Writes are queued. The writer thread takes all waiting writes, evaluates them in order, appends them to the journal
-//! with one write and one sync, feeds the watch sinks, and replies. Another thread checkpoints the journal into the
-//! database, many writes per commit. Reads wait for neither.
+//! with one write and one sync, and has them delivered to the watch sinks and the callers. Another thread checkpoints
+//! the journal into the database, many writes per commit. Reads wait for neither.
 
 mod acknowledged;
 mod batch;
@@ -11,6 +11,7 @@ mod clock;
 mod damage;
 mod data_dir;
 mod defragment;
+mod delivery;
 mod disk;
 mod disk_space;
 mod files;
@@ -66,6 +67,7 @@ use self::{
     clock::Clock,
     damage::Damage,
     data_dir::{DATABASE, Folder, Opened, read_state},
+    delivery::Deliveries,
     disk::{Unsynced, close, failed, open_database},
     index::Index,
     memtable::Memtable,
@@ -259,11 +261,12 @@ impl Embedded {
             folder,
         });
         let journal = journal.into_journal(found.segment, revision, note.ok());
+        let deliveries = Deliveries::start(&shared)?;
         let checkpoints = Checkpoints::start(&shared)?;
-        let mut writer = Writer::new(shared.clone(), journal, checkpoints, loaded.state.floor.max(found.floor));
+        let floor = loaded.state.floor.max(found.floor);
+        let mut writer = Writer::new(shared.clone(), journal, checkpoints, deliveries, floor);
         writer.begin()?;
-        // Sinks decode values on this thread, and recurse as deeply as those nest.
-        let thread = std::thread::Builder::new().name("storage-writer".into()).stack_size(64 << 20);
+        let thread = std::thread::Builder::new().name("storage-writer".into()).stack_size(delivery::STACK);
         server_local::spawn(thread, move || writer.run())
             .map_err(|error| Error::Unavailable(format!("cannot start the writer thread: {error}")))?;
         Ok(Arc::new(Embedded { shared }))

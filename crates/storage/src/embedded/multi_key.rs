@@ -97,7 +97,8 @@ impl Writer {
         self.shared.stamp(&mut batch);
         disk_space::check(&self.shared, batch.planned.iter().map(|planned| planned.entry.record().stored()).sum())?;
         self.bypass_journal(&batch)?;
-        self.publish(&batch);
+        let delivery = self.publish(batch);
+        self.deliveries.run(delivery);
         Ok(first)
     }
 }

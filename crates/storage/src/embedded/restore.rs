@@ -50,6 +50,7 @@ impl Writer {
     /// Restores the store to the content of a verified snapshot.
     pub(crate) fn restore(&mut self, content: &Content) -> Result<Restored, Error> {
         self.usable()?;
+        self.deliveries.wait();
         // Drain the journal first, so that a single database commit covers the whole restore.
         self.checkpoint_all()?;
         let (mut batch, restored) = self.shared.reading(|| self.plan(content))?;
@@ -62,7 +63,8 @@ impl Writer {
         let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
         self.commit_whole(entries)?;
         self.shared.restoring.store(true, Ordering::SeqCst);
-        self.publish(&batch);
+        let delivery = self.publish(batch);
+        self.deliveries.run(delivery);
         self.shared.restoring.store(false, Ordering::SeqCst);
         Ok(restored)
     }

@@ -1,5 +1,4 @@
-//! The single writer: a thread that drains the queue, journals the batch with one sync, notifies the sinks, and then
-//! replies.
+//! The single writer: a thread that drains the queue, journals the batch with one sync, and has it delivered.
 
 mod commit;
 
@@ -12,12 +11,10 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::{
-    Shared, checkpoint::Checkpoints, group::Group, journal::Journal, request::Request, snapshot::Freeze, trouble::Part,
+    Shared, checkpoint::Checkpoints, delivery::Deliveries, group::Group, journal::Journal, request::Request,
+    snapshot::Freeze, trouble::Part,
 };
-use crate::{
-    Error, Revision,
-    watchers::{Watcher, Watchers},
-};
+use crate::{Error, Revision, watchers::Watcher};
 
 /// The limits per batch on writes and (except for the first write) on bytes of keys and values. A batch that is still too
 /// large for the journal bypasses it.
@@ -34,7 +31,7 @@ pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) journal: Journal,
     pub(crate) checkpoints: Checkpoints,
-    watchers: Watchers,
+    pub(crate) deliveries: Deliveries,
     /// The revisions at the compaction ticks of the last interval, oldest first.
     marks: VecDeque<Revision>,
     compact_at: Option<Instant>,
@@ -64,7 +61,13 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn new(shared: Arc<Shared>, journal: Journal, checkpoints: Checkpoints, floor: Revision) -> Writer {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        journal: Journal,
+        checkpoints: Checkpoints,
+        deliveries: Deliveries,
+        floor: Revision,
+    ) -> Writer {
         let interval = shared.options.compaction_interval;
         let (mark, check) = (shared.index().revision, shared.options.copy_check);
         Writer {
@@ -74,7 +77,7 @@ impl Writer {
             shared,
             journal,
             checkpoints,
-            watchers: Watchers::default(),
+            deliveries,
             sync_at: None,
             check_size_at: Some(Instant::now() + check),
             has_damaged_page: false,
@@ -167,7 +170,7 @@ impl Writer {
                 let result = self.watch(prefix, watcher);
                 let _ = answer.send(result);
             }
-            Request::Progress => self.watchers.progress(self.shared.delivered()),
+            Request::Progress => self.deliveries.watchers().progress(self.shared.delivered()),
             Request::Restore { content, restoring, answer } => {
                 let result = self.restore(&content);
                 drop(restoring);
@@ -220,6 +223,8 @@ impl Writer {
     }
 
     fn compact(&mut self, revision: Revision) -> Result<(), Error> {
+        // The revision that the caches are at must stay readable.
+        self.deliveries.wait();
         let mut index = self.shared.index_mut();
         if revision > index.revision {
             return Err(Error::FutureRevision { asked: revision, current: index.revision });
@@ -233,6 +238,7 @@ impl Writer {
 
     /// Registers a watch that has nearly caught up, replaying the rest from the log.
     fn watch(&mut self, prefix: String, mut watcher: Watcher) -> Result<(), Error> {
+        let mut watchers = self.deliveries.watchers();
         let delivered = self.shared.delivered();
         if watcher.after < delivered {
             let missed = self.shared.missed(&prefix, watcher.after, (usize::MAX, usize::MAX))?;
@@ -240,7 +246,7 @@ impl Writer {
             watcher.after = delivered;
         }
         watcher.progress(delivered);
-        self.watchers.add(prefix, watcher);
+        watchers.add(prefix, watcher);
         Ok(())
     }
 
@@ -249,7 +255,7 @@ impl Writer {
         let mut requests = requests;
         self.shared.queue.take(&mut requests, usize::MAX, usize::MAX);
         self.turn(&mut requests);
-        self.watchers.close(&Error::Closed);
+        self.deliveries.watchers().close(&Error::Closed);
         self.floor = self.floor.min(self.shared.index().revision);
         let renewed = if self.renew { self.renew_journal() } else { Ok(()) };
         if let Err(error) = renewed.and_then(|()| self.checkpoint_for_shutdown()) {
@@ -275,7 +281,7 @@ impl Drop for Writer {
         self.shared.queue.close();
         let mut requests = Vec::new();
         self.shared.queue.take(&mut requests, usize::MAX, usize::MAX);
-        self.watchers.close(&Error::Closed);
+        self.deliveries.watchers().close(&Error::Closed);
         self.checkpoints.end();
         self.shared.release();
         drop(requests);

@@ -20,7 +20,7 @@ use storage::{
 
 /// The environment variable that holds the child's data directory.
 const FOLDER: &str = "STORAGE_CRASH_FOLDER";
-const CALLERS: usize = 16;
+const CALLERS: usize = 32;
 /// Minimum number of acknowledged writes before the kill, however slow the disk is.
 const FIRST: usize = 5;
 

@@ -4,6 +4,7 @@
 mod conformance;
 mod crash;
 mod damage;
+mod delivery;
 mod disk_faults;
 mod encrypt;
 mod etcd;

@@ -10,6 +10,7 @@ use crate::{
     Error, Revision,
     embedded::{
         batch::{Batch, Planned, Write},
+        delivery::{Delivery, Reply},
         disk_space,
         index::IndexedKey,
         journal::Journal,
@@ -21,6 +22,8 @@ use crate::{
 
 /// The maximum number of keys expired alongside one frame's writes.
 const MAX_EXPIRED: usize = 128;
+/// The fewest writes that are worth waking the delivery thread.
+const WORTH_A_THREAD: usize = 8;
 /// The period during which a crash can lose relaxed writes.
 const RELAXED: Duration = Duration::from_millis(100);
 /// The number of revisions that relaxed mode reserves at a time, so that none is reused after a crash.
@@ -54,9 +57,15 @@ impl Writer {
             if is_journaled {
                 self.logged(&batch);
             }
-            self.publish(&batch);
+        } else if batch.refused.is_empty() {
+            return Ok(());
         }
-        self.answer(batch);
+        let delivery = self.publish(batch);
+        if delivery.events.len() >= WORTH_A_THREAD && self.shared.queue.len() > 0 {
+            self.deliveries.run_in_background(delivery);
+        } else {
+            self.deliveries.run(delivery);
+        }
         Ok(())
     }
 
@@ -161,36 +170,36 @@ impl Writer {
         self.checkpoints.expect();
     }
 
-    /// Makes the writes visible to reads, then feeds the sinks.
-    pub(crate) fn publish(&mut self, batch: &Batch) {
-        let events = batch.events(self.watchers.want_previous().then(|| Past::new(&self.shared)));
+    /// Makes durable writes visible to reads of the store. Returns what sinks and callers must be told.
+    pub(crate) fn publish(&mut self, batch: Batch) -> Delivery {
+        let wants_previous = self.deliveries.watchers().want_previous();
+        let events = batch.events(wants_previous.then(|| Past::new(&self.shared)));
         let mut index = self.shared.index_mut();
         for planned in &batch.planned {
             index.apply(planned.revision, &planned.entry.record(), planned.entry.key.clone());
         }
         let revision = index.revision;
         drop(index);
-        self.shared.troubles.clear(Part::Room);
-        self.watchers.feed(&events);
-        self.shared.deliver(revision);
+        if !events.is_empty() {
+            self.shared.troubles.clear(Part::Room);
+        }
+        Delivery { events, revision, replies: self.replies(batch) }
     }
 
-    fn answer(&self, batch: Batch) {
-        for planned in batch.planned {
-            if let Some(answer) = planned.answer {
-                let _ = answer.send(Ok(planned.revision));
-            }
-        }
+    fn replies(&self, batch: Batch) -> Vec<Reply> {
+        let accepted = batch.planned.into_iter().filter_map(|planned| Some((planned.answer?, Ok(planned.revision))));
+        let mut replies: Vec<Reply> = accepted.collect();
         if batch.refused.is_empty() {
-            return;
+            return replies;
         }
         let mut past = Past::new(&self.shared);
         for refused in batch.refused {
             let current =
                 refused.current.map(|found| past.read(|values| values.key_value(found.clone()).map(Box::new)));
             let error = current.transpose().map_or_else(|error| error, |current| Error::Conflict { current });
-            let _ = refused.answer.send(Err(error));
+            replies.push((refused.answer, Err(error)));
         }
+        replies
     }
 }
 

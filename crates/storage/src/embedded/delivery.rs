@@ -1,0 +1,99 @@
+//! Delivers durable writes: feeds the watch sinks, and then replies.
+//!
+//! Under load, a thread of its own delivers one batch while the writer syncs the next. At most one delivery is in
+//! progress, so sinks and callers see the batches in order.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    thread,
+};
+
+use tokio::sync::oneshot;
+
+use super::Shared;
+use crate::{Error, Event, Revision, watchers::Watchers};
+
+/// The stack of a thread that feeds sinks, in bytes. They decode values, and recurse as deeply as those nest.
+pub(super) const STACK: usize = 64 << 20;
+
+/// A caller, and the outcome of its write.
+pub(crate) type Reply = (oneshot::Sender<Result<Revision, Error>>, Result<Revision, Error>);
+
+/// What sinks and callers are told of a committed batch.
+pub(crate) struct Delivery {
+    pub(crate) events: Vec<Event>,
+    /// The store's revision after the batch.
+    pub(crate) revision: Revision,
+    /// These include conflicts, whose callers expect to find the newer value in a cache.
+    pub(crate) replies: Vec<Reply>,
+}
+
+impl Delivery {
+    fn run(self, shared: &Shared, watchers: &Mutex<Watchers>) {
+        lock(watchers).feed(&self.events);
+        shared.deliver(self.revision);
+        for (caller, outcome) in self.replies {
+            // The caller may no longer be waiting.
+            let _ = caller.send(outcome);
+        }
+    }
+}
+
+/// The writer's handle to the open watches and to the delivery thread, which ends when this is dropped.
+pub(crate) struct Deliveries {
+    shared: Arc<Shared>,
+    watchers: Arc<Mutex<Watchers>>,
+    queue: mpsc::Sender<Delivery>,
+    done: mpsc::Receiver<()>,
+    is_busy: bool,
+}
+
+impl Deliveries {
+    /// Starts the thread.
+    pub(crate) fn start(shared: &Arc<Shared>) -> Result<Deliveries, Error> {
+        let (queue, queued) = mpsc::channel::<Delivery>();
+        let (report, done) = mpsc::channel();
+        let deliveries = Deliveries { shared: shared.clone(), watchers: Arc::default(), queue, done, is_busy: false };
+        let (shared, watchers) = (shared.clone(), deliveries.watchers.clone());
+        let work = move || {
+            for delivery in queued {
+                delivery.run(&shared, &watchers);
+                let _ = report.send(());
+            }
+        };
+        server_local::spawn(thread::Builder::new().name("storage-deliver".into()).stack_size(STACK), work)
+            .map_err(|error| Error::Unavailable(format!("cannot start the delivery thread: {error}")))?;
+        Ok(deliveries)
+    }
+
+    /// Waits until all committed writes are delivered.
+    pub(crate) fn wait(&mut self) {
+        if std::mem::take(&mut self.is_busy) {
+            // Sinks would have missed changes, so the store must stop.
+            assert!(self.done.recv().is_ok() || thread::panicking(), "the delivery thread panicked");
+        }
+    }
+
+    /// Returns the open watches, once they have all committed writes.
+    pub(crate) fn watchers(&mut self) -> MutexGuard<'_, Watchers> {
+        self.wait();
+        lock(&self.watchers)
+    }
+
+    /// Delivers a batch on the caller's thread.
+    pub(crate) fn run(&mut self, delivery: Delivery) {
+        self.wait();
+        delivery.run(&self.shared, &self.watchers);
+    }
+
+    /// Starts to deliver a batch on the delivery thread.
+    pub(crate) fn run_in_background(&mut self, delivery: Delivery) {
+        self.wait();
+        self.queue.send(delivery).expect("the thread finished its last delivery");
+        self.is_busy = true;
+    }
+}
+
+fn lock(watchers: &Mutex<Watchers>) -> MutexGuard<'_, Watchers> {
+    watchers.lock().unwrap_or_else(PoisonError::into_inner)
+}
