@@ -35,9 +35,13 @@ fn shared(max_changes: usize) -> Arc<Shared> {
     shared
 }
 
-fn write(feed: &Feed, revision: Revision, key: &str) {
+fn event(revision: Revision, key: &str) -> Event {
     let value = Some(Bytes::from(revision.to_string()));
-    feed.apply(&[Event { revision, key: key.into(), value, previous: None, create_revision: revision }]);
+    Event { revision, key: key.into(), value, previous: None, create_revision: revision }
+}
+
+fn write(feed: &Feed, revision: Revision, key: &str) {
+    feed.apply(&[event(revision, key)]);
 }
 
 /// How a follower ended.
@@ -171,6 +175,28 @@ fn who_sees_a_snapshot_finds_its_changes_in_the_window() {
         });
         (11..15).for_each(|revision| write(&feed, revision, "/r/a/x"));
         reader.join().expect("the reader finds all");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_batch_is_published_with_its_events() {
+    explore(|| {
+        let shared = shared(100);
+        let feed = shared.feed();
+        let seat = shared.window.join(Scope::All, 10).expect("not too old");
+        let watcher = thread::spawn({
+            let shared = shared.clone();
+            move || {
+                let before = shared.latest();
+                assert!([(10, 0), (12, 2)].contains(&(before.revision(), before.len())));
+                assert_eq!(shared.window.backwards(10, before.revision()).map(|all| all.len()), Some(before.len()));
+                assert_eq!(follow(&shared, seat, 12), (vec![11, 12], End::Told));
+                assert_eq!(shared.latest().len(), 2, "a read after an event sees its change");
+            }
+        });
+        feed.apply(&[event(11, "/r/a/x"), event(12, "/r/a/y")]);
+        watcher.join().expect("the watcher finds all");
     });
 }
 

@@ -5,13 +5,14 @@
 //! has readers.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
     task::Context,
     time::{Duration, Instant},
 };
 
 use apimachinery::Str;
+use platform::capacity;
 
 use super::{
     budget::{self, Share},
@@ -22,7 +23,7 @@ use super::{
 };
 use crate::Revision;
 
-/// The number of recent changes that keep their encoded frames.
+/// The number of recent changes that keep their encoded frames, with the least memory.
 const HOT: usize = 256;
 /// The size limit for those frames, in bytes per form.
 const HOT_BYTES: usize = 4 << 20;
@@ -47,7 +48,7 @@ impl Default for WindowLimits {
         WindowLimits {
             min_changes: 100,
             max_changes: 100 * 1024,
-            max_bytes: 32 << 20,
+            max_bytes: capacity::by_memory(32 << 20),
             max_age: Duration::from_secs(180),
         }
     }
@@ -207,6 +208,14 @@ impl Log {
     }
 }
 
+/// Keeps only the first occurrence of each log.
+pub(super) fn remove_duplicates(logs: &mut Vec<Arc<Log>>) {
+    if logs.len() > 1 {
+        let mut seen = HashSet::with_capacity(logs.len());
+        logs.retain(|log| seen.insert(Arc::as_ptr(log)));
+    }
+}
+
 /// The currently active logs.
 struct Logs {
     main: Arc<Log>,
@@ -344,8 +353,8 @@ impl Window {
         Window { logs: RwLock::new(Logs::new(floor)), limits }
     }
 
-    /// Appends changes, oldest first, and evicts those over the age or size limits. Returns the updated logs; wake
-    /// their waiters once the changes are visible to readers.
+    /// Appends changes, oldest first. Returns the updated logs, some of them repeatedly; wake their waiters once the
+    /// changes are visible to readers.
     pub(super) fn append(&self, changes: &[Arc<Change>]) -> Vec<Arc<Log>> {
         let mut news = Vec::new();
         let mut guard = self.logs.write();
@@ -354,31 +363,31 @@ impl Window {
             for change in changes {
                 logs.each_side_log(change, |log| {
                     log.append(change);
-                    if !news.iter().any(|l| Arc::ptr_eq(l, log)) {
-                        news.push(log.clone());
-                    }
+                    news.push(log.clone());
                 });
             }
         }
         news.push(logs.main.clone());
-        {
-            let mut main = logs.main.changes.write();
-            for change in changes {
-                logs.weight.add(change.weight());
-                main.list.push_back(change.clone());
-                (logs.hot, logs.hot_bytes) = (logs.hot + 1, logs.hot_bytes + change.frame_size());
-                while logs.hot > HOT || (logs.hot > 1 && logs.hot_bytes > HOT_BYTES) {
-                    let coolest = &main.list[main.list.len() - logs.hot];
-                    coolest.cool();
-                    (logs.hot, logs.hot_bytes) = (logs.hot - 1, logs.hot_bytes - coolest.frame_size());
-                }
+        let (most, most_bytes) = (capacity::by_memory(HOT), capacity::by_memory(HOT_BYTES));
+        let mut main = logs.main.changes.write();
+        for change in changes {
+            logs.weight.add(change.weight());
+            main.list.push_back(change.clone());
+            (logs.hot, logs.hot_bytes) = (logs.hot + 1, logs.hot_bytes + change.frame_size());
+            while logs.hot > most || (logs.hot > 1 && logs.hot_bytes > most_bytes) {
+                let coolest = &main.list[main.list.len() - logs.hot];
+                coolest.cool();
+                (logs.hot, logs.hot_bytes) = (logs.hot - 1, logs.hot_bytes - coolest.frame_size());
             }
         }
-        let dropped = changes.last().map(|newest| self.drop_excess(logs, newest.at));
-        drop(guard);
+        news
+    }
+
+    /// Evicts the changes over the age or size limits.
+    pub(super) fn evict(&self, now: Instant) {
+        let dropped = self.drop_excess(&mut self.logs.write(), now);
         // Free these outside the lock.
         drop(dropped);
-        news
     }
 
     /// Returns whether [`Self::age`] would evict anything.
@@ -390,14 +399,11 @@ impl Window {
 
     /// Evicts expired changes even though no new ones have arrived.
     pub(super) fn age(&self, now: Instant) {
-        let mut logs = self.logs.write();
-        let dropped = self.drop_excess(&mut logs, now);
+        self.evict(now);
+        let logs = self.logs.read();
         let mut main = logs.main.changes.write();
         let len = main.list.len();
         main.list.shrink_to(2 * len);
-        drop(main);
-        drop(logs);
-        drop(dropped);
     }
 
     /// Removes changes over the age or size limits.

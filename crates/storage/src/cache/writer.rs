@@ -9,6 +9,7 @@ use std::{
 
 use apimachinery::compatibility;
 use bytes::Bytes;
+use platform::capacity;
 use tokio::sync::{Notify, watch};
 
 use super::{
@@ -21,21 +22,20 @@ use super::{
     past::PastSnapshots,
     snapshot::{Snapshot, Tree},
     sync::{AtomicU64, Mutex, Ordering, RwLock},
-    window::{Log, Window},
+    window::{Log, Window, remove_duplicates},
 };
 use crate::{Epoch, Error, Event, KeyValue, Revision, Sink};
 
 /// The maximum number of tasks woken on the store's own thread.
 const FEW: usize = 16;
-/// The fewest values that are worth a thread of their own to decode, and the most threads for one page or batch.
-const DECODE_SHARE: (usize, usize) = (250, 4);
+/// The most changes that are inserted while readers wait. More go into a copy of the tree, which costs more in all.
+const IN_PLACE: usize = 16;
+/// The fewest values that are worth a thread of their own to decode.
+const DECODE_SHARE: usize = 250;
 
 /// Returns how many of so many values one thread decodes.
 pub(super) fn decode_share(values: usize) -> usize {
-    values.div_ceil(match values / DECODE_SHARE.0 {
-        0 | 1 => 1,
-        wanted => thread::available_parallelism().map_or(1, usize::from).min(wanted).min(DECODE_SHARE.1),
-    })
+    values.div_ceil((values / DECODE_SHARE).clamp(1, capacity::cpus()))
 }
 
 /// The state of a cache's connection to its store.
@@ -221,23 +221,35 @@ impl Shared {
         let Some(newest) = events.last().map(|event| event.revision) else { return };
         let entries = self.decode_batch(events);
         let now = Instant::now();
-        let (mut changes, mut lost) = (Vec::with_capacity(events.len()), false);
-        let mut latest = self.latest.write();
-        // Update in place, or copy on write if a reader still holds the tree.
-        let tree = latest.advance(newest);
-        for (event, (key, current)) in events.iter().zip(entries) {
-            let previous = tree.set(&key, current.clone());
-            let is_broken = |entry: &Option<CacheEntry>| matches!(entry, Some(CacheEntry::Broken(_)));
-            lost |= is_broken(&previous) && !is_broken(&current);
-            if current.is_some() || previous.is_some() {
-                changes.push(Arc::new(Change::new(event.revision, now, key, current, previous)));
+        let mut changes = Vec::with_capacity(events.len());
+        let insert = |snapshot: &mut Snapshot| {
+            let tree = snapshot.advance(newest);
+            for (event, (key, current)) in events.iter().zip(entries) {
+                let previous = tree.set(&key, current.clone());
+                if current.is_some() || previous.is_some() {
+                    changes.push(Arc::new(Change::new(event.revision, now, key, current, previous)));
+                }
             }
+        };
+        let mut copy = (events.len() > super::sync::few(IN_PLACE)).then(|| self.latest());
+        let mut latest;
+        if let Some(copy) = &mut copy {
+            insert(copy);
+            latest = self.latest.write();
+            // The old tree is freed after the lock is released.
+            std::mem::swap(&mut *latest, copy);
+        } else {
+            latest = self.latest.write();
+            insert(&mut latest);
         }
+        let is_broken = |entry: &Option<CacheEntry>| matches!(entry, Some(CacheEntry::Broken(_)));
+        let lost = changes.iter().any(|change| is_broken(&change.previous) && !is_broken(&change.current));
         // When an unreadable object is deleted or replaced, it is unknown which watchers had it, so all must relist.
         let news = if lost { self.window.reset(newest) } else { self.window.append(&changes) };
         self.revision.store(newest, Ordering::SeqCst);
         let volume = (latest.len(), latest.tree().bytes());
         drop(latest);
+        self.window.evict(now);
         self.backlog.add(changes.iter().map(|change| change.key.clone()), volume);
         self.counters.changes.add(changes.len());
         self.fresh.notify_waiters();
@@ -287,18 +299,18 @@ impl Shared {
 
     /// Wakes the waiters of these logs: inline if there are few, otherwise through [`Shared::wake_many`], because the
     /// store is blocked.
-    fn wake(&self, logs: Vec<Arc<Log>>) {
+    fn wake(&self, mut logs: Vec<Arc<Log>>) {
+        remove_duplicates(&mut logs);
         let waiting: usize = logs.iter().map(|log| log.waiters.waiting()).sum();
         if waiting <= super::sync::few(FEW) {
             self.wake_now(&logs);
             return;
         }
         let mut to_wake = self.to_wake.lock();
-        for log in logs {
-            if !to_wake.iter().any(|l| Arc::ptr_eq(l, &log)) {
-                to_wake.push(log);
-            }
+        if to_wake.len() + logs.len() > to_wake.capacity() {
+            remove_duplicates(&mut to_wake);
         }
+        to_wake.extend(logs);
         drop(to_wake);
         self.many.notify_one();
     }
