@@ -1,13 +1,16 @@
 //! Time-weighted histograms of ratios: a value counts as one observation for every nanosecond that it lasts.
 
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{
+    Arc, LazyLock,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use histograms::{
     families::{Members, describe, histogram},
     owned::Removable,
 };
 use prometheus::{
-    core::{Collector, Desc},
+    core::{Atomic as _, AtomicF64, Collector, Desc},
     proto::{MetricFamily, MetricType},
 };
 use tokio::time::Instant;
@@ -28,17 +31,20 @@ pub(crate) struct TimingHistograms {
 }
 
 /// One ratio: a numerator and a denominator.
+///
+/// All priority levels share some of them, so there is no lock. Each nanosecond is counted once, and those between two
+/// concurrent changes may go to either value.
 #[derive(Clone)]
-pub(crate) struct TimingHistogram(Arc<Mutex<State>>);
+pub(crate) struct TimingHistogram(Arc<State>);
 
 struct State {
     bounds: &'static [f64],
     /// The nanoseconds spent in each bucket, including the overflow bucket.
-    nanos: Vec<u64>,
-    sum: f64,
-    numerator: f64,
-    denominator: f64,
-    since: Nanos,
+    nanos: Vec<AtomicU64>,
+    sum: AtomicF64,
+    numerator: AtomicF64,
+    denominator: AtomicF64,
+    since: AtomicU64,
 }
 
 impl TimingHistograms {
@@ -52,13 +58,13 @@ impl TimingHistograms {
         self.members.with(values, || {
             let state = State {
                 bounds: self.bounds,
-                nanos: vec![0; self.bounds.len() + 1],
-                sum: 0.0,
-                numerator: 0.0,
-                denominator: 1.0,
-                since: now(),
+                nanos: (0..=self.bounds.len()).map(|_| AtomicU64::new(0)).collect(),
+                sum: AtomicF64::new(0.0),
+                numerator: AtomicF64::new(0.0),
+                denominator: AtomicF64::new(1.0),
+                since: AtomicU64::new(now()),
             };
-            TimingHistogram(Arc::new(Mutex::new(state)))
+            TimingHistogram(Arc::new(state))
         })
     }
 }
@@ -66,40 +72,35 @@ impl TimingHistograms {
 impl TimingHistogram {
     /// Sets the numerator as of `now`.
     pub(crate) fn set(&self, now: Nanos, numerator: f64) {
-        let mut state = self.lock();
-        if state.numerator != numerator {
-            state.advance(now);
-            state.numerator = numerator;
+        if self.0.numerator.get() != numerator {
+            self.0.advance(now);
+            self.0.numerator.set(numerator);
         }
     }
 
     /// Adds to the numerator.
     pub(crate) fn add(&self, now: Nanos, change: f64) {
-        let mut state = self.lock();
-        state.advance(now);
-        state.numerator += change;
+        self.0.advance(now);
+        self.0.numerator.inc_by(change);
     }
 
     /// Sets the denominator as of `now`.
     pub(crate) fn set_denominator(&self, now: Nanos, denominator: f64) {
-        let mut state = self.lock();
-        state.advance(now);
-        state.denominator = denominator.max(f64::MIN_POSITIVE);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.advance(now);
+        self.0.denominator.set(denominator.max(f64::MIN_POSITIVE));
     }
 }
 
 impl State {
-    fn advance(&mut self, now: Nanos) {
-        let passed = now.saturating_sub(self.since);
-        self.since = self.since.max(now);
-        let ratio = self.numerator / self.denominator;
-        let bucket = self.bounds.partition_point(|bound| *bound < ratio);
-        self.nanos[bucket] += passed;
-        self.sum += ratio * passed as f64;
+    fn advance(&self, now: Nanos) {
+        let ratio = self.numerator.get() / self.denominator.get();
+        let passed = now.saturating_sub(self.since.fetch_max(now, Relaxed));
+        self.nanos[self.bounds.partition_point(|bound| *bound < ratio)].fetch_add(passed, Relaxed);
+        self.sum.inc_by(ratio * passed as f64);
+    }
+
+    fn counts(&self) -> Vec<u64> {
+        self.nanos.iter().map(|nanos| nanos.load(Relaxed)).collect()
     }
 }
 
@@ -116,9 +117,9 @@ impl Collector for TimingHistograms {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let family = self.members.collect(|labels, member| {
-            let mut state = member.lock();
+            let state = &member.0;
             state.advance(now());
-            histogram(labels, state.bounds.iter().copied(), state.nanos.iter().copied(), state.sum)
+            histogram(labels, state.bounds.iter().copied(), state.counts(), state.sum.get())
         });
         Vec::from_iter(family)
     }
@@ -132,15 +133,27 @@ mod tests {
     fn time_is_counted_where_the_ratio_was() {
         let family = TimingHistograms::new("ratio", "A ratio.", &[0.0, 0.5, 1.0], &["level"]);
         let member = family.with(&["a"]);
-        member.lock().since = 0;
+        member.0.since.store(0, Relaxed);
         member.set_denominator(0, 4.0);
         member.set(10, 2.0);
         member.add(30, 6.0);
         member.set(35, 0.0);
-        let state = member.lock();
-        assert_eq!(state.nanos, [10, 20, 0, 5]);
-        assert_eq!(state.sum, 0.5 * 20.0 + 2.0 * 5.0);
-        drop(state);
+        assert_eq!(member.0.counts(), [10, 20, 0, 5]);
+        assert_eq!(member.0.sum.get(), 0.5 * 20.0 + 2.0 * 5.0);
         assert!(Arc::ptr_eq(&family.with(&["a"]).0, &member.0), "the same labels are the same member");
+    }
+
+    #[test]
+    fn concurrent_changes_lose_no_time() {
+        let member = TimingHistograms::new("ratio", "A ratio.", &[0.0, 1.0], &[]).with(&[]);
+        member.0.since.store(0, Relaxed);
+        let clock = AtomicU64::new(1);
+        let change = || {
+            for change in [1.0, -1.0].repeat(10_000) {
+                member.add(clock.fetch_add(1, Relaxed), change);
+            }
+        };
+        std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(change))));
+        assert_eq!((member.0.counts().iter().sum::<u64>(), member.0.numerator.get()), (80_000, 0.0));
     }
 }
