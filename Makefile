@@ -1,7 +1,7 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz release-check scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
-.PHONY: differential differential-short bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-in-process allocations outside-crate
+.PHONY: differential differential-short bench-bounds bench-serial bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-in-process allocations outside-crate
 .PHONY: recordings public-api agreement simulation simulation-short bench-simulation bench-validate bench-versions instructions
 .PHONY: ownership ownership-short survival survival-short aggregation aggregation-short
 
@@ -329,7 +329,7 @@ bench:
 # Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds.
-bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
+bench-bounds bench-serial bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,tools/tuned cargo build --release -p kube-apiserver -p bench --bin bench)
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \

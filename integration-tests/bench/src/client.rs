@@ -30,12 +30,21 @@ pub(crate) struct Request {
     accept: &'static str,
     body: Option<(&'static str, Bytes)>,
     expected: StatusCode,
+    /// The Authorization header, instead of the client's.
+    authorization: Option<String>,
 }
 
 impl Request {
     pub(crate) fn get(path: impl Into<String>) -> Self {
         let accept = "application/vnd.kubernetes.protobuf,application/json";
-        Request { method: Method::GET, path: path.into(), accept, body: None, expected: StatusCode::OK }
+        Request {
+            method: Method::GET,
+            path: path.into(),
+            accept,
+            body: None,
+            expected: StatusCode::OK,
+            authorization: None,
+        }
     }
 
     pub(crate) fn write(
@@ -73,6 +82,10 @@ impl Request {
 
     pub(crate) fn accept_json(self) -> Self {
         Request { accept: JSON, ..self }
+    }
+
+    pub(crate) fn with_token(self, token: &str) -> Self {
+        Request { authorization: Some(format!("Bearer {token}")), ..self }
     }
 
     pub(crate) fn expect(self, expected: StatusCode) -> Self {
@@ -226,7 +239,7 @@ impl Client {
             .uri(format!("https://localhost{}", request.path))
             .header(header::ACCEPT, request.accept)
             .header(header::USER_AGENT, &self.agent);
-        if let Some(authorization) = &self.authorization {
+        if let Some(authorization) = request.authorization.as_ref().or(self.authorization.as_ref()) {
             head = head.header(header::AUTHORIZATION, authorization);
         }
         match &request.body {

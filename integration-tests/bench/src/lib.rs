@@ -2,6 +2,7 @@
 
 mod backup;
 mod baseline;
+mod bounds;
 mod chart;
 mod churn;
 mod client;
@@ -18,6 +19,7 @@ mod profile;
 mod proxy;
 mod report;
 mod scale;
+mod serial;
 mod server;
 mod simulation;
 mod standalone;
@@ -54,6 +56,8 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
             "patches" => patches::run(&options, &report).await,
             "versions" => versions::run(&options, &report).await,
             "proxy" => proxy::run(&options, &report).await,
+            "bounds" => bounds::run(&options, &report).await,
+            "serial" => serial::run(&options).await,
             "scale" => scale::run(&options, &report).await,
             "standalone" => standalone::run(&options, &report).await,
             "simulation" => simulation::run(&options, &report).await,
@@ -73,9 +77,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
 /// Runs the selected parts of `bench cluster`. A part that fails does not stop the others.
 async fn cluster_parts(options: &Options, report: &Report) -> Result<()> {
     const PARTS: [&str; 7] = ["operations", "baseline", "backup", "pods", "nodes", "crds", "owners"];
-    for part in &options.operands {
-        ensure!(PARTS.contains(&part.as_str()), "unknown part {part:?}; the parts are {}", PARTS.join(", "));
-    }
+    options.check_parts(&PARTS)?;
     options.print_versions()?;
     for part in PARTS.into_iter().filter(|part| options.selects(part)) {
         let result = match part {

@@ -19,6 +19,9 @@ bench patches [TARGET...]  Patches large pods under ten watchers, at --pod-rate 
                            on all servers: embedded etcd go
 bench versions             Reads --count custom resources [10000] in another version, with and without a webhook
 bench proxy [TARGET...]    Proxies to an aggregated server. By default, through all: embedded go nginx
+bench bounds [PART...]     Measures at half and ten times a bound, or at the size --count. By default, all parts:
+                             tokens authorization patterns encodings history connections bodies
+bench serial [PART...]     Measures the embedded store's threads, and slow syncs. By default, all parts: writes gets
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
@@ -36,21 +39,21 @@ bench in-process           Compares control planes in one process with server pr
   --etcd PATH          etcd [etcd]
   --target NAME        For `run` and `scale`: embedded, etcd or go [embedded]
   --flag FLAG          One more flag for the servers. Can be repeated
-  --nodes N            [100; scale: 5000]
-  --pods N             [1000; patches: 10000; scale: 150000]
+  --nodes N            [100; serial: 256; scale: 5000]
+  --pods N             [1000; patches: 10000; serial, scale: 150000]
   --pod-noise BYTES    For `run` and `scale`: adds text to each pod that no other has. From 5000, pods share too little
                        to be compressed [0]
-  --seconds S          The length of a measurement [1.5; patches: 20; scale: 900; standalone: 30]
+  --seconds S          The length of a measurement [1.5; serial: 5; patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
-  --in-flight N        Concurrent requests [16]
+  --in-flight N        Concurrent requests [16; serial: 256]
   --out DIR            Where charts go [.]
 run:
   --wrap COMMAND       Runs the server under a command, such as valgrind. Its working directory is temporary
   --before COMMAND     A shell command to run before each measurement. It has $PID and $OPERATION
   --attach COMMAND     One that runs during it, and then gets SIGINT, such as 'perf record -g -p $PID'
   --after COMMAND      One to run after it
-cluster (and --rounds for `simulation` and `validate`):
+cluster (and --rounds for `serial`, `simulation` and `validate`):
   --rounds N           [3]
   --curve-seconds S    A curve ends before the size that would take one server past this time [45]
 scale (and --node-watches for the `nodes` curve):
@@ -101,19 +104,20 @@ impl Options {
     fn defaults(command: String) -> Self {
         let (nodes, pods, millis) = match command.as_str() {
             "scale" => (5000, 150_000, 900_000),
+            "serial" => (256, 150_000, 5000),
             "patches" => (1, 10_000, 20_000),
             "standalone" => (100, 1000, 30_000),
             _ => (100, 1000, 1500),
         };
         Options {
             pod_rate: if command == "patches" { 100 } else { 200 },
+            in_flight: if command == "serial" { 256 } else { 16 },
             command,
             etcd: "etcd".into(),
             target: "embedded".into(),
             nodes,
             pods,
             time: Duration::from_millis(millis),
-            in_flight: 16,
             out: ".".into(),
             rounds: 3,
             curve_time: Duration::from_secs(45),
@@ -181,6 +185,14 @@ impl Options {
             "renewals" => self.renewals = value.parse()?,
             "node-watches" => self.node_watches = value.parse()?,
             _ => anyhow::bail!("unknown flag; see --help"),
+        }
+        Ok(())
+    }
+
+    /// Fails if an operand is none of these parts.
+    pub(crate) fn check_parts(&self, parts: &[&str]) -> Result<()> {
+        for part in &self.operands {
+            ensure!(parts.contains(&part.as_str()), "unknown part {part:?}; the parts are {}", parts.join(", "));
         }
         Ok(())
     }

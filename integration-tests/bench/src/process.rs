@@ -47,8 +47,15 @@ impl Process {
 
     /// Returns the CPU time of the threads that are alive, which is exact enough for an idle process.
     pub(crate) fn idle_cpu(&self) -> Result<Duration> {
+        self.thread_cpu("")
+    }
+
+    /// Returns the CPU time of the live threads whose names start with `name`.
+    pub(crate) fn thread_cpu(&self, name: &str) -> Result<Duration> {
+        let read = |thread: &fs::DirEntry, file| fs::read_to_string(thread.path().join(file)).ok();
         let threads = fs::read_dir(format!("/proc/{}/task", self.id()))?.flatten();
-        let stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
+        let named = threads.filter(|thread| read(thread, "comm").is_some_and(|own| own.starts_with(name)));
+        let stats = named.filter_map(|thread| read(&thread, "schedstat"));
         Ok(Duration::from_nanos(stats.filter_map(|stat| stat.split(' ').next()?.parse::<u64>().ok()).sum()))
     }
 

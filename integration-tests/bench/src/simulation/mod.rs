@@ -6,7 +6,7 @@ mod workloads;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use self::stock::Stock;
 use crate::{
@@ -22,9 +22,7 @@ const PARTS: [&str; 3] = ["helm", "deployment", "growth"];
 
 /// Runs the selected parts. One that fails does not stop the others.
 pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
-    for part in &options.operands {
-        ensure!(PARTS.contains(&part.as_str()), "unknown part {part:?}; the parts are {}", PARTS.join(", "));
-    }
+    options.check_parts(&PARTS)?;
     options.print_versions()?;
     for part in PARTS.into_iter().filter(|part| options.selects(part)) {
         let result = match part {

@@ -7,7 +7,7 @@ pub(crate) mod server;
 mod sleep;
 pub(crate) mod start;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::{options::Options, report::Report};
@@ -32,9 +32,7 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// Runs the selected parts. One that fails does not stop the others.
 pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
-    for part in &options.operands {
-        ensure!(PARTS.contains(&part.as_str()), "unknown part {part:?}; the parts are {}", PARTS.join(", "));
-    }
+    options.check_parts(&PARTS)?;
     let target = &options.named("embedded")?;
     let count = |usual| options.count.unwrap_or(usual);
     for part in PARTS.into_iter().filter(|part| options.selects(part)) {

@@ -70,3 +70,16 @@ fn validate_prints_tables() {
         assert!(markdown.contains(row), "{row}: {markdown}");
     }
 }
+
+#[test]
+fn bounds_are_all_measured() {
+    let markdown = bench("bounds --count=2", tempfile::tempdir().unwrap().path());
+    assert!(markdown.matches(" | 2 | ").count() == 7 && !markdown.contains('–'), "{markdown}");
+}
+
+#[test]
+#[ignore = "needs cc"]
+fn serial_prints_tables() {
+    let markdown = bench("serial --nodes=2 --pods=3 --count=4 --rounds=1", tempfile::tempdir().unwrap().path());
+    assert!(markdown.contains("| Pod create | ") && markdown.contains("\n| 3 | "), "{markdown}");
+}
