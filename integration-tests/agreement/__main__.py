@@ -17,6 +17,10 @@ from testbed.isolation import ISOLATE
 from . import cluster, corpus
 from .corpus import Document
 
+# kubectl silently drops the first value of such a key. `validate` must report that, and nothing else.
+REPEATED_KEY = "applied with a repeated key"
+ONLY_REPEATED_KEY = "invalid only for a repeated key"
+
 
 def parse_arguments() -> argparse.Namespace:
     """Parses the command line."""
@@ -52,6 +56,8 @@ def write_bundle(directory: Path, bundle: list[Document], peers: Path) -> None:
     if directory.with_suffix(".json").exists():
         return
     directory.mkdir(parents=True, exist_ok=True)
+    # A quota goes to those that come first, so `validate` must read them in the order in which the cluster is charged.
+    bundle = sorted(bundle, key=lambda each: (each.type in corpus.WORKLOADS, each.has_generated_name))
     files = {directory / f"{number:05}.yaml": document for number, document in enumerate(bundle)}
     for file, document in files.items():
         file.write_text(document.text)
@@ -62,7 +68,9 @@ def write_bundle(directory: Path, bundle: list[Document], peers: Path) -> None:
 
 
 def differ(go: str, ours: str) -> bool:
-    """Returns whether only one side refuses a document."""
+    """Returns whether only one side refuses a document, or finds a repeated key as its only fault."""
+    if go == REPEATED_KEY or ours == ONLY_REPEATED_KEY:
+        return (go, ours) != (REPEATED_KEY, ONLY_REPEATED_KEY)
     return (ours == "invalid") != (go == "refused")
 
 
@@ -70,19 +78,26 @@ def compare(server: Path, directory: Path) -> Counter[tuple[str, str]]:
     """Validates a bundle, prints each difference, and counts the verdicts."""
     theirs = json.loads(directory.with_suffix(".json").read_text())
     # Files in a directory could be skipped as other tools' configuration.
-    command = [str(server.resolve()), "validate", "--kubernetes-version=1.34", "--output=json", *theirs]
+    command = [str(server.resolve()), "validate", "--kubernetes-version=1.34", "--output=json"]
+    command += [*cluster.RANGES, *theirs]
     done = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
     if done.returncode not in (0, 1):
         sys.exit(f"{directory}: exit status {done.returncode}: {done.stderr}")
     report = json.loads(done.stdout)
     verdicts = {document["file"]: document["verdict"] for document in report["documents"]}
-    findings = defaultdict(list)
+    findings, broken_rules = defaultdict(list), defaultdict(set)
     for finding in report["findings"]:
+        if finding["severity"] == "error":
+            broken_rules[finding["file"]].add(finding["rule"])
         if finding["severity"] != "warning":
             findings[finding["file"]].append(f"{finding['rule']}: {finding['field']}: {finding['message']}")
     counts: Counter[tuple[str, str]] = Counter()
     for file, verdict in theirs.items():
         ours, go = verdicts.get(file, "invalid"), "refused" if verdict["error"] else "applied"
+        if go == "applied" and corpus.repeats_key((directory / file).read_text()):
+            go = REPEATED_KEY
+        if ours == "invalid" and broken_rules[file] == {"duplicate-field"}:
+            ours = ONLY_REPEATED_KEY
         counts[go, ours] += 1
         if differ(go, ours):
             print(f"{directory / file} from {verdict['source']}: {go}, {ours}")

@@ -6,13 +6,15 @@ import tempfile
 import time
 from pathlib import Path
 
-from testbed.client import HOST, Client
+from testbed.client import HOST, Client, Endpoint
 from testbed.processes import ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
 
+from . import workloads
 from .corpus import CRD, GOVERNING, Document
 
-FLAGS = ["--service-cluster-ip-range=10.96.0.0/12", "--service-node-port-range=30000-32767", "--allow-privileged"]
-FLAGS += ["--enable-priority-and-fairness=false"]
+# `validate` gets these too.
+RANGES = ["--service-cluster-ip-range=10.96.0.0/12", "--service-node-port-range=30000-32767"]
+FLAGS = [*RANGES, "--allow-privileged", "--enable-priority-and-fairness=false"]
 # Those on which admission depends. The others would create pods.
 CONTROLLERS = "serviceaccount-controller,resourcequota-controller,clusterrole-aggregation-controller"
 PHASES = (
@@ -26,7 +28,7 @@ SETTLE_SECONDS = 10
 
 
 def refusals(files: dict[Path, Document], peers: Path) -> dict[str, str]:
-    """Returns kubectl's message for each file that was not applied, by the file's name."""
+    """Returns the message for each file that was not applied or whose pods were refused, by the file's name."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         write_server_files(directory)
@@ -46,18 +48,25 @@ def refusals(files: dict[Path, Document], peers: Path) -> dict[str, str]:
             manager.start()
             for namespace in _assumed_namespaces(list(files.values())):
                 client.request(server.endpoint, "POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
-            return _apply_in_phases(files, [str(peers / "kubectl"), kubeconfig, f"--cache-dir={directory}/cache"])
+            kubectl = [str(peers / "kubectl"), kubeconfig, f"--cache-dir={directory}/cache"]
+            return _apply_in_phases(files, kubectl, server.endpoint)
         finally:
             for process in (manager, server, etcd):
                 process.end()
 
 
-def _apply_in_phases(files: dict[Path, Document], kubectl: list[str]) -> dict[str, str]:
+def _apply_in_phases(files: dict[Path, Document], kubectl: list[str], server: Endpoint) -> dict[str, str]:
     errors: dict[str, str] = {}
     for phase in range(4):
         selected = {file: each for file, each in files.items() if PHASES.get(each.type[1], 2) == phase}
+        named = {file: each for file, each in selected.items() if not each.has_generated_name}
         # Large CRDs do not fit into the annotation of a client-side apply.
-        errors |= _apply(selected, [*kubectl, "apply", f"--server-side={phase == 0}", "--output=name"])
+        errors |= _apply(named, [*kubectl, "apply", f"--server-side={phase == 0}", "--output=name"])
+        for file in sorted(selected.keys() - named.keys()):
+            errors |= _apply({file: selected[file]}, [*kubectl, "create"])
+        if phase == 2:
+            applied = {file: each for file, each in selected.items() if file.name not in errors}
+            errors |= workloads.refusals(applied, server)
         time.sleep(SETTLE_SECONDS if phase < 2 else 0)
     return errors
 

@@ -14,6 +14,15 @@ import yaml
 CRD = "CustomResourceDefinition"
 # These decide about other objects. Only the last bundle has them, so that they do not hide every other verdict.
 GOVERNING = {"LimitRange", "ResourceQuota", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"}
+WORKLOADS = {
+    ("", "ReplicationController"): "/api/v1/replicationcontrollers",
+    ("apps", "DaemonSet"): "/apis/apps/v1/daemonsets",
+    ("apps", "Deployment"): "/apis/apps/v1/deployments",
+    ("apps", "ReplicaSet"): "/apis/apps/v1/replicasets",
+    ("apps", "StatefulSet"): "/apis/apps/v1/statefulsets",
+    ("batch", "CronJob"): "/apis/batch/v1/cronjobs",
+    ("batch", "Job"): "/apis/batch/v1/jobs",
+}
 BUNDLES = 4
 VALUES: list[Any] = [
     "",
@@ -53,7 +62,14 @@ class Document:
     def identity(self) -> tuple[str, str]:
         """Equal for two documents that could be one object. Groups and namespaces are left out, to be safe."""
         metadata = self.value.get("metadata")
-        return self.value["kind"], str(metadata.get("name") if isinstance(metadata, dict) else None)
+        key = "generateName" if self.has_generated_name else "name"
+        return self.value["kind"], str(metadata.get(key) if isinstance(metadata, dict) else None)
+
+    @property
+    def has_generated_name(self) -> bool:
+        """Whether it leaves its name to the server."""
+        metadata = self.value.get("metadata")
+        return isinstance(metadata, dict) and bool(metadata.get("generateName")) and not metadata.get("name")
 
     @property
     def defines(self) -> tuple[str, str] | None:
@@ -66,6 +82,21 @@ class Document:
         """Whether its group cannot be built in."""
         group = self.type[0]
         return "." in group and (not group.endswith(".k8s.io") or group.startswith(("gateway.", "snapshot.")))
+
+
+def repeats_key(text: str) -> bool:
+    """Returns whether a mapping of a document has one key twice."""
+    pending = [yaml.compose(text, yaml.CSafeLoader)]
+    while pending:
+        node = pending.pop()
+        if isinstance(node, yaml.MappingNode):
+            keys = [key.value for key, _ in node.value if key.value != "<<"]
+            if len(set(keys)) < len(keys):
+                return True
+            pending += [value for _, value in node.value]
+        elif isinstance(node, yaml.SequenceNode):
+            pending += node.value
+    return False
 
 
 def read(directory: Path, count: int, rng: random.Random) -> list[Document]:
