@@ -26,6 +26,13 @@ class Input:
     objects: list[Any] = field(default_factory=list)
     # The version in the request's path, if that names a group.
     version: str = ""
+    # The request's `fieldManager`, or else this tool's user agent.
+    manager: str = ""
+    # The replies of the case's own webhooks, and the Go server's calls of them.
+    replies: dict[str, Any] = field(default_factory=dict)
+    calls: list[Any] = field(default_factory=list)
+    # The object in the Go server's store after the step, if the case reads that.
+    stored_by_go: Any = None
 
     def values(self, *names: str) -> list[Any]:
         """Returns the members with these names, at any depth of the requested and the earlier object."""

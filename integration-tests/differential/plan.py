@@ -4,7 +4,7 @@ import functools
 import itertools
 import random
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from testbed import TESTS
@@ -115,6 +115,7 @@ def _weight(resource: Resource) -> float:
 
 def _play(case: Case, steps: list[Step]) -> None:
     for step in steps:
-        case.run(step)
+        # Each server gets another URL for a case's own webhooks.
+        case.run(replace(step, is_setup=True) if "$webhook/$side/" in step.body_text() else step)
         if case.session.exchanges[-1].diverged:
             return

@@ -5,9 +5,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from testbed.difference import Difference
+from testbed.difference import Difference, walk
 
-from . import crd_premises
+from . import combination_premises, crd_premises
 from .edits import NOTHING, at
 from .inputs import Input, nodes
 
@@ -83,6 +83,22 @@ def _repeats_raw_extension(given: Input, _: Difference) -> bool:
     return bool(old) and (not new or any(it in old for it in new))
 
 
+def _adds_fraction(given: Input, _: Difference) -> bool:
+    old, *new = (str(at(it, ("status", "startTime"))) for it in [given.before, *given.requested])
+    return any(it != old and re.sub(r"\.\d+Z$", "Z", it) == old for it in new)
+
+
+def _drops_all_owned_metadata(given: Input, difference: Difference) -> bool:
+    """Our managedFields are the stored ones, and the request has none of the metadata that is all they own."""
+    stored = Input(given.before).items("managedFields")
+    return not any(walk(".managedFields", json.loads(difference.ours), stored)) and all(
+        part == "f:metadata" and at(given.requested[0], ("metadata", name[2:])) in (NOTHING, None, {}, [])
+        for entry in stored
+        for part, names in entry["fieldsV1"].items()
+        for name in names or ["."]
+    )
+
+
 def _breaks(pattern: str, texts: list[Any]) -> bool:
     return not all(re.fullmatch(pattern, str(it)) for it in texts)
 
@@ -117,5 +133,10 @@ PREMISES: dict[str, Premise] = {
     "a manager's version has another schema": crd_premises.has_narrower_manager,
     "the managers are the stored ones, of another schema": crd_premises.keeps_managers,
     "a manager used that version": crd_premises.has_named_manager,
+    "the start time only gains a fraction": _adds_fraction,
+    "the managers own only metadata that the request lacks": _drops_all_owned_metadata,
+    "the first patch has no effect": combination_premises.follows_idle_patch,
+    "the Go server only converted the stored object": combination_premises.is_round_trip,
+    "the applier gives up a stashed field": combination_premises.prunes_stashed_field,
     "the spec is over 256 KiB": lambda given, _: any(len(json.dumps(it)) > 256 * 1024 for it in given.values("spec")),
 }

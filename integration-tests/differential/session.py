@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import parse_qsl, quote
 
 from testbed.difference import Difference, walk
 
@@ -278,6 +278,9 @@ class Session:
                 objects[name] = written
         given.before = objects.get(step.headers.get(STORED_AT, ""), given.before)
         given.version = "".join(step.path.split("/")[3:4])
+        given.manager = dict(parse_qsl(step.path.partition("?")[2])).get("fieldManager", "differential")
+        given.replies = json.loads(step.headers.get(WEBHOOK_REPLIES, "{}"))
+        given.calls, given.stored_by_go = exchange.go.calls, exchange.go.stored
         given.objects = [it for it in objects.values() if it]
         given.requested = requested(step, given.before) + [exchange.go.body] * exchange.go.ok
         return given

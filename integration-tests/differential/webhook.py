@@ -71,9 +71,14 @@ class Webhook(ThreadingTCPServer):
         reply = self.replies.get(name, {})
         if "deny" in reply:
             return {"allowed": False, "status": {"message": reply["deny"]}}
-        changes = reply.get("set", {}) | dict.fromkeys(reply.get("remove", ()), NOTHING)
-        patch = json_patch(request["object"], edited(request["object"], changes)) if request.get("object") else []
+        patch = patch_of(reply, request)
         return _allowed(json.dumps(patch) if patch else "") | ({"warnings": [reply["warn"]]} if "warn" in reply else {})
+
+
+def patch_of(reply: Json, request: Json) -> list[Json]:
+    """Returns the JSON patch with which one of a case's own webhooks answers a request."""
+    changes = reply.get("set", {}) | dict.fromkeys(reply.get("remove", ()), NOTHING)
+    return json_patch(request["object"], edited(request["object"], changes)) if request.get("object") else []
 
 
 def _allowed(patch: str) -> Json:

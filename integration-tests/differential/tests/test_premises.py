@@ -1,10 +1,11 @@
 """Shows that a line of the project's tables accepts its difference only for the input that justifies it."""
 
+import json
 import unittest
 
 from differential.answers import Answer
 from differential.session import Exchange, Pair, Session
-from differential.steps import APPLY, MERGE, STORED_AT, Step
+from differential.steps import APPLY, MERGE, STORED_AT, WEBHOOK_REPLIES, Step
 from differential.tables import Tables
 
 PAIR = Pair((), None, Tables.load(), "go=1.34 emulated=1.34 profile=default")
@@ -107,3 +108,70 @@ class Premises(unittest.TestCase):
         ]:
             ours = Answer(200, new, [f'299 - "things: {text} (such as a)"'])
             self.assertEqual(is_reported(CRD, stored, new, ours, Answer(200, new)), expected, text)
+
+    def test_reinvocation_needs_an_idle_patch(self):
+        pod = {"metadata": {"managedFields": [{"manager": "m"}]}, "spec": {"a": 1}}
+        for change, ours, expected in [
+            ({"b": None}, "mutating0 mutating1 validating0", False),
+            ({"b": None}, "mutating0 mutating1", True),
+            ({"b": 1}, "mutating0 mutating1 validating0", True),
+            ({"a": None}, "mutating0 mutating1 validating0", True),
+        ]:
+            before, after = {"object": pod}, {"object": pod | {"spec": pod["spec"] | change}}
+            calls = [("mutating0", before), ("mutating1", before), ("mutating0", after), ("validating0", after)]
+            replies = {"mutating1": {"set": {f"spec.{name}": it for name, it in change.items()}}}
+            step = Step(1, "PUT", "/api/v1/pods/a?fieldManager=m", pod, {WEBHOOK_REPLIES: json.dumps(replies)})
+            our_calls = [(name, before) for name in ours.split()]
+            exchange = Exchange(step, Answer(200, pod, calls=our_calls), Answer(200, pod, calls=calls))
+            Session(PAIR, "title", "purpose")._judge(exchange)
+            self.assertEqual(bool(exchange.unexplained), expected)
+
+    def test_autoscaler_keeps_its_metrics(self):
+        def stored(*names, limit=1):
+            metrics = [{"resource": {"name": it, "target": {"averageUtilization": 1}}} for it in names]
+            return named(metrics=metrics, maxReplicas=limit) | {"status": {}}
+
+        path, old = "/apis/autoscaling/v1/horizontalpodautoscalers/a", stored("cpu", "memory")
+        for ours, go, expected in [
+            (old, stored("memory", "cpu"), False),
+            (stored("memory", "cpu"), old, True),
+            (stored("cpu", "other"), stored("memory", "cpu"), True),
+            (stored("cpu", "memory", limit=2), stored("memory", "cpu", limit=2), True),
+        ]:
+            answers = (Answer(200, {}, stored=it) for it in (ours, go))
+            self.assertEqual(is_reported(path, [old], {}, *answers, APPLY), expected)
+
+    def test_pruning_order_must_be_open(self):
+        crd = definition()
+        crd["spec"]["conversion"] = {"webhook": {"clientConfig": {"url": "/convert/stash"}}}
+        applied = {"manager": "m", "operation": "Apply", "apiVersion": "a/v3", "fieldsV1": {"f:spec": {"f:limits": {}}}}
+        for other, ours, expected in [
+            ("a/v2", named(limits={}), False),
+            ("a/v1", named(limits={}), True),
+            ("a/v2", named(onDelete="Keep"), True),
+        ]:
+            old, sent = named(limits={}), named() | {"apiVersion": "a/v1"}
+            old["metadata"]["managedFields"] = [applied, {"manager": "n", "operation": "Update", "apiVersion": other}]
+            self.assertEqual(
+                is_reported(THING, [crd, old], sent, Answer(200, ours), Answer(200, named()), APPLY), expected
+            )
+
+    def test_start_time_keeps_its_second(self):
+        def job(seconds):
+            return named() | {"status": {"startTime": f"2020-01-01T00:00:{seconds}Z"}}
+
+        path, go = "/apis/batch/v1/jobs/a/status", refusal("status.startTime", "immutable for unsuspended job")
+        for seconds, expected in [("00.9", False), ("01.9", True), ("01", True)]:
+            self.assertEqual(is_reported(path, [job("00")], job(seconds), Answer(200, job("00")), go), expected)
+
+    def test_status_keeps_owners_of_metadata(self):
+        labels = {"f:metadata": {"f:labels": {}}}
+        for owned, sent, expected in [
+            (labels, None, False),
+            (labels, {"a": "b"}, True),
+            ({"f:status": {}}, None, True),
+        ]:
+            old, patch = named(), {"metadata": {"labels": sent}}
+            old["metadata"]["managedFields"] = [{"apiVersion": "a/v1", "fieldsV1": owned}]
+            answers = Answer(200, old), Answer(200, named())
+            self.assertEqual(is_reported(f"{THING}/status", [old], patch, *answers), expected)
