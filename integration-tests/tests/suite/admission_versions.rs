@@ -174,3 +174,28 @@ fn later_webhook_sees_string_data() {
     let secret = server.made("/api/v1/namespaces/default/secrets", json!({"metadata": {"name": "a"}}));
     assert_eq!((&secret["data"], &secret["stringData"]), (&json!({"a": "MQ==", "b": "Mg=="}), &Value::Null));
 }
+
+#[test]
+fn later_webhook_sees_zero_replicas() {
+    let server = Server::start();
+    let version = json!({
+        "name": "v2", "served": true, "storage": true,
+        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}},
+        "subresources": {"scale": {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}},
+    });
+    let names = json!({"plural": "vaults", "kind": "Vault"});
+    let spec = json!({"group": "shop.test", "scope": "Cluster", "names": names, "versions": [version]});
+    let definition = json!({"metadata": {"name": "vaults.shop.test"}, "spec": spec});
+    server.made("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    assert_eq!(create(&server).status, 201);
+
+    let rules = json!([{"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["vaults/scale"]}]);
+    let test = json!([{"op": "test", "path": "/spec/replicas", "value": 0}]);
+    let first = adding("/spec/replicas", json!(0));
+    let second = Webhook::start(&["127.0.0.1"], move |review| Answer::Json(kube_rs::patch(&review, test.clone())));
+    register_for(&server, "mutating", "a", &rules, &first);
+    register_for(&server, "mutating", "b", &rules, &second);
+    let scaled = server.request("PATCH", &format!("{VAULTS}/a/scale"), Some(&json!({"spec": {"replicas": 2}})));
+    assert_eq!(scaled.status, 200);
+    assert_eq!(server.request("GET", &format!("{VAULTS}/a"), None).json()["spec"]["replicas"], 0);
+}

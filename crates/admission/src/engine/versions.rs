@@ -122,7 +122,11 @@ impl Engine {
         object: &mut Value,
     ) -> Result<(), Status> {
         self.convert_back(&mut found).await?;
-        let (a, after) = (found.subject.a, found.documents.object);
+        let (a, mut after) = (found.subject.a, found.documents.object);
+        // Later plugins see a Scale without the zero that a webhook has set.
+        if is_scale(a.row, a.subresource) && after.at(&["spec", "replicas"]).and_then(Value::as_i64) == Some(0) {
+            after.remove_at(&["spec", "replicas"]);
+        }
         if after == *before {
             return Ok(());
         }

@@ -148,7 +148,10 @@ fn changed(
         _ => None,
     };
     let is_changed = is_change(row, &target.matched.kind, object, &patched);
-    let patched = conformed(
+    let keeps_zero = row.is_of_crd()
+        && target.matched.kind.kind != row.kind
+        && patched.at(&["spec", "replicas"]).and_then(Value::as_i64) == Some(0);
+    let mut patched = conformed(
         row,
         &target.matched.kind,
         patched,
@@ -157,6 +160,10 @@ fn changed(
         &mut Vec::new(),
     )
     .map_err(broken)?;
+    // Upstream holds the patched Scale of a custom resource as plain JSON until the last webhook has seen it.
+    if keeps_zero {
+        patched.set(&["spec", "replicas"], 0);
+    }
     warnings.extend(warning.map(str::to_owned));
     annotations::patched(place, found.subject.a, target.hook, &patch);
     Ok(Some(Patched { object: patched, is_changed }))
@@ -165,7 +172,8 @@ fn changed(
 /// Returns whether a patch is a reason to call other webhooks again. Upstream decides that after decoding and before
 /// defaulting, so removing a defaulted field is one, and another notation of a quantity is none.
 fn is_change(row: &Resource, kind: &GroupVersionKind, before: &Value, patched: &Value) -> bool {
-    let Some(shape) = builtin::current_schema(kind.as_ref()).filter(|_| row.built_in || kind.kind != row.kind) else {
+    let is_typed = row.built_in || (kind.kind != row.kind && !row.is_of_crd());
+    let Some(shape) = builtin::current_schema(kind.as_ref()).filter(|_| is_typed) else {
         return patched != before;
     };
     let Ok((mut decoded, _)) = schema::decode(shape, patched.clone()) else { return true };
