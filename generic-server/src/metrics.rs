@@ -182,6 +182,7 @@ impl Metrics {
     }
 
     /// Returns the requests of the last minutes.
+    #[doc(hidden)]
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
