@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use apimachinery::Str;
+use apimachinery::{Str, schema::pattern};
 use arc_swap::ArcSwap;
 use audit::Auditor;
 use auth::Authorizer;
@@ -70,6 +70,7 @@ impl Builder {
     /// kube does, would otherwise find two and panic.
     pub fn new(name: &'static str, claims: ServerScope) -> Self {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default(); // an earlier choice stands
+        pattern::set_cache_bytes(platform::capacity::by_memory(pattern::DEFAULT_CACHE_BYTES));
         Builder { server: GenericServer::new(name, claims), deferred: Deferred::default(), front: Front::default() }
     }
 

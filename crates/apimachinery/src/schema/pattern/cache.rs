@@ -8,17 +8,18 @@ use std::{
 use super::program::Program;
 use crate::Str;
 
-const MAX_BYTES: usize = 64 << 20;
+/// The default bound on the memory of compiled expressions.
+pub const DEFAULT_CACHE_BYTES: usize = 64 << 20;
 
 /// Only this and running searches own programs, so eviction frees them.
-pub(super) static PROGRAMS: Mutex<Programs> = Mutex::new(Programs::new(MAX_BYTES));
+pub(super) static PROGRAMS: Mutex<Programs> = Mutex::new(Programs::new(DEFAULT_CACHE_BYTES));
 
 /// Programs by expression. The oldest goes first, so that a search need not record its use.
 pub(super) struct Programs {
     entries: BTreeMap<Str, Entry>,
     oldest_first: VecDeque<Str>,
     bytes: usize,
-    capacity: usize,
+    pub(super) capacity: usize,
 }
 
 struct Entry {
@@ -35,14 +36,16 @@ impl Programs {
         self.entries.get(expression).map(|entry| entry.program.clone())
     }
 
-    /// Adds a program. Returns it, or the one that another thread has added in the meantime.
+    /// Adds a program. Returns it, or one as good that another thread has added in the meantime.
     pub(super) fn insert(&mut self, expression: &Str, program: Program) -> Arc<Program> {
-        if let Some(known) = self.get(expression) {
+        if let Some(known) = self.get(expression).filter(|known| known.has_dfa() || !program.has_dfa()) {
             return known;
         }
         let program = Arc::new(program);
-        self.entries.insert(expression.clone(), Entry { program: program.clone(), bytes: 0 });
-        self.oldest_first.push_back(expression.clone());
+        match self.entries.insert(expression.clone(), Entry { program: program.clone(), bytes: 0 }) {
+            Some(replaced) => self.bytes -= replaced.bytes,
+            None => self.oldest_first.push_back(expression.clone()),
+        }
         self.charge(expression, expression.len() + program.memory_usage());
         program
     }
@@ -62,6 +65,18 @@ impl Programs {
 #[cfg(test)]
 mod tests {
     use super::{super::program::Checked, *};
+
+    #[test]
+    fn replaced_program_is_not_counted() {
+        let mut programs = Programs::new(1 << 20);
+        let checked = || Checked::new("a+b").expect("valid");
+        for program in [checked().compile(), checked().compile_with_dfa(), checked().compile()] {
+            programs.insert(&"a+b".into(), program);
+        }
+        let kept = programs.get("a+b").expect("it fits");
+        assert!(kept.has_dfa());
+        assert_eq!((programs.bytes, programs.oldest_first.len()), (3 + kept.memory_usage(), 1));
+    }
 
     #[test]
     fn oldest_programs_are_freed() {

@@ -16,6 +16,7 @@ use std::{
 
 use regex_automata::{meta, nfa::thompson::WhichCaptures};
 
+pub use self::cache::DEFAULT_CACHE_BYTES;
 use self::{
     cache::PROGRAMS,
     program::{Checked, Program},
@@ -61,23 +62,25 @@ impl Regex {
 
     /// Returns whether the expression matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
-        self.search(|program, scratch| program.is_match(scratch, text))
+        self.search(text, |program, scratch| program.is_match(scratch, text))
     }
 
     /// Returns the first `most` matches that do not overlap, like Go's `FindAllString`.
     pub fn find_all<'t>(&self, text: &'t str, most: usize) -> Vec<&'t str> {
-        self.search(|program, scratch| program.find_all(scratch, text, most))
+        self.search(text, |program, scratch| program.find_all(scratch, text, most))
     }
 
     /// Returns the expression as a regex-automata regex.
     #[deprecated(note = "use `is_match` or `find_all`: this compiles a copy whose memory is not bounded")]
     pub fn inner(&self) -> &meta::Regex {
         let Handle { expression, inner, .. } = &*self.0;
-        inner.get_or_init(|| program::build(&parse::parse(expression).expect("`new` checked it"), WhichCaptures::All))
+        inner.get_or_init(|| {
+            program::build(&parse::parse(expression).expect("`new` checked it"), program::config(WhichCaptures::All))
+        })
     }
 
-    fn search<T>(&self, search: impl FnOnce(&Program, &mut meta::Cache) -> T) -> T {
-        let program = self.program();
+    fn search<T>(&self, text: &str, search: impl FnOnce(&Program, &mut meta::Cache) -> T) -> T {
+        let program = self.program(text);
         let (found, grown) = program.with_scratch(|scratch| search(&program, scratch));
         if grown > 0 {
             lock(&PROGRAMS).charge(&self.0.expression, grown);
@@ -85,21 +88,32 @@ impl Regex {
         found
     }
 
-    fn program(&self) -> Arc<Program> {
+    /// Returns the program for a search of `text`.
+    fn program(&self, text: &str) -> Arc<Program> {
         let expression = &self.0.expression;
+        let add = |compile: fn(Checked) -> Program| {
+            let compiled = compile(Checked::new(expression).expect("`new` checked it"));
+            lock(&PROGRAMS).insert(expression, compiled)
+        };
         // Held during compilation, so that concurrent searches wait for one result.
         let mut own = lock(&self.0.program);
-        if let Some(program) = own.upgrade() {
+        if let Some(program) = own.upgrade().filter(|program| program.admits(text)) {
             return program;
         }
         let shared = lock(&PROGRAMS).get(expression);
-        let program = shared.unwrap_or_else(|| {
-            let compiled = Checked::new(expression).expect("`new` checked it").compile();
-            lock(&PROGRAMS).insert(expression, compiled)
-        });
+        let mut program = shared.unwrap_or_else(|| add(Checked::compile));
+        if !program.admits(text) {
+            program = add(Checked::compile_with_dfa);
+        }
         *own = Arc::downgrade(&program);
         program
     }
+}
+
+/// Sets the bound on the memory of the process's compiled expressions, in bytes. It starts as [`DEFAULT_CACHE_BYTES`].
+#[doc(hidden)]
+pub fn set_cache_bytes(bytes: usize) {
+    lock(&PROGRAMS).capacity = bytes;
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -196,7 +210,11 @@ mod tests {
     fn equal_expressions_share_and_outlive_eviction() {
         let [one, other] = ["^shared+$"; 2].map(|text| Regex::new(text).expect("valid"));
         assert!(lock(&PROGRAMS).get("^shared+$").is_none(), "only a search compiles");
-        assert!(Arc::ptr_eq(&one.program(), &other.program()));
+        assert!(Arc::ptr_eq(&one.program("a"), &other.program("a")));
+        assert!(!one.program("a").has_dfa());
+        (0..200).for_each(|_| assert!(one.is_match("shared")));
+        assert!(other.program("a").has_dfa(), "much text is worth a DFA");
+        assert!(Regex::new("^long+$").expect("valid").program(&"a".repeat(2000)).has_dfa());
         assert!(Regex::new("newer").expect("valid").is_match("newer"));
         lock(&PROGRAMS).charge("^shared+$", 1 << 30);
         assert_eq!(lock(&one.0.program).strong_count(), 0);

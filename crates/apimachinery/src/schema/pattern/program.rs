@@ -1,6 +1,12 @@
 //! Sizes, compiles and runs one expression.
 
-use std::{borrow::Cow, sync::Mutex};
+use std::{
+    borrow::Cow,
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use regex_automata::{Input, meta, nfa::thompson::WhichCaptures, util::iter::Searcher};
 use regex_syntax::{
@@ -14,6 +20,8 @@ use super::{RegexError, alphabet::Alphabet, lock, parse};
 const MAX_STATES: usize = 1 << 19;
 /// An automaton of up to this many states is not worth the translation of each text.
 const FEW_STATES: usize = 512;
+/// The bytes that a program searches before it gets a DFA, which searches faster, but takes far longer to build.
+const WORTH_A_DFA: usize = 1024;
 const LAZY_DFA_BYTES: usize = 256 << 10;
 /// What regex-automata leaves out of a program's size: its own structures.
 const FIXED_BYTES: usize = 8 << 10;
@@ -39,8 +47,18 @@ impl Checked {
         }
     }
 
+    /// Compiles it for a few short texts, if it is small.
     pub(super) fn compile(self) -> Program {
-        Program { regex: build(&self.hir, WhichCaptures::Implicit), alphabet: self.alphabet, idle: Mutex::default() }
+        if states(&self.hir, FEW_STATES).is_none() {
+            return self.compile_with_dfa();
+        }
+        let regex = build(&self.hir, config(WhichCaptures::Implicit).hybrid(false).auto_prefilter(false));
+        Program { regex, alphabet: self.alphabet, searched: Some(AtomicUsize::new(0)), idle: Mutex::default() }
+    }
+
+    pub(super) fn compile_with_dfa(self) -> Program {
+        let regex = build(&self.hir, config(WhichCaptures::Implicit));
+        Program { regex, alphabet: self.alphabet, searched: None, idle: Mutex::default() }
     }
 }
 
@@ -68,14 +86,17 @@ fn states(hir: &Hir, limit: usize) -> Option<usize> {
     (count <= limit).then_some(count)
 }
 
-/// Compiles an expression, whatever its size.
-pub(super) fn build(hir: &Hir, captures: WhichCaptures) -> meta::Regex {
-    let config = meta::Config::new()
+/// Returns the settings for a lazy DFA, without a limit on the expression's size.
+pub(super) fn config(captures: WhichCaptures) -> meta::Config {
+    meta::Config::new()
         .which_captures(captures)
         .nfa_size_limit(None)
         .hybrid_cache_capacity(LAZY_DFA_BYTES)
         .onepass(false)
-        .dfa(false);
+        .dfa(false)
+}
+
+pub(super) fn build(hir: &Hir, config: meta::Config) -> meta::Regex {
     meta::Builder::new().configure(config).build_from_hir(hir).expect("only a size limit fails a build")
 }
 
@@ -83,6 +104,8 @@ pub(super) fn build(hir: &Hir, captures: WhichCaptures) -> meta::Regex {
 pub(super) struct Program {
     regex: meta::Regex,
     alphabet: Option<Alphabet>,
+    /// The bytes searched so far, or `None` if it has a DFA.
+    searched: Option<AtomicUsize>,
     /// The memory of finished searches. regex-automata has such a pool too, but does not tell its size.
     idle: Mutex<Vec<Scratch>>,
 }
@@ -98,6 +121,16 @@ impl Program {
     /// Returns its size before any search, in bytes.
     pub(super) fn memory_usage(&self) -> usize {
         FIXED_BYTES + self.regex.memory_usage() + self.alphabet.as_ref().map_or(0, Alphabet::memory_usage)
+    }
+
+    pub(super) fn has_dfa(&self) -> bool {
+        self.searched.is_none()
+    }
+
+    /// Counts a search of `text`. Returns `false` if it should be left to a program with a DFA.
+    pub(super) fn admits(&self, text: &str) -> bool {
+        let Some(searched) = &self.searched else { return true };
+        searched.fetch_add(text.len(), Ordering::Relaxed) + text.len() <= WORTH_A_DFA
     }
 
     /// Lends memory to a search. Returns its result, and the bytes by which the program has grown.
@@ -162,16 +195,18 @@ mod tests {
         #[test]
         fn translation_keeps_matches(
             expression in expression(),
+            has_dfa in any::<bool>(),
             text in "[ak1 \n\u{7f}-\u{82}è-ê語Σςω-ϊ٣\u{212a}\u{d7ff}\u{e000}😀\u{10ffff}]{0,24}",
         ) {
             let mut hir = parse::parse(&expression).expect("valid");
-            let original = build(&hir, WhichCaptures::All);
+            let original = build(&hir, config(WhichCaptures::All));
             let want: Vec<&str> = original.find_iter(&text).map(|found| &text[found.range()]).collect();
             let alphabet = Alphabet::of(&hir);
             if let Some(alphabet) = &alphabet {
                 hir = alphabet.translate(hir);
             }
-            let program = Checked { hir, alphabet }.compile();
+            let checked = Checked { hir, alphabet };
+            let program = if has_dfa { checked.compile_with_dfa() } else { checked.compile() };
             let scratch = &mut program.regex.create_cache();
             prop_assert_eq!(program.is_match(scratch, &text), !want.is_empty());
             prop_assert_eq!(program.find_all(scratch, &text, usize::MAX), want);
@@ -189,7 +224,7 @@ mod tests {
         for part in ["a", "[acegikmoqsuwy]", ".", r"\pL\pN?", "(ab|c*)+", "(?i)straße", r"\b|$|x"] {
             let checked = Checked::new(&format!("^(?:{part}){{50,200}}")).expect("valid");
             let states = states(&checked.hir, MAX_STATES).expect("checked");
-            let bytes = checked.compile().memory_usage() - FIXED_BYTES;
+            let bytes = checked.compile_with_dfa().memory_usage() - FIXED_BYTES;
             assert!(bytes < 80 * states, "{part}: {bytes} bytes for {states} states");
         }
     }
