@@ -79,6 +79,8 @@ pub struct Change {
     departed: OnceLock<Arc<Object>>,
     /// Encoded watch frames, shared by watchers that use the same form. `None` once the change is no longer hot.
     frames: Mutex<Option<Frames>>,
+    /// The most frames that it keeps.
+    max_frames: usize,
 }
 
 impl Change {
@@ -89,7 +91,21 @@ impl Change {
         current: Option<CacheEntry>,
         previous: Option<CacheEntry>,
     ) -> Self {
-        Change { revision, at, key, current, previous, departed: OnceLock::new(), frames: Mutex::new(Some(Vec::new())) }
+        Change {
+            revision,
+            at,
+            key,
+            current,
+            previous,
+            departed: OnceLock::new(),
+            frames: Mutex::new(Some(Vec::new())),
+            max_frames: usize::MAX,
+        }
+    }
+
+    /// Keeps only the first frame, for a change that is never cooled.
+    pub(super) fn with_one_frame(self) -> Self {
+        Change { max_frames: 1, ..self }
     }
 
     /// Returns the event for a watcher that filters by `selects`. Entering the selection is ADDED; leaving it is
@@ -119,13 +135,13 @@ impl Change {
     ) -> Result<Bytes, E> {
         // Hold the lock while encoding, since concurrent callers want the same frame.
         let mut frames = self.frames.lock();
-        let Some(frames) = &mut *frames else {
+        if let Some((_, _, frame)) = frames.iter().flatten().find(|(f, k, _)| (*f, *k) == (form, kind)) {
+            return Ok(frame.clone());
+        }
+        let Some(frames) = frames.as_mut().filter(|frames| frames.len() < self.max_frames) else {
             drop(frames);
             return encode();
         };
-        if let Some((_, _, frame)) = frames.iter().find(|(f, k, _)| (*f, *k) == (form, kind)) {
-            return Ok(frame.clone());
-        }
         let frame = encode()?;
         frames.push((form, kind, frame.clone()));
         Ok(frame)

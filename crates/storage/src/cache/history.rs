@@ -196,17 +196,31 @@ async fn read_chunk(store: &dyn Store, shared: &Arc<Shared>, after: Revision) ->
         if is_doubtful && shared.latest().range("", None).any(is_missed) {
             return None;
         }
-        let changes = events.into_iter().map(|event| change_of(&shared, event)).collect::<Option<_>>()?;
+        let changes = changes_of(&shared, events)?;
         Some(Chunk::new(after, upto, epoch, changes, shared.options.indexed.clone(), memory))
     });
     let chunk = decoding.await.map_err(|error| Error::Unavailable(format!("the decoding task failed: {error}")))?;
     chunk.ok_or(lost)
 }
 
+/// Decodes events, and each version of an object only once.
+fn changes_of(shared: &Shared, events: Vec<Event>) -> Option<Vec<Arc<Change>>> {
+    let mut latest = HashMap::new();
+    let mut changes = Vec::with_capacity(events.len());
+    for event in events {
+        let decoded = latest.remove(&event.key).flatten();
+        let change = change_of(shared, event, decoded)?;
+        latest.insert(change.key.clone(), change.current.clone());
+        changes.push(Arc::new(change.with_one_frame()));
+    }
+    Some(changes)
+}
+
 /// Returns `None` for an event whose previous state is lost, which no watcher could be told about.
-fn change_of(shared: &Shared, event: Event) -> Option<Arc<Change>> {
+fn change_of(shared: &Shared, event: Event, decoded: Option<CacheEntry>) -> Option<Change> {
     let Event { revision, key, value, previous, create_revision } = event;
-    let previous = previous.map(|kv| shared.entry_of(kv));
+    let previous =
+        previous.map(|kv| decoded.filter(|it| it.revision() == kv.mod_revision).unwrap_or_else(|| shared.entry_of(kv)));
     let current = value.map(|value| shared.entry(key.clone(), &value, revision, create_revision));
     match (&current, &previous) {
         (None, None) | (None | Some(CacheEntry::Object(_)), Some(CacheEntry::Broken(_))) => None,
@@ -217,7 +231,7 @@ fn change_of(shared: &Shared, event: Event) -> Option<Arc<Change>> {
         {
             None
         }
-        _ => Some(Arc::new(Change::new(revision, Instant::now(), key, current, previous))).inspect(|new| new.cool()),
+        _ => Some(Change::new(revision, Instant::now(), key, current, previous)),
     }
 }
 
@@ -283,6 +297,12 @@ impl Replay {
     }
 }
 
+/// Estimates the bytes that an event takes in a chunk: both versions of its object, and one frame.
+fn memory_of(event: &Event) -> usize {
+    let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
+    previous + event.value.as_ref().map_or(previous, |value| 2 * value.len())
+}
+
 impl Sink for Replay {
     fn apply(&self, events: &[Event]) {
         self.state.send_modify(|state| {
@@ -291,10 +311,7 @@ impl Sink for Replay {
                     return;
                 }
                 if events[0].revision <= self.upto {
-                    let values = events.iter().flat_map(|event| {
-                        [event.value.as_ref(), event.previous.as_ref().map(|previous| &previous.value)]
-                    });
-                    state.memory.add(values.flatten().map(|value| value.len()).sum());
+                    state.memory.add(events.iter().map(memory_of).sum());
                     state.events.extend_from_slice(events);
                 }
                 if events[0].revision >= self.upto {

@@ -160,16 +160,19 @@ impl Values {
         })
     }
 
-    fn event(&self, revision: Revision, record: &Record<'_>, key: Arc<str>) -> Result<Event, Error> {
+    /// Reads an event. It shares its previous value with one of `earlier`, which are in order, if that wrote it.
+    fn event(&self, revision: Revision, record: &Record<'_>, key: Arc<str>, earlier: &[Event]) -> Result<Event, Error> {
         let create_revision = record.create_revision;
         let mut value = None;
         if !record.delete {
             value = Some(self.key_value(IndexedKey { key: key.clone(), revision, create_revision })?.value);
         }
-        let previous = match record.previous {
-            0 => None,
-            previous => self.value_of(&key, previous)?.map(|value| replaced(&key, value, record)),
+        let previous = match earlier.binary_search_by_key(&record.previous, |event| event.revision) {
+            Ok(at) => earlier[at].value.clone(),
+            Err(_) if record.previous == 0 => None,
+            Err(_) => self.value_of(&key, record.previous)?,
         };
+        let previous = previous.map(|value| replaced(&key, value, record));
         Ok(Event { revision, key, value, previous, create_revision })
     }
 }
@@ -261,7 +264,7 @@ fn changes_in(
             let revision = revision.value();
             let record = Record::decode(revision, bytes.value())?;
             if record.key.starts_with(prefix) {
-                changes.events.push(values.event(revision, &record, shared_key(record.key))?);
+                changes.events.push(values.event(revision, &record, shared_key(record.key), &changes.events)?);
                 total += changes.events.last().map_or(0, size);
             }
             (changes.last, seen) = (Some(revision), seen + 1);
@@ -273,7 +276,7 @@ fn changes_in(
             break;
         }
         if entry.key.starts_with(prefix) {
-            changes.events.push(values.event(revision, &entry.record(), entry.key.clone())?);
+            changes.events.push(values.event(revision, &entry.record(), entry.key.clone(), &changes.events)?);
             total += changes.events.last().map_or(0, size);
         }
         changes.last = Some(revision);

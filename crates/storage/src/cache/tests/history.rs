@@ -34,6 +34,26 @@ async fn watch_resumes_before_the_window() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn history_is_decoded_and_encoded_once() {
+    let store = Memory::new();
+    let cache = small_cache(store.clone()).await;
+    let start = put(&*store, "a/x", "l f 0").await;
+    update(&*store, 1..20).await;
+    let mut encodings = 0;
+    for _ in 0..3 {
+        let mut watcher = cache.watch(Start::After(start), all()).await.unwrap();
+        let (first, second) = (watcher.next().await.unwrap().unwrap(), watcher.next().await.unwrap().unwrap());
+        let encode = |_, object: &Arc<Object>| {
+            encodings += 1;
+            assert!(Arc::ptr_eq(object, second.previous().unwrap()));
+            Ok::<_, ()>(Bytes::from("frame"))
+        };
+        assert_eq!(first.frame(FormId::JSON, encode), Some(Ok("frame".into())));
+    }
+    assert_eq!(encodings, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn stalled_watcher_keeps_few_objects() {
     for max_changes in [8, 100] {
         let store = Memory::new();
