@@ -33,6 +33,9 @@ const IN_PLACE: usize = 16;
 /// The fewest values that are worth a thread of their own to decode.
 const DECODE_SHARE: usize = 250;
 
+/// The key of each event, and its decoded value unless it is a deletion.
+type Entries = Vec<(Arc<str>, Option<CacheEntry>)>;
+
 /// Returns how many of so many values one thread decodes.
 pub(super) fn decode_share(values: usize) -> usize {
     values.div_ceil((values / DECODE_SHARE).clamp(1, capacity::cpus()))
@@ -221,26 +224,16 @@ impl Shared {
         let Some(newest) = events.last().map(|event| event.revision) else { return };
         let entries = self.decode_batch(events);
         let now = Instant::now();
-        let mut changes = Vec::with_capacity(events.len());
-        let insert = |snapshot: &mut Snapshot| {
-            let tree = snapshot.advance(newest);
-            for (event, (key, current)) in events.iter().zip(entries) {
-                let previous = tree.set(&key, current.clone());
-                if current.is_some() || previous.is_some() {
-                    changes.push(Arc::new(Change::new(event.revision, now, key, current, previous)));
-                }
-            }
-        };
         let mut copy = (events.len() > super::sync::few(IN_PLACE)).then(|| self.latest());
-        let mut latest;
+        let (changes, mut latest);
         if let Some(copy) = &mut copy {
-            insert(copy);
+            changes = insert(copy, events, entries, now);
             latest = self.latest.write();
             // The old tree is freed after the lock is released.
             std::mem::swap(&mut *latest, copy);
         } else {
             latest = self.latest.write();
-            insert(&mut latest);
+            changes = insert(&mut latest, events, entries, now);
         }
         let is_broken = |entry: &Option<CacheEntry>| matches!(entry, Some(CacheEntry::Broken(_)));
         let lost = changes.iter().any(|change| is_broken(&change.previous) && !is_broken(&change.current));
@@ -257,7 +250,7 @@ impl Shared {
     }
 
     /// Decodes the events in order, on several threads if they are many and the cache may.
-    fn decode_batch(self: &Arc<Self>, events: &[Event]) -> Vec<(Arc<str>, Option<CacheEntry>)> {
+    fn decode_batch(self: &Arc<Self>, events: &[Event]) -> Entries {
         if !self.decodes_concurrently.load(Ordering::Relaxed) {
             return self.decode_all(events);
         }
@@ -276,7 +269,7 @@ impl Shared {
     }
 
     /// Decodes the events into entries, reusing existing keys so that versions share one copy.
-    fn decode_all(&self, events: &[Event]) -> Vec<(Arc<str>, Option<CacheEntry>)> {
+    fn decode_all(&self, events: &[Event]) -> Entries {
         let keys: Vec<Arc<str>> = {
             let latest = self.latest.read();
             events.iter().map(|event| latest.tree().shared_key(&event.key)).collect()
@@ -327,6 +320,20 @@ impl Shared {
         self.counters.wakeups.add(woken);
         woken
     }
+}
+
+/// Advances a snapshot by events, and returns their changes.
+fn insert(snapshot: &mut Snapshot, events: &[Event], entries: Entries, now: Instant) -> Vec<Arc<Change>> {
+    let Some(newest) = events.last() else { return Vec::new() };
+    let tree = snapshot.advance(newest.revision);
+    let mut changes = Vec::with_capacity(events.len());
+    for (event, (key, current)) in events.iter().zip(entries) {
+        let previous = tree.set(&key, current.clone());
+        if current.is_some() || previous.is_some() {
+            changes.push(Arc::new(Change::new(event.revision, now, key, current, previous)));
+        }
+    }
+    changes
 }
 
 /// The sink of one store watch.

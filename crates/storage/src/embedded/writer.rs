@@ -170,7 +170,11 @@ impl Writer {
                 let result = self.watch(prefix, watcher);
                 let _ = answer.send(result);
             }
-            Request::Progress => self.deliveries.watchers().progress(self.shared.delivered()),
+            Request::Progress => {
+                // This waits for a delivery, which moves the revision.
+                let mut watchers = self.deliveries.watchers();
+                watchers.progress(self.shared.delivered());
+            }
             Request::Restore { content, restoring, answer } => {
                 let result = self.restore(&content);
                 drop(restoring);
