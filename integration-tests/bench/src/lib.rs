@@ -14,6 +14,7 @@ mod objects;
 mod operation;
 mod options;
 mod patches;
+mod pprof;
 mod process;
 mod profile;
 mod proxy;

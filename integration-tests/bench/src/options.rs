@@ -21,7 +21,7 @@ bench versions             Reads --count custom resources [10000] in another ver
 bench proxy [TARGET...]    Proxies to an aggregated server. By default, through all: embedded go nginx
 bench bounds [PART...]     Measures at half and ten times a bound, or at the size --count. By default, all parts:
                              tokens authorization patterns encodings history connections bodies
-bench serial [PART...]     Measures the embedded store's threads, and slow syncs. By default, all parts: writes gets
+bench serial [PART...]     Measures the stores' threads and tasks. By default, all parts: writes etcd gets
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
@@ -83,7 +83,7 @@ pub(crate) struct Options {
     pub(crate) pod_noise: usize,
     pub(crate) time: Duration,
     pub(crate) count: Option<usize>,
-    in_flight: usize,
+    pub(crate) in_flight: usize,
     pub(crate) out: PathBuf,
     pub(crate) wrap: Vec<String>,
     pub(crate) before: Option<String>,

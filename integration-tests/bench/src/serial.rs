@@ -11,8 +11,10 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{
     client::Request,
     cluster::{Cluster, PODS},
+    load::Limit,
     operation::Operation,
     options::Options,
+    pprof::Profile,
     report::{count, figure, median, table},
     scale::percentiles,
     server::Target,
@@ -22,21 +24,31 @@ use crate::{
 const WRITES: [Operation; 4] = [Operation::Lease, Operation::PodStatus, Operation::Event, Operation::PodCreate];
 /// The embedded store's threads: the writer, delivery and checkpoints.
 const THREADS: [&str; 3] = ["storage-writer", "storage-deliver", "storage-settle"];
+/// A function on the stack of each task of the etcd store. The first reads and writes a member's connection, the second
+/// opens its streams, and the third decodes a resource's changes and updates its cache.
+const TASKS: [&str; 3] = ["H2ClientFuture", "storage::etcd::dial::Dialer::open", "storage::etcd::watch::open"];
 /// The pause between the gets whose latency is measured.
 const GET_PAUSE: Duration = Duration::from_millis(5);
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
-    options.check_parts(&["writes", "gets"])?;
-    let mut target = options.named("embedded")?;
-    // One controller creates all pods.
-    target.flags.push("--http2-max-streams-per-connection=1000".into());
+    options.check_parts(&["writes", "etcd", "gets"])?;
+    let target = with_many_streams(options.named("embedded")?);
     if options.selects("writes") {
         writes(&target, options).await?;
+    }
+    if options.selects("etcd") {
+        etcd_tasks(&with_many_streams(options.named("etcd")?), options).await?;
     }
     if options.selects("gets") {
         gets(&target, options).await?;
     }
     Ok(())
+}
+
+/// Lets the one controller that creates pods have all writes in flight.
+fn with_many_streams(mut target: Target) -> Target {
+    target.flags.push("--http2-max-streams-per-connection=1000".into());
+    target
 }
 
 async fn writes(target: &Target, options: &Options) -> Result<()> {
@@ -47,31 +59,55 @@ async fn writes(target: &Target, options: &Options) -> Result<()> {
     slow.start_controller().await?;
     let mut rows = Vec::new();
     for operation in WRITES {
-        let mut rounds = Vec::new();
+        let mut rounds = [Vec::new(), Vec::new()];
         for _ in 0..options.rounds {
-            rounds.push(measure_write(operation, &fast, &slow, options).await?);
+            for (rounds, cluster) in rounds.iter_mut().zip([&fast, &slow]) {
+                rounds.push(measure_write(operation, cluster, options).await?);
+            }
         }
-        let medians = (0..rounds[0].len()).map(|column| figure(median(rounds.iter().map(|round| round[column]))));
-        rows.push([operation.row().1.to_owned()].into_iter().chain(medians).collect());
+        for (rounds, delay) in rounds.iter().zip(["None", "5 ms"]) {
+            let medians = (0..rounds[0].len()).map(|column| figure(median(rounds.iter().map(|round| round[column]))));
+            rows.push([operation.row().1, delay].map(String::from).into_iter().chain(medians).collect());
+        }
     }
-    table(&["Write", "CPU µs", "Writer %", "Delivery %", "Checkpoints %", "Per second", "With slow syncs, %"], rows);
+    table(&["Write", "Sync delay", "Per second", "CPU µs", "Writer %", "Delivery %", "Checkpoints %"], rows);
     Ok(())
 }
 
 /// Returns the figures of one row.
-async fn measure_write(operation: Operation, fast: &Cluster, slow: &Cluster, options: &Options) -> Result<Vec<f64>> {
-    let process = &fast.server.process;
-    let prepared = operation.prepare(fast, options.limit()).await?;
+async fn measure_write(operation: Operation, cluster: &Cluster, options: &Options) -> Result<Vec<f64>> {
+    let process = &cluster.server.process;
+    let prepared = operation.prepare(cluster, options.limit()).await?;
     let (cpu_before, threads_before) = (process.cpu()?, THREADS.map(|name| process.thread_cpu(name)));
     let cost = prepared.measure(options.limit()).await?;
     let cpu = process.cpu()? - cpu_before;
-    let mut figures = vec![cost.cpu_micros];
+    let mut figures = vec![cost.per_second, cost.cpu_micros];
     for (name, before) in THREADS.into_iter().zip(threads_before) {
         figures.push(100.0 * (process.thread_cpu(name)? - before?).div_duration_f64(cpu));
     }
-    let slowed = operation.measure(slow, options.limit()).await?;
-    figures.extend([cost.per_second, 100.0 * slowed.per_second / cost.per_second]);
     Ok(figures)
+}
+
+/// Finds the share of each task in the server's own CPU profile, since tasks have no thread whose time could be read.
+async fn etcd_tasks(target: &Target, options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(target, options.nodes, options.nodes).await?;
+    cluster.start_controller().await?;
+    let time = options.time * u32::try_from(options.rounds)?;
+    let limit = Limit::time(time).in_flight(options.in_flight);
+    let request = Request::get(format!("/debug/pprof/profile?seconds={}", time.as_secs()));
+    let mut rows = Vec::new();
+    for operation in WRITES {
+        let prepared = operation.prepare(&cluster, options.limit()).await?;
+        let (cost, profile) = tokio::try_join!(prepared.measure(limit), cluster.admin.call(&request))?;
+        let profile = Profile::parse(&profile)?;
+        let mut row = vec![operation.row().1.to_owned(), figure(cost.per_second)];
+        for task in TASKS {
+            row.push(figure(100.0 * profile.share(task)?));
+        }
+        rows.push(row);
+    }
+    table(&["Write on etcd", "Per second", "Connection %", "New streams %", "Decoder %"], rows);
+    Ok(())
 }
 
 /// Returns a server whose syncs are delayed, by a library that is compiled into `directory`.
