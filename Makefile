@@ -12,6 +12,7 @@ PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 	PYTHONPATH="python:$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
 # With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
 BUILD_DEBUG = cargo build --workspace --bins --test suite
+BUILD_BENCH = tools/tuned cargo build --release -p kube-apiserver -p bench --bin bench
 PACKAGES = $(TARGET)/dist
 # Incremental builds cost a clean clone more time and disk than they save.
 export CARGO_INCREMENTAL ?= 0
@@ -331,15 +332,15 @@ bench:
 # release builds.
 bench-bounds bench-serial bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p etcd-server)
-	$(if $(BENCH),,tools/tuned cargo build --release -p kube-apiserver -p bench --bin bench)
+	$(if $(BENCH),,$(BUILD_BENCH))
 	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
 # Counts the instructions of each operation, and compares them with their ceilings. Needs valgrind.
 instructions:
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(if $(BENCH),,$(BUILD_DEBUG))
-	integration-tests/bench/instructions "$(or $(BENCH),$(TARGET)/debug/bench)" \
+	$(if $(BENCH),,$(BUILD_BENCH))
+	integration-tests/bench/instructions "$(or $(BENCH),$(TARGET)/release/bench)" \
 		"$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Sets the hot paths' ceilings in integration-tests/bench/tests/allocations.tsv to what is measured now.
