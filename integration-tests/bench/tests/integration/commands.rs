@@ -80,6 +80,8 @@ fn bounds_are_all_measured() {
 #[test]
 #[ignore = "needs cc"]
 fn serial_prints_tables() {
-    let markdown = bench("serial --nodes=2 --pods=3 --count=4 --rounds=1", tempfile::tempdir().unwrap().path());
+    // The etcd part samples a CPU profile, in which a short run can miss a task.
+    let arguments = "serial writes gets --nodes=2 --pods=3 --count=4 --rounds=1";
+    let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
     assert!(markdown.contains("| Pod create | ") && markdown.contains("\n| 3 | "), "{markdown}");
 }
