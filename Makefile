@@ -133,19 +133,22 @@ bench-in-process:
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs the extended storage tests: hundreds of kills under load, of both the store alone and the server.
-# PROFILE=dev builds faster but runs slower.
+# PROFILE=dev builds faster but runs slower. TOKIO_WORKER_THREADS=64 gives the killed processes a large machine's threads.
+SOAK_TEST = SOAK=1 cargo test --profile $(PROFILE) --workspace
 soak: PROFILE ?= release
 soak: deps
-	SOAK=1 cargo test --profile $(PROFILE) -p storage -p etcd-server -- --include-ignored --skip ::child --skip a_full_disk
-	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite durability:: -- --include-ignored --nocapture
-	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite envtest:: -- --include-ignored --test-threads=1
+	$(SOAK_TEST) --test integration -- --include-ignored --skip ::child --skip a_full_disk \
+		crash:: damage:: disk_faults:: every_call:: linear:: model:: snapshots::
+	$(SOAK_TEST) --test suite -- --include-ignored --nocapture durability:: killed_deletions::
+	$(SOAK_TEST) --test suite -- --include-ignored --test-threads=1 envtest::
 
-# Runs control planes under load and faults (docs/high-availability.md). A seed takes about a minute.
+# Runs control planes under load and faults (docs/high-availability.md). A seed takes about a minute. SERVER names a
+# binary to use instead of a release build.
 SEEDS = 1-100
 JOBS = 2
 chaos: deps
-	tools/tuned cargo build --release
-	$(CHAOS) -m chaos "$(TARGET)/release/kube-apiserver" --seeds=$(SEEDS) --jobs=$(JOBS) --max-recovery=5
+	$(if $(SERVER),,tools/tuned cargo build --release)
+	$(CHAOS) -m chaos "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) --max-recovery=5
 
 # Tests the checks of `make chaos`, and runs one seed of each topology against the debug build.
 chaos-short: deps
@@ -329,11 +332,12 @@ bench:
 
 # Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
-# release builds.
+# release builds. A run is killed after TIMEOUT seconds.
+TIMEOUT = 10800
 bench-bounds bench-serial bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,$(BUILD_BENCH))
-	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
+	@integration-tests/bench/run $(TIMEOUT) "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
 # Counts the instructions of each operation, and compares them with their ceilings. Needs valgrind.

@@ -29,7 +29,7 @@ const FIRST: usize = 5;
 #[ignore = "not a test: the process that another test starts and kills"]
 fn child() {
     let folder = std::env::var(FOLDER).expect("the parent names the directory");
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         // Make kills hit database writes as often as journal writes.
         let options = EmbeddedOptions { checkpoint_after: Duration::from_millis(20), ..EmbeddedOptions::default() };
