@@ -223,6 +223,63 @@ fn deleting_a_crd_collects_the_dependents_of_its_objects() {
     (0..100).for_each(|n| is_gone(&server, &format!("{MAPS}/d{n}")));
 }
 
+/// The cache of a CRD's previous spec runs beside the new one for a while, and then stops.
+fn collects_dependents_written_while_their_crd_changes(server: &Server) {
+    const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
+    const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+    const ROUNDS: usize = 20;
+    widgets(server);
+    server.in_the_end("widgets are served", || code(server, WIDGETS) == 200);
+    let policies = ["Background", "Foreground", "Orphan"];
+    let owners = policies.map(|policy| map(server, &policy.to_lowercase(), &[])["metadata"].take());
+    let create = |owner: &Value| {
+        let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": owner["name"], "uid": owner["uid"],
+            "blockOwnerDeletion": true}]);
+        let metadata = json!({"generateName": "w-", "ownerReferences": owners});
+        let made =
+            server.made(WIDGETS, json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata}));
+        format!("{WIDGETS}/{}", made["metadata"]["name"].as_str().expect("a name"))
+    };
+    let change = |round: usize| {
+        let schema = json!({"openAPIV3Schema": {"type": "object", "description": round.to_string()}});
+        let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
+        assert_eq!(server.request("PATCH", CRD, Some(&json!({"spec": {"versions": versions}}))).status, 200);
+    };
+    for round in 0..ROUNDS {
+        let deleted = owners.each_ref().map(create);
+        std::thread::scope(|scope| {
+            scope.spawn(|| change(round));
+            deleted.iter().for_each(|path| delete(server, path, "Background"));
+        });
+    }
+    owners.iter().cycle().take(ROUNDS * owners.len()).for_each(|owner| drop(create(owner)));
+    std::thread::sleep(std::time::Duration::from_secs(3)); // longer than the previous caches run
+    for policy in policies {
+        let path = format!("{MAPS}/{}", policy.to_lowercase());
+        delete(server, &path, policy);
+        is_gone(server, &path);
+    }
+    server.in_the_end("only the orphans are left", || {
+        let list = server.request("GET", WIDGETS, None).json();
+        let items = list["items"].as_array().expect("items");
+        items.len() == ROUNDS && items.iter().all(|item| item["metadata"]["ownerReferences"].is_null())
+    });
+}
+
+#[test]
+fn dependents_written_while_their_crd_changes_are_collected() {
+    collects_dependents_written_while_their_crd_changes(&server());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn dependents_written_while_their_crd_changes_are_collected_on_etcd() {
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", etcd.url())]);
+    server.run();
+    collects_dependents_written_while_their_crd_changes(&server);
+}
+
 #[test]
 #[ignore = "slow"]
 fn it_is_told_whose_finalizers_an_owner_waits_for() {

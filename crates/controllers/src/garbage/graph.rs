@@ -243,11 +243,16 @@ impl<K: Kind> Graph<K> {
 
     /// Forgets the objects of a kind that is no longer served.
     pub(super) fn forget_kind(&mut self, name: GrRef<'_>, work: &mut Vec<Work>) {
+        self.retain_kind(name, |_| false, work);
+    }
+
+    /// Forgets the objects of a kind for which `keep` returns false.
+    pub(super) fn retain_kind(&mut self, name: GrRef<'_>, keep: impl Fn(&mut Place<K>) -> bool, work: &mut Vec<Work>) {
         if !self.plurals.has(name.resource) {
             return;
         }
-        let of_kind = self.nodes.iter().filter(|(_, node)| node.place.kind.name() == name);
-        for uid in of_kind.map(|(uid, _)| uid.clone()).collect::<Vec<_>>() {
+        let of_kind = self.nodes.iter_mut().filter(|(_, node)| node.place.kind.name() == name);
+        for uid in of_kind.filter_map(|(uid, node)| (!keep(&mut node.place)).then(|| uid.clone())).collect::<Vec<_>>() {
             self.forget(&uid, work);
         }
     }

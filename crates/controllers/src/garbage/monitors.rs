@@ -14,7 +14,7 @@ use apimachinery::{
 };
 use generic_server::table::Lookup;
 use registry::Lister;
-use storage::cache::{CacheEntry, CacheError, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
+use storage::cache::{CacheEntry, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
 use tokio::{sync::Notify, task::JoinSet, time::sleep};
 
 use super::{
@@ -47,7 +47,18 @@ pub(super) struct Monitors {
 /// The monitor for one kind.
 struct Monitor {
     kind: Arc<StoredKind>,
+    /// Whether it replaces the monitor of the CRD's previous spec, whose nodes are still in the graph.
+    is_successor: bool,
     told: tokio::sync::Mutex<Told>,
+}
+
+impl Monitor {
+    /// Returns whether the cache has caught up with the store.
+    async fn is_current(&self) -> bool {
+        // This read falls back to the store, whereas the graph follows the cache.
+        let cache = self.kind.lister.cache();
+        cache.read(ReadAt::Latest).await.is_ok_and(|read| read.revision() <= cache.revision())
+    }
 }
 
 /// The tasks of the monitors.
@@ -91,6 +102,17 @@ impl Monitors {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn is_running(&self, monitor: &Monitor) -> bool {
+        self.running().get(&monitor.kind.group_resource()).is_some_and(|now| std::ptr::eq(&raw const **now, monitor))
+    }
+
+    /// Locks the graph unless the monitor has been replaced. Its cache then runs on for a grace period, in which it must
+    /// not overwrite what its successor has recorded.
+    fn graph_for(&self, monitor: &Monitor) -> Option<MutexGuard<'_, Graph<Source>>> {
+        let graph = self.graph();
+        self.is_running(monitor).then_some(graph)
+    }
+
     /// Brings the graph up to date with the store, so that it has every dependent of an owner in `namespace` (empty if
     /// it is cluster-scoped). Returns whether it succeeded, since a monitor or cache may lag.
     ///
@@ -105,10 +127,7 @@ impl Monitors {
                 self.outdated.notify_one();
                 return Ok(false);
             };
-            // This read falls back to the store, whereas the graph follows the cache.
-            let cache = kind.lister.cache();
-            let is_current = cache.read(ReadAt::Latest).await.is_ok_and(|read| read.revision() <= cache.revision());
-            if !is_current || self.pull(&monitor).await.is_err() {
+            if !monitor.is_current().await || !self.pull(&monitor).await {
                 return Ok(false);
             }
             if kind.namespaced || namespace.is_empty() {
@@ -165,7 +184,7 @@ impl Monitors {
         self.adapt(&mut following);
         let monitors: Vec<_> = self.running().values().cloned().collect();
         for monitor in monitors {
-            let _ = self.pull(&monitor).await; // a stopped cache has a successor
+            self.pull(&monitor).await; // a stopped cache has a successor
         }
         synced();
         let mut changes = definitions.cache().follow(Scope::All, Arc::new(Everything));
@@ -217,7 +236,8 @@ impl Monitors {
                 self.recheck(old); // the last deletions in a stopped cache are not delivered
             }
             if let Some(new) = new {
-                let monitor = Arc::new(Monitor { kind: new.clone(), told: tokio::sync::Mutex::default() });
+                let told = tokio::sync::Mutex::default();
+                let monitor = Arc::new(Monitor { kind: new.clone(), is_successor: old.is_some(), told });
                 self.running().insert(new.group_resource(), monitor.clone());
                 let monitors = self.clone();
                 following.tasks.spawn(async move {
@@ -227,13 +247,16 @@ impl Monitors {
             }
         }
         following.stopped.extend(std::iter::from_fn(|| following.tasks.try_join_next()).flatten());
-        let running = self.running();
-        following
-            .stopped
-            .retain(|old| running.get(&old.kind.group_resource()).is_some_and(|now| Arc::ptr_eq(now, old)));
+        following.stopped.retain(|monitor| self.is_running(monitor));
     }
 
     async fn follow(&self, monitor: &Monitor) {
+        // A cache that lags behind its predecessor's would take dependents out of the graph.
+        let mut pause = BACKOFF;
+        while monitor.is_successor && self.is_running(monitor) && !monitor.is_current().await {
+            sleep(pause).await;
+            pause = (pause * 2).min(MAX_BACKOFF);
+        }
         let mut follower = monitor.kind.lister.cache().follow(Scope::All, Arc::new(Everything));
         while let Some(followed) = follower.next().await {
             match followed {
@@ -251,9 +274,7 @@ impl Monitors {
                     self.recheck(now.as_ref().unwrap_or(&monitor.kind));
                 }
             }
-            if self.pull(monitor).await.is_err() {
-                return; // the cache has stopped
-            }
+            self.pull(monitor).await;
         }
     }
 
@@ -264,20 +285,23 @@ impl Monitors {
         self.queues.add(work);
     }
 
-    /// Applies a cache's changes since the last call to the graph.
-    async fn pull(&self, monitor: &Monitor) -> Result<(), CacheError> {
+    /// Applies a cache's changes since the last call to the graph. Returns false if the cache is not running, or the
+    /// monitor has been replaced.
+    async fn pull(&self, monitor: &Monitor) -> bool {
         let mut told = monitor.told.lock().await;
-        let latest = monitor.kind.lister.cache().synced()?;
+        let Some(latest) = monitor.kind.lister.cache().synced().ok().filter(|_| self.is_running(monitor)) else {
+            return false;
+        };
         let mut changes: Vec<(Option<CacheEntry>, Option<CacheEntry>)> = Vec::new();
         if told.snapshot.as_ref().is_some_and(|last| last.shares(&latest)) {
-            return Ok(());
+            return true;
         }
         latest.changes_since(told.snapshot.as_ref(), |old, new| changes.push((old.cloned(), new.cloned())));
         let list = self.kinds.list();
         for batch in changes.chunks(BATCH) {
             let mut work = Vec::new();
             {
-                let mut graph = self.graph();
+                let Some(mut graph) = self.graph_for(monitor) else { return false };
                 for (old, new) in batch {
                     self.tell(&mut graph, &list, monitor, (old.as_ref(), new.as_ref()), &mut work);
                 }
@@ -293,8 +317,26 @@ impl Monitors {
                 told.unreadable.insert(new.key().to_string(), new);
             }
         }
+        if monitor.is_successor && told.snapshot.is_none() {
+            self.take_over(monitor, &told);
+        }
         told.snapshot = Some(latest);
-        Ok(())
+        true
+    }
+
+    /// Settles the predecessor's nodes that a successor's first snapshot has not replaced. Their objects are deleted or
+    /// unreadable.
+    fn take_over(&self, monitor: &Monitor, told: &Told) {
+        let (kind, mut work) = (&monitor.kind, Vec::new());
+        let keep = |place: &mut Place<Source>| {
+            let before = std::mem::replace(&mut place.kind, Source::Own(kind.clone()));
+            matches!(before, Source::Own(before) if before == *kind)
+                || told.unreadable.contains_key(&*kind.lister.key(&place.namespace, &place.name))
+        };
+        if let Some(mut graph) = self.graph_for(monitor) {
+            graph.retain_kind(kind.group_resource().as_ref(), keep, &mut work);
+        }
+        self.queues.add(work);
     }
 
     fn tell(
