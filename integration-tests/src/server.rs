@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -224,6 +225,12 @@ impl Server {
             child.kill().expect("killed");
             child.wait().expect("waited for");
         }
+    }
+
+    /// Suspends or resumes the process.
+    pub fn freeze(&self, freeze: bool) {
+        let pid = Pid::from_child(self.child.as_ref().expect("it runs"));
+        kill_process(pid, if freeze { Signal::STOP } else { Signal::CONT }).expect("signalled");
     }
 
     /// Terminates the process gracefully and waits for a successful exit.

@@ -38,7 +38,7 @@ fn health_follows_the_server() {
     server.in_the_end("it drains", || server.request("GET", "/readyz", None).status == 500);
     assert_fails(&server, &[], "not ready; these checks fail: shutdown");
     assert_eq!(health(&server, &["--live"]), Ok(()));
-    rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("signalled");
+    server.freeze(true);
     assert_fails(&server, &["--timeout=100ms"], "deadline exceeded");
     server.kill();
     assert_fails(&server, &["--live"], "connection refused");

@@ -137,7 +137,7 @@ fn write(etcd: &Etcd, objects: &[(String, Value)]) -> u64 {
 fn decisions_follow_the_restored_history() {
     let mut etcd = Etcd::start();
     let mut server = Server::prepare();
-    // Nothing but the test writes.
+    // The server writes only after its start and after a restore.
     let quiet = [
         "--endpoint-reconciler-type=none",
         "--feature-gates=APIServerIdentity=false,UnknownVersionInteroperabilityProxy=false",
@@ -159,7 +159,7 @@ fn decisions_follow_the_restored_history() {
     };
     restart(&mut etcd, "cp -r data backup");
 
-    let revision = pad(&etcd) + 20;
+    let revision = pad(&etcd) + 100;
     while pad(&etcd) < revision - 1 {}
     let revision = write(&etcd, &objects(false));
     let issue = || server.request("POST", "/api/v1/namespaces/team/serviceaccounts/robot/token", Some(&json!({})));
@@ -171,8 +171,10 @@ fn decisions_follow_the_restored_history() {
 
     restart(&mut etcd, "rm -r data && cp -r backup data");
     server.in_the_end("the restore is noticed", || server.log().contains("etcd was restored"));
+    server.freeze(true); // or one of its repairs may take the revision
     while pad(&etcd) < revision - 1 {}
     assert_eq!(write(&etcd, &objects(true)), revision);
+    server.freeze(false);
     let strict = json!({"pod security": 403, "priority": 2, "limit range": 403, "quota": 403, "node": false, "token": 401,
         "role": 403, "policy": 422, "param": 422, "webhook": 500, "default": 2, "openapi": 2});
     settles(&token, strict);
