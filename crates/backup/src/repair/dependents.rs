@@ -72,13 +72,13 @@ struct Census {
     aggregated: HashSet<String>,
     /// The number of unreadable objects with each name.
     unreadable: HashMap<String, usize>,
-    /// The names of the objects that the damage has hit, unless it may have hit any.
+    /// The keys and the names of the objects that the damage has hit, unless it may have hit any.
     hit: Option<HashSet<String>>,
 }
 
 impl Census {
-    fn is_hit(&self, name: &str) -> bool {
-        self.hit.as_ref().is_none_or(|hit| hit.contains(name))
+    fn is_hit(&self, key_or_name: &str) -> bool {
+        self.hit.as_ref().is_none_or(|hit| hit.contains(key_or_name))
     }
 
     /// Returns whether an owner is gone, and the damage may be the reason.
@@ -94,7 +94,8 @@ impl Objects {
     async fn keep(&self, repaired: &Repaired) -> Result<Vec<String>> {
         let (mut census, mut lines) = (self.census().await?, Vec::new());
         let are_keys_known = repaired.lost.is_empty();
-        census.hit = are_keys_known.then(|| repaired.damaged.iter().map(|(key, _)| name_of(key).to_owned()).collect());
+        let hit = repaired.damaged.iter().flat_map(|(key, _)| [&**key, name_of(key)]);
+        census.hit = are_keys_known.then(|| hit.map(str::to_owned).collect());
         for key in &census.dependents {
             let store = self.store_of(key);
             if let (Some(stored), _) = store.get(key).await? {
@@ -158,7 +159,7 @@ impl Objects {
         let (lost, left): (Vec<_>, Vec<_>) = references.iter().cloned().partition(|owner| census.is_lost(owner));
         let shown = |owner: &Value| ["kind", "name"].map(|it| owner.str_at(&[it]).unwrap_or_default()).join(" ");
         let mut owners: Vec<String> = lost.iter().map(shown).collect();
-        let is_lost = |owner: &String| !census.keys.contains(owner.as_str()) && census.is_hit(name_of(owner));
+        let is_lost = |owner: &String| !census.keys.contains(owner.as_str()) && census.is_hit(owner);
         let implied = self.implied_owner(key, &object).filter(is_lost);
         if let Some(claim) = implied.as_ref().filter(|_| self.resources.of(key) == Some(("", "persistentvolumes"))) {
             // kube-controller-manager would release the volume, and have its data deleted.

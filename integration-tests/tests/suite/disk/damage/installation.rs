@@ -173,6 +173,10 @@ fn repair_keeps_dependents() {
             server.made(list, object);
         }
     }
+    // A lost object of another kind is not their owner.
+    server.made(CONFIGMAPS, json!({"metadata": {"name": "namesake", "annotations": doomed["annotations"]}}));
+    server.made(SECRETS, token("namesake", "namesake"));
+    server.made(lists[2], json!({"metadata": {"name": "namesake"}}));
     server.terminate();
     flip(&server, "QQQQ:");
     let said = expect(&server.data(), &["repair", &beside(&server, "new")], true, "it has lost ServiceAccount lost");
