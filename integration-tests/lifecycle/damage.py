@@ -66,7 +66,7 @@ def harm_files(site: Installation, workload: Workload, kinds: list[str]) -> None
         printed = site.run("backup", str(site.new_path("backup")), f"--data-dir={data}")
         require("Wrote and verified" in printed, Check.COMMAND, f"a file that is not needed spoils a backup: {printed}")
 
-    report = _repair(site, f"--from-backup={backup}")
+    report = _repair(site, workload, f"--from-backup={backup}")
     for target, source in re.findall(r"^from backup: (.+): copy it there from (\S+)", report, re.MULTILINE):
         shutil.copyfile(data / source, target)
     for path, content in needed.items():
@@ -86,12 +86,18 @@ def _check_noticed(site: Installation, backup: Path, keys: list[Path]) -> None:
         require(f"pki/{key.name}" in output, Check.CHECK, f"`check` does not name {key.name}: {output:.600}")
 
 
-def _repair(site: Installation, *flags: str) -> str:
-    """Puts a repaired directory in place of the old one, and returns the report."""
+def _repair(site: Installation, workload: Workload, *flags: str) -> str:
+    """Puts a repaired directory in place of the old one, and returns the lines that it has not checked."""
     repaired = site.new_path("repaired")
     report = site.run("repair", str(repaired), f"--data-dir={site.data}", *flags)
     shutil.rmtree(site.data)
     repaired.rename(site.data)
+    if "The keys of the lost writes are unknown" in report:
+        for key in workload.model.mark_lost_owners():
+            name = f"{key.namespace}/{key.name}"
+            line = f"dependent: /registry/services/endpoints/{name}: it has lost /registry/services/specs/{name}\n"
+            require(line in report, Check.COMMAND, f"`repair` does not name {key}: {report:.600}")
+            report = report.replace(line, "")
     return report
 
 
@@ -109,12 +115,10 @@ def lose_owner(site: Installation, workload: Workload) -> None:
     owned = {"ownerReferences": [{"apiVersion": "v1", "kind": ACCOUNTS.kind, "name": name, "uid": owner["uid"]}]}
     dependent, garbage = Key(SECRETS, "default", name), Key(SECRETS, "default", f"{name}-garbage")
     create(dependent, owned)
-    # After a kill the lost key is unknown, so a repair also marks Endpoints that never had a Service.
-    has_endpoints = any(key.resource.kind == "Endpoints" for key in workload.model.entries)
-    (site.stop if workload.random.random() < 0.5 or has_endpoints else site.kill)()
+    (site.stop if workload.random.random() < 0.5 else site.kill)()
     for path in site.data.glob("store/store.*"):
         path.write_bytes(path.read_bytes().replace(f"{name}-intact".encode(), f"{name}-broken".encode()))
-    report = _repair(site)
+    report = _repair(site, workload)
     named = re.findall(r"^([a-z ]+): /registry/([^:\s]+)", report, re.MULTILINE)
     expected = [("lost", f"serviceaccounts/default/{name}"), ("dependent", f"secrets/default/{name}")]
     # A damaged frame of the journal takes its keys with it.

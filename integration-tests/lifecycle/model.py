@@ -18,6 +18,7 @@ from .violation import Check, Violation, difference, require
 # Every object has this label. Each write gives it a new value of the same length.
 LABEL = "lifecycle"
 FINALIZER = "lifecycle.test/hold"
+LOST_OWNER = "kube-apiserver/lost-owner"
 # The kinds whose status and finalizers the server writes by itself.
 RECONCILED = {
     "APIService",
@@ -129,6 +130,19 @@ class Model:
             if depends and other in self.entries:
                 removed += self.remove(other)
         return removed
+
+    def mark_lost_owners(self) -> list[Key]:
+        """Notes a repair that cannot tell what was lost. Returns what it labels: Endpoints without a Service."""
+        services = {(key.namespace, key.name) for key in self.entries if key.resource.kind == "Service"}
+        marked = {
+            key: Entry(merged(entry.item, {"metadata": {"labels": {LOST_OWNER: "true"}}}), None)
+            for key, entry in self.entries.items()
+            if key.resource.kind == "Endpoints"
+            and (key.namespace, key.name) not in services
+            and "deletionTimestamp" not in entry.item["metadata"]
+        }
+        self.entries |= marked
+        return list(marked)
 
     def save(self) -> dict[Key, Entry]:
         """Returns the state, for `restore`."""
