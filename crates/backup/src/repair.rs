@@ -2,6 +2,7 @@
 
 mod dependents;
 mod mend;
+mod owners;
 
 use std::{collections::BTreeMap, fs::File, path::Path};
 

@@ -3,12 +3,7 @@
 //! Their references to lost owners move to an annotation. That holds for kube-controller-manager's collector too, and
 //! lets an owner that is created again, with a new UID, adopt them.
 
-use std::{
-    collections::{HashMap, HashSet},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use apimachinery::{
@@ -23,6 +18,7 @@ use storage::{
     encrypt::{self, Encryption, EncryptionRules},
 };
 
+use super::owners::{Keys, Kinds};
 use crate::{objects::decode, readable::Resources};
 
 /// The number of values that are read at a time.
@@ -48,7 +44,8 @@ pub(super) async fn keep(
     let options = EmbeddedOptions { compaction_interval: Duration::ZERO, ..EmbeddedOptions::default() };
     let store = Embedded::open(&dir, options)?;
     let objects = Objects { store: store.clone(), encryption, resources: Resources::new(prefix.clone()), prefix };
-    let lines = objects.keep(&repaired).await;
+    let hit = repaired.lost.is_empty().then(|| repaired.damaged.iter().map(|(key, _)| &**key).collect());
+    let lines = objects.keep(hit).await;
     store.close().await;
     lines
 }
@@ -62,40 +59,47 @@ struct Objects {
 }
 
 /// What a store has, and what it has lost.
-#[derive(Default)]
 struct Census {
+    kinds: Kinds,
     uids: HashSet<String>,
     keys: HashSet<Arc<str>>,
     /// The keys of the objects that depend on others.
     dependents: Vec<Arc<str>>,
     /// The API groups whose objects are in other servers.
     aggregated: HashSet<String>,
-    /// The number of unreadable objects with each name.
-    unreadable: HashMap<String, usize>,
-    /// The keys and the names of the objects that the damage has hit, unless it may have hit any.
-    hit: Option<HashSet<String>>,
+    /// The objects that cannot be decrypted.
+    unreadable: Keys,
+    /// The objects that the damage has hit, unless it may have hit any.
+    hit: Option<Keys>,
 }
 
 impl Census {
-    fn is_hit(&self, key_or_name: &str) -> bool {
-        self.hit.as_ref().is_none_or(|hit| hit.contains(key_or_name))
+    fn is_hit(&self, key: &str) -> bool {
+        self.hit.as_ref().is_none_or(|hit| hit.all.contains(key))
     }
 
     /// Returns whether an owner is gone, and the damage may be the reason.
-    fn is_lost(&self, reference: &Value) -> bool {
-        let text = |member| reference.str_at(&[member]).unwrap_or_default();
-        let is_elsewhere = text("apiVersion").split_once('/').is_some_and(|(group, _)| self.aggregated.contains(group));
-        let may_exist = is_elsewhere || self.hit.is_none() && self.unreadable.contains_key(text("name"));
-        !self.uids.contains(text("uid")) && !may_exist && self.is_hit(text("name"))
+    fn is_lost(&self, reference: &Value, namespace: &str) -> bool {
+        let owner = self.kinds.owner(reference, namespace);
+        let exists = self.uids.contains(reference.str_at(&["uid"]).unwrap_or_default());
+        let may_be_hit = match &self.hit {
+            Some(hit) => hit.may_have(&owner),
+            None => !self.unreadable.may_have(&owner),
+        };
+        may_be_hit && !exists && !self.aggregated.contains(owner.group.as_str())
     }
 }
 
 impl Objects {
-    async fn keep(&self, repaired: &Repaired) -> Result<Vec<String>> {
+    /// `hit` has the keys that the damage has hit, if all are known.
+    async fn keep(&self, hit: Option<Vec<&str>>) -> Result<Vec<String>> {
         let (mut census, mut lines) = (self.census().await?, Vec::new());
-        let are_keys_known = repaired.lost.is_empty();
-        let hit = repaired.damaged.iter().flat_map(|(key, _)| [&**key, name_of(key)]);
-        census.hit = are_keys_known.then(|| hit.map(str::to_owned).collect());
+        if let Some(keys) = hit {
+            let hit = census.hit.insert(Keys::default());
+            for key in keys {
+                hit.insert(key, &self.resources);
+            }
+        }
         for key in &census.dependents {
             let store = self.store_of(key);
             if let (Some(stored), _) = store.get(key).await? {
@@ -107,7 +111,7 @@ impl Objects {
                 "The dependents are kept, and have the label {LOST_OWNER}. Create their owners again, or delete them."
             ));
         }
-        let unreadable: usize = census.unreadable.values().sum();
+        let unreadable = census.unreadable.all.len();
         if unreadable > 0 {
             lines.push(format!(
                 "at risk: {unreadable} objects cannot be decrypted, and are deleted if their owners were lost. Repair \
@@ -118,7 +122,16 @@ impl Objects {
     }
 
     async fn census(&self) -> Result<Census> {
-        let (mut census, mut start) = (Census::default(), None);
+        let mut census = Census {
+            kinds: Kinds::new(self.prefix.clone()),
+            uids: HashSet::new(),
+            keys: HashSet::new(),
+            dependents: Vec::new(),
+            aggregated: HashSet::new(),
+            unreadable: Keys::default(),
+            hit: None,
+        };
+        let mut start = None;
         loop {
             let page = self.store.range(Range { prefix: self.prefix.clone(), start, limit: PAGE, at: None }).await?;
             let Some(last) = page.items.last() else { return Ok(census) };
@@ -131,12 +144,16 @@ impl Objects {
                 }
                 let Some(object) = decode(&value) else {
                     if is_encrypted {
-                        *census.unreadable.entry(name_of(&key).to_owned()).or_default() += 1;
+                        census.unreadable.insert(&key, &self.resources);
                     }
                     continue;
                 };
                 census.uids.insert(Meta::of(&object).uid().to_owned());
-                match self.resources.of(&key) {
+                let resource = self.resources.of(&key);
+                if resource == Some(("apiextensions.k8s.io", "customresourcedefinitions")) {
+                    census.kinds.define(&object);
+                }
+                match resource {
                     // They expire, and a write would end that.
                     Some(("", "events")) => {}
                     Some(("apiregistration.k8s.io", _)) if object.str_at(&["spec", "service", "name"]).is_some() => {
@@ -156,7 +173,8 @@ impl Objects {
     async fn keep_one(&self, store: &dyn Store, stored: &KeyValue, census: &Census) -> Option<String> {
         let (key, mut object) = (&stored.key, decode(&stored.value)?);
         let references = object.at(&OWNERS).and_then(Value::as_array).unwrap_or_default();
-        let (lost, left): (Vec<_>, Vec<_>) = references.iter().cloned().partition(|owner| census.is_lost(owner));
+        let (lost, left): (Vec<_>, Vec<_>) =
+            references.iter().cloned().partition(|owner| census.is_lost(owner, Meta::of(&object).namespace()));
         let shown = |owner: &Value| ["kind", "name"].map(|it| owner.str_at(&[it]).unwrap_or_default()).join(" ");
         let mut owners: Vec<String> = lost.iter().map(shown).collect();
         let is_lost = |owner: &String| !census.keys.contains(owner.as_str()) && census.is_hit(owner);
@@ -217,6 +235,64 @@ impl Objects {
     }
 }
 
-fn name_of(key: &str) -> &str {
-    key.rsplit_once('/').map_or(key, |(_, name)| name)
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Owners of one name: the key, apiVersion and kind of each, and the namespace of its dependent.
+    const NAMESAKES: [[&str; 4]; 9] = [
+        ["/p/deployments/a/app", "apps/v1", "Deployment", "a"],
+        ["/p/deployments/b/app", "apps/v1", "Deployment", "b"],
+        ["/p/secrets/a/app", "v1", "Secret", "a"],
+        ["/p/services/specs/a/app", "v1", "Service", "a"],
+        ["/p/minions/app", "v1", "Node", "a"],
+        ["/p/example.com/services/a/app", "example.com/v1", "Service", "a"],
+        ["/p/example.com/sites/app", "example.com/v2", "Site", "a"],
+        ["/p/undefined.example.com/things/a/app", "undefined.example.com/v1", "Thing", "a"],
+        ["/p/apiregistration.k8s.io/apiservices/app", "apiregistration.k8s.io/v1", "APIService", "a"],
+    ];
+
+    /// Returns the owners whose dependents are marked in a store that has no owner, except for an unreadable one.
+    async fn reported_lost(hit: Option<Vec<&str>>, unreadable: Option<&str>) -> Vec<&'static str> {
+        let (dir, prefix) = (tempfile::tempdir().unwrap(), "/p/".to_owned());
+        let store = Embedded::open(dir.path(), EmbeddedOptions::default()).unwrap();
+        let mut values = Vec::from_iter(unreadable.map(|key| (key.to_owned(), "k8s:enc:aescbc:v1:lost:data".into())));
+        for [kind, plural, scope] in [["Service", "services", "Namespaced"], ["Site", "sites", "Cluster"]] {
+            let crd = json!({"spec": {"group": "example.com", "names": {"plural": plural}, "scope": scope},
+                "status": {"acceptedNames": {"kind": kind}}});
+            values.push((format!("/p/apiextensions.k8s.io/customresourcedefinitions/{plural}"), crd.to_string()));
+        }
+        let dependent = |n: usize| format!("/p/configmaps/{}/{n}", NAMESAKES[n][3]);
+        for (n, [_, api_version, kind, namespace]) in NAMESAKES.iter().enumerate() {
+            let owner = json!({"apiVersion": api_version, "kind": kind, "name": "app", "uid": n.to_string()});
+            let object = json!({"metadata": {"namespace": namespace, "ownerReferences": [owner]}});
+            values.push((dependent(n), object.to_string()));
+        }
+        for (key, value) in values {
+            store.put(&key, value.into(), Expect::Absent, None).await.unwrap();
+        }
+        let objects =
+            Objects { store: store.clone(), encryption: None, resources: Resources::new(prefix.clone()), prefix };
+        let report = objects.keep(hit).await.unwrap().concat();
+        store.close().await;
+        let marked = (0..NAMESAKES.len()).filter(|n| report.contains(&format!("dependent: {}:", dependent(*n))));
+        marked.map(|n| NAMESAKES[n][0]).collect()
+    }
+
+    #[tokio::test]
+    async fn damaged_namesake_is_not_the_owner() {
+        for [key, ..] in NAMESAKES {
+            assert_eq!(reported_lost(Some(vec![key]), None).await, [key]);
+        }
+    }
+
+    #[tokio::test]
+    async fn unreadable_namesake_does_not_hide_a_lost_owner() {
+        for [key, ..] in NAMESAKES {
+            let others: Vec<_> = NAMESAKES.iter().map(|owner| owner[0]).filter(|other| *other != key).collect();
+            assert_eq!(reported_lost(None, Some(key)).await, others);
+        }
+    }
 }

@@ -177,6 +177,7 @@ fn repair_keeps_dependents() {
     server.made(CONFIGMAPS, json!({"metadata": {"name": "namesake", "annotations": doomed["annotations"]}}));
     server.made(SECRETS, token("namesake", "namesake"));
     server.made(lists[2], json!({"metadata": {"name": "namesake"}}));
+    server.made(CONFIGMAPS, owned("garbage", "namesake"));
     server.terminate();
     flip(&server, "QQQQ:");
     let said = expect(&server.data(), &["repair", &beside(&server, "new")], true, "it has lost ServiceAccount lost");
