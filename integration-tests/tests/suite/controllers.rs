@@ -281,6 +281,38 @@ fn dependents_written_while_their_crd_changes_are_collected_on_etcd() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn unreadable_dependent_blocks_its_owner_across_a_crd_change() {
+    const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
+    const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+    const KEY: &str = "/registry/example.com/widgets/default/w";
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", etcd.url())]);
+    server.run();
+    widgets(&server);
+    server.in_the_end("widgets are served", || code(&server, WIDGETS) == 200);
+    let (owner, uid) = (format!("{MAPS}/owner"), map(&server, "owner", &[])["metadata"]["uid"].take());
+    let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid,
+        "blockOwnerDeletion": true}]);
+    let metadata = json!({"name": "w", "ownerReferences": owners});
+    server.made(WIDGETS, json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata}));
+    // A foreground deletion ends only after the collector has seen every object.
+    map(&server, "barrier", &[]);
+    delete(&server, &format!("{MAPS}/barrier"), "Foreground");
+    is_gone(&server, &format!("{MAPS}/barrier"));
+
+    etcd.put(KEY, b"k8s:enc:aescbc:v1:lost:data");
+    let schema = json!({"openAPIV3Schema": {"type": "object", "description": "changed"}});
+    let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
+    assert_eq!(server.request("PATCH", CRD, Some(&json!({"spec": {"versions": versions}}))).status, 200);
+    delete(&server, &owner, "Foreground");
+    std::thread::sleep(std::time::Duration::from_secs(3)); // longer than the previous cache runs
+    assert_eq!(code(&server, &owner), 200);
+    etcd.delete(KEY);
+    is_gone(&server, &owner);
+}
+
+#[test]
 #[ignore = "slow"]
 fn it_is_told_whose_finalizers_an_owner_waits_for() {
     let server = server();

@@ -246,7 +246,7 @@ impl<K: Kind> Graph<K> {
         self.retain_kind(name, |_| false, work);
     }
 
-    /// Forgets the objects of a kind for which `keep` returns false.
+    /// Forgets the objects of a kind for which `keep` returns false. `keep` may update a place, within that kind.
     pub(super) fn retain_kind(&mut self, name: GrRef<'_>, keep: impl Fn(&mut Place<K>) -> bool, work: &mut Vec<Work>) {
         if !self.plurals.has(name.resource) {
             return;
