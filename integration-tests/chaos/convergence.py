@@ -1,7 +1,7 @@
 """The checks of the state that a control plane settles in after the last fault."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from testbed.client import Client, Endpoint, Json, until
 from testbed.report import Report
@@ -34,9 +34,14 @@ class Convergence:
         self._ledgers = ledgers
         self._live: dict[str, Json] = {}
 
-    def check(self, report: Report) -> None:
+    def check(self, report: Report, supervise: Callable[[], None]) -> None:
         """Waits for the control plane to settle, and reports what is wrong then."""
-        if not until(lambda: next(self._unsettled(), None) is None, SETTLE_TIMEOUT, 1):
+
+        def is_settled() -> bool:
+            supervise()
+            return next(self._unsettled(), None) is None
+
+        if not until(is_settled, SETTLE_TIMEOUT, 1):
             for check, text in self._unsettled():
                 report.violation(check, text)
         for ledger in self._ledgers:

@@ -122,6 +122,12 @@ class Deployment:
             process.send(signal.SIGCONT)
             process.start()
 
+    def supervise(self) -> None:
+        """Restarts the controller manager if it has exited, as it does after a fault during its start."""
+        for manager in self.managers:
+            if manager.crashed():
+                manager.start()
+
     def wait_ready(self) -> list[str]:
         """Waits for all members and servers, and returns the names of those that do not become ready."""
         late = [member.name for member in self.members if not member.wait_until(member.revision)]

@@ -55,7 +55,7 @@ def run(seed: int, deployment: Deployment, report: Report, faults: str) -> None:
         worker.join()
 
     endpoints = [server.endpoint for server in deployment.servers]
-    Convergence(endpoints, all_informers, [worker.ledger for worker in lifecycles]).check(report)
+    Convergence(endpoints, all_informers, [worker.ledger for worker in lifecycles]).check(report, deployment.supervise)
     for each in registers:
         _check_histories(each, informers[each], deployment, report)
     if context.failures:
