@@ -12,6 +12,7 @@ use apimachinery::{
     meta::{GrRef, GroupResource, status::Status},
     request::Verb,
 };
+use futures_util::{StreamExt, stream};
 use generic_server::table::Lookup;
 use registry::Lister;
 use storage::cache::{CacheEntry, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
@@ -24,7 +25,7 @@ use super::{
     source::Source,
 };
 use crate::{
-    kinds::{Kinds, List, StoredKind},
+    kinds::{CONCURRENT_READS, Kinds, List, StoredKind},
     remote::Resource,
 };
 
@@ -120,16 +121,24 @@ impl Monitors {
     /// An object that may be a dependent, or its CRD, cannot be read.
     pub(super) async fn catch_up(&self, namespace: &str) -> Result<bool, Status> {
         let list = self.kinds.confirmed(Lookup::All).await?;
-        let kinds: Vec<&Arc<StoredKind>> = list.all().filter(|kind| is_monitored(kind)).collect();
-        for kind in kinds {
+        let mut monitors = Vec::new();
+        for kind in list.all().filter(|kind| is_monitored(kind)) {
             let monitor = self.running().get(&kind.group_resource()).cloned();
             let Some(monitor) = monitor.filter(|monitor| Arc::ptr_eq(&monitor.kind.lister, &kind.lister)) else {
                 self.outdated.notify_one();
                 return Ok(false);
             };
-            if !monitor.is_current().await || !self.pull(&monitor).await {
+            monitors.push(monitor);
+        }
+        let reads: Vec<_> = monitors.iter().map(|monitor| monitor.is_current()).collect();
+        if !stream::iter(reads).buffer_unordered(CONCURRENT_READS).all(std::future::ready).await {
+            return Ok(false);
+        }
+        for monitor in &monitors {
+            if !self.pull(monitor).await {
                 return Ok(false);
             }
+            let kind = &monitor.kind;
             if kind.namespaced || namespace.is_empty() {
                 let (told, prefix) = (monitor.told.lock().await, kind.lister.namespace_prefix(namespace));
                 let first = told.unreadable.range(prefix.clone()..).next();

@@ -3,7 +3,7 @@
 //! Objects are listed first, then the namespace is confirmed against the store, and then exactly those objects are
 //! deleted. However long that takes, it cannot reach the content of a later namespace with the same name.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -12,13 +12,14 @@ use apimachinery::{
     meta::{GvrRef, Meta, Timestamp, status::Status},
     request::Verb,
 };
+use futures_util::{StreamExt, stream};
 use registry::Lister;
 use storage::cache::CacheEntry;
 use tokio::task::JoinSet;
 
 use crate::{
     client::{Client, Deletion},
-    kinds::StoredKind,
+    kinds::{CONCURRENT_READS, StoredKind},
     objects,
     remote::Resource,
 };
@@ -59,6 +60,17 @@ struct Doomed {
 }
 
 impl Content<'_> {
+    /// Returns the kinds that have objects or cannot be read, in their order.
+    pub(super) async fn occupied<'k>(&self, kinds: &'k [Arc<StoredKind>]) -> Vec<&'k Arc<StoredKind>> {
+        let read = |kind: &'k Arc<StoredKind>| async move {
+            let is_empty = self.entries(kind).await.is_ok_and(|entries| entries.is_empty());
+            (!is_empty).then_some(kind)
+        };
+        let reads: Vec<_> = kinds.iter().map(read).collect();
+        let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).collect().await;
+        found.into_iter().flatten().collect()
+    }
+
     /// Deletes all objects of a kind.
     pub(super) async fn delete(&self, kind: &StoredKind) -> Deleted {
         let mut deleted = Deleted::default();

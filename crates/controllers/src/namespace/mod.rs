@@ -246,7 +246,7 @@ impl Controller {
             waits = !pass.kinds.is_empty(); // keep what pods use until they are gone
         }
         if !waits {
-            for kind in &kinds {
+            for kind in content.occupied(&kinds).await {
                 pass.note(Some(kind), kind.group_resource(), content.delete(kind).await);
             }
             self.delete_remote_content(&content, &mut pass).await;

@@ -220,3 +220,29 @@ fn crd_named_after_a_built_in_is_inert() {
         assert_eq!((state(), count(&server, &collection)), (before, objects), "{plural}");
     }
 }
+
+/// A CRD changes after every 25 round trips to etcd, which are fewer than there are kinds.
+#[test]
+#[ignore = "needs etcd"]
+fn changing_crd_does_not_starve_the_collector_on_a_slow_etcd() {
+    const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    let lag = Lag::to(&etcd);
+    server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", lag.url)]);
+    server.run();
+    server.made(CRDS, crd("z.example.com"));
+    lag.set(20);
+    let owners = ["Foreground", "Orphan"].map(|policy| {
+        server.made(MAPS, json!({"metadata": {"name": policy.to_lowercase()}}));
+        let path = format!("{MAPS}/{}", policy.to_lowercase());
+        assert_eq!(code(&server, "DELETE", &format!("{path}?propagationPolicy={policy}")), 200);
+        path
+    });
+    let are_released = (0..40).any(|round| {
+        let mut changed = crd("z.example.com");
+        changed["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = round.to_string().into();
+        patch(&server, &format!("{CRDS}/widgets.z.example.com"), changed);
+        (0..25).any(|_| owners.iter().all(|path| code(&server, "GET", path) == 404))
+    });
+    assert!(are_released, "{}", server.log());
+}
