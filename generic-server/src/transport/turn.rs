@@ -143,6 +143,7 @@ mod tests {
             drop(receive.await);
             late.await;
         });
+        turns.0.spent.store(0, Relaxed); // a preemption may have used up the turn
         turns.execute(note("ready"));
         assert_eq!(done_now(), ["ready"]);
         turns.execute(async { panic!("a request's own") });
