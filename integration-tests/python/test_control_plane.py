@@ -101,6 +101,11 @@ class ControlPlaneTest(unittest.TestCase):
         made = fork.request("POST", "/api/v1/namespaces/default/services", service)
         self.assertEqual(made["spec"]["ports"][0]["nodePort"], 40000)
 
+    def test_fork_right_after_the_start_has_the_same_token_key(self) -> None:
+        for _ in range(5):
+            with ControlPlane() as origin, origin.fork() as fork:
+                self.assertEqual(fork.get("/openid/v1/jwks"), origin.get("/openid/v1/jwks"))
+
     def test_exception_notes_refusals(self) -> None:
         with (
             self.assertRaises(client.ApiException) as raised,

@@ -69,11 +69,11 @@ pub(crate) async fn assemble<'a>(
     let extensions = assembly.apiextensions(&storage, &access);
     let (core, token_keys) = assembly.kube_core(&storage, &access, extensions.server.clone()).await?;
     let aggregator = assembly.aggregator(&storage, &access, core.server.clone())?;
-    let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys)?;
+    let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys.clone())?;
     let applying = manifests.clone().map(|it| it.task().repeated_after_restores(extensions.definitions.lister()));
 
     let front = assembly
-        .front(aggregator.builder, &core.registries, &storage, access)?
+        .front(aggregator.builder, &core.registries, &storage, access, token_keys)?
         .authentication(assembly.authentication(core.tokens))
         .storage(storage.opened())
         .caches(storage.caches([&extensions.definitions, &aggregator.registry]))

@@ -12,7 +12,7 @@ use generic_server::{
     server::{Builder, PreparedServer},
     tracer::Exporting,
 };
-use kube_core::groups::apiserverinternal::StorageVersionPublisher;
+use kube_core::{groups::apiserverinternal::StorageVersionPublisher, service_accounts::KeySource};
 use outbound::egress::{Egress, Network};
 use registry::{Registries, features::FeatureGate};
 use traces::Tracer;
@@ -31,13 +31,14 @@ impl Assembly<'_> {
         core: &Registries,
         storage: &Storage,
         access: Access,
+        token_keys: KeySource,
     ) -> Result<Builder> {
         let Assembly { config, egress, server, metrics, lifecycle, tables, environment, .. } = self;
         let mut front = self.with_storage_versions(aggregator, core);
         if let Some(log) = self.activity() {
             front = log.in_front_of(front.build(), &storage.listers, RestMapper(tables.all()));
         }
-        let mut front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all());
+        let mut front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all(), token_keys);
         if let Some(log) = self.refusals() {
             front = front.unlisted("/debug/refusals", log.clone());
         }

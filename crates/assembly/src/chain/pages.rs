@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
+use apimachinery::meta::Status;
 use arc_swap::ArcSwap;
 use configuration::config::Config;
 use generic_server::{
+    async_trait,
+    endpoint::Endpoint,
     logging,
     pages::{Differences, Flagz, Forks, Logs, Snapshots, Verbosity},
+    request::Request,
+    response::Response,
     server::Builder,
     table::ResourceTable,
 };
-use kube_core::simulated::LocalLogs;
+use kube_core::{service_accounts::KeySource, simulated::LocalLogs};
 use registry::features::FeatureGate;
 use storage::embedded::Embedded;
 
@@ -22,6 +27,7 @@ pub(super) fn add(
     config: &Config,
     embedded: Option<&Arc<Embedded>>,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
+    token_keys: KeySource,
 ) -> Builder {
     if config.features.enabled(FeatureGate::ComponentFlagz) {
         front = front.path("/flagz", Arc::new(Flagz(config.flags.clone())));
@@ -32,7 +38,7 @@ pub(super) fn add(
     }
     if let Some(store) = embedded {
         let snapshots = Snapshots::new(store.clone(), &config.data_dir).with_tables(tables.clone());
-        let forks = Arc::new(Forks::new(store.clone(), &config.data_dir));
+        let forks = Arc::new(ForksWithKeys { forks: Forks::new(store.clone(), &config.data_dir), token_keys });
         front = front
             .unlisted("/debug/storage/snapshot", Arc::new(snapshots))
             .unlisted("/debug/storage/fork", forks.clone())
@@ -47,4 +53,21 @@ pub(super) fn add(
         front = front.unlisted("/debug/flags", verbosity.clone()).prefix("/debug/flags/", verbosity);
     }
     front
+}
+
+/// Saves a fork once `pki/` is complete, so that the client can copy it too. A first start generates the key of service
+/// account tokens in the background.
+struct ForksWithKeys {
+    forks: Forks,
+    token_keys: KeySource,
+}
+
+#[async_trait]
+impl Endpoint for ForksWithKeys {
+    async fn serve(&self, request: Request) -> Result<Response, Status> {
+        if let KeySource::Files(keys) = &self.token_keys {
+            keys.wait().await;
+        }
+        self.forks.serve(request).await
+    }
 }
