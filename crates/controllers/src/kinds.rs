@@ -111,8 +111,7 @@ pub(crate) fn names_kind(written: &str, kind: &str) -> bool {
     written == kind || written.bytes().eq(kind.bytes().map(|byte| byte.to_ascii_lowercase()))
 }
 
-/// The number of kinds that a pass over all of them reads at once. Each read waits for etcd, and the pass has to end
-/// before the next change of a CRD.
+/// The number of kinds that a pass over all of them reads at once. Each read waits for etcd.
 pub(crate) const CONCURRENT_READS: usize = 64;
 
 /// A snapshot of the kinds. Cheap to clone and to change.

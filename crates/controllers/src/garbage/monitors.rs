@@ -1,5 +1,7 @@
 //! One monitor per kind, which feeds all objects and their changes to the graph.
 
+mod barrier;
+
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -9,10 +11,9 @@ use std::{
 use apimachinery::{
     Str,
     json::scan,
-    meta::{GrRef, GroupResource, status::Status},
+    meta::{GrRef, GroupResource},
     request::Verb,
 };
-use futures_util::{StreamExt, stream};
 use generic_server::table::Lookup;
 use registry::Lister;
 use storage::cache::{CacheEntry, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
@@ -25,7 +26,7 @@ use super::{
     source::Source,
 };
 use crate::{
-    kinds::{CONCURRENT_READS, Kinds, List, StoredKind},
+    kinds::{Kinds, List, StoredKind},
     remote::Resource,
 };
 
@@ -43,6 +44,8 @@ pub(super) struct Monitors {
     running: Mutex<HashMap<GroupResource, Arc<Monitor>>>,
     /// Signals that the monitors may differ from the served kinds.
     outdated: Notify,
+    /// Locked while a pass runs.
+    last_pass: tokio::sync::Mutex<Option<barrier::Pass>>,
 }
 
 /// The monitor for one kind.
@@ -91,7 +94,14 @@ pub(super) fn is_monitored(kind: &StoredKind) -> bool {
 
 impl Monitors {
     pub(super) fn new(kinds: Arc<Kinds>, queues: Queues) -> Self {
-        Monitors { kinds, queues, graph: Mutex::default(), running: Mutex::default(), outdated: Notify::new() }
+        Monitors {
+            kinds,
+            queues,
+            graph: Mutex::default(),
+            running: Mutex::default(),
+            outdated: Notify::new(),
+            last_pass: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Locks the graph. Hold the guard only briefly.
@@ -112,42 +122,6 @@ impl Monitors {
     fn graph_for(&self, monitor: &Monitor) -> Option<MutexGuard<'_, Graph<Source>>> {
         let graph = self.graph();
         self.is_running(monitor).then_some(graph)
-    }
-
-    /// Brings the graph up to date with the store, so that it has every dependent of an owner in `namespace` (empty if
-    /// it is cluster-scoped). Returns whether it succeeded, since a monitor or cache may lag.
-    ///
-    /// # Errors
-    /// An object that may be a dependent, or its CRD, cannot be read.
-    pub(super) async fn catch_up(&self, namespace: &str) -> Result<bool, Status> {
-        let list = self.kinds.confirmed(Lookup::All).await?;
-        let mut monitors = Vec::new();
-        for kind in list.all().filter(|kind| is_monitored(kind)) {
-            let monitor = self.running().get(&kind.group_resource()).cloned();
-            let Some(monitor) = monitor.filter(|monitor| Arc::ptr_eq(&monitor.kind.lister, &kind.lister)) else {
-                self.outdated.notify_one();
-                return Ok(false);
-            };
-            monitors.push(monitor);
-        }
-        let reads: Vec<_> = monitors.iter().map(|monitor| monitor.is_current()).collect();
-        if !stream::iter(reads).buffer_unordered(CONCURRENT_READS).all(std::future::ready).await {
-            return Ok(false);
-        }
-        for monitor in &monitors {
-            if !self.pull(monitor).await {
-                return Ok(false);
-            }
-            let kind = &monitor.kind;
-            if kind.namespaced || namespace.is_empty() {
-                let (told, prefix) = (monitor.told.lock().await, kind.lister.namespace_prefix(namespace));
-                let first = told.unreadable.range(prefix.clone()..).next();
-                if let Some((_, entry)) = first.filter(|(key, _)| key.starts_with(&prefix)) {
-                    return Err(kind.lister.unreadable_items(&[entry]));
-                }
-            }
-        }
-        Ok(true)
     }
 
     /// Records an added or updated object of an aggregated server.

@@ -10,6 +10,7 @@ use super::{API_SERVICES, CRDS, Lag, code, crd, patch, server_on, widget, widget
 use crate::kube_rs;
 
 const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.a.test";
 
 fn count(server: &Server, path: &str) -> usize {
@@ -221,15 +222,17 @@ fn crd_named_after_a_built_in_is_inert() {
     }
 }
 
-/// A CRD changes after every 25 round trips to etcd, which are fewer than there are kinds.
+/// A CRD changes after every 10 round trips to etcd, which are too few to read all kinds.
 #[test]
 #[ignore = "needs etcd"]
 fn changing_crd_does_not_starve_the_collector_on_a_slow_etcd() {
-    const MAPS: &str = "/api/v1/namespaces/default/configmaps";
     let (etcd, mut server) = (Etcd::start(), Server::prepare());
     let lag = Lag::to(&etcd);
     server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", lag.url)]);
     server.run();
+    for index in 0..600 {
+        server.made(CRDS, crd(&format!("g{index}.example.com")));
+    }
     server.made(CRDS, crd("z.example.com"));
     lag.set(20);
     let owners = ["Foreground", "Orphan"].map(|policy| {
@@ -242,7 +245,30 @@ fn changing_crd_does_not_starve_the_collector_on_a_slow_etcd() {
         let mut changed = crd("z.example.com");
         changed["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = round.to_string().into();
         patch(&server, &format!("{CRDS}/widgets.z.example.com"), changed);
-        (0..25).any(|_| owners.iter().all(|path| code(&server, "GET", path) == 404))
+        (0..10).any(|_| owners.iter().all(|path| code(&server, "GET", path) == 404))
     });
     assert!(are_released, "{}", server.log());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn waiting_owners_share_their_reads_of_other_kinds() {
+    const OWNERS: u32 = 60;
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    let lag = Lag::to(&etcd);
+    let store = format!("--etcd-servers={}", lag.url);
+    server.set_arguments(&["--controllers=namespace", &store]);
+    server.run();
+    for index in 0..OWNERS {
+        server.made(MAPS, json!({"metadata": {"name": index.to_string()}}));
+    }
+    assert_eq!(code(&server, "DELETE", &format!("{MAPS}?propagationPolicy=Foreground")), 200);
+    server.terminate();
+    lag.set(10);
+    server.set_arguments(&["--controllers=garbagecollector", &store]);
+    server.run();
+    server.in_the_end("the owners are released", || count(&server, MAPS) == 0);
+    let labels = r#"fallback="false",group="",resource="podtemplates",success="true""#;
+    let reads = server.metric(&format!("apiserver_watch_cache_consistent_read_total{{{labels}}}"));
+    assert!((1.0..f64::from(OWNERS / 2)).contains(&reads), "{reads}");
 }
