@@ -87,6 +87,11 @@ pub(crate) fn conformed(
     if row.built_in && kind.kind == row.kind {
         rounds.note_patched(Notation::of(&row.schema, &patched));
     }
+    // Upstream decodes the result from text, so a Job's default labels are no longer its template's own map.
+    if let Some(labels) = patched.at(&["metadata", "labels"]).and_then(Value::as_object) {
+        let copy = labels.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
+        patched.set(&["metadata", "labels"], Value::Object(copy));
+    }
     decode::check_convertible(row, kind.as_ref(), &patched)?;
     let unmerged = has_string_data(row, &patched).then(|| schema::decode(&row.schema, patched.clone()));
     let mut conformed =
