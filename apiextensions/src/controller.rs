@@ -244,7 +244,7 @@ impl Controller {
             }
             return;
         }
-        if let Some(new) = Served::new(definition, text, slot.served.as_ref(), &self.dependencies) {
+        if let Some(new) = Served::new(definition, Some(object), text, slot.served.as_ref(), &self.dependencies) {
             slot.cleanup = None; // it restarts with the new registry
             self.tables.set(&new);
             if let Some(old) = slot.served.replace(new) {

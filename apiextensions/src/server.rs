@@ -63,10 +63,12 @@ fn build_with(options: ExtensionsOptions<'_>, safeguards: Option<Safeguards>) ->
         admission: admission.clone(),
         services: services.clone(),
         metrics: metrics.clone(),
+        definitions: lister.clone(),
+        table: Arc::downgrade(table),
     };
     let protects_all = safeguards.as_ref().is_some_and(|safeguards| safeguards.protects_all);
     let admission: Arc<dyn Admission> = match safeguards {
-        Some(safeguards) => Arc::new(Guard { chain: admission.clone(), backing: backing.clone(), safeguards }),
+        Some(safeguards) => Arc::new(Guard { dependencies: dependencies.clone(), safeguards }),
         None => admission.clone(),
     };
     let plain = Registry::new(lister, admission);

@@ -76,9 +76,13 @@ pub struct Watch {
 impl Watch {
     /// Opens the watch and reads the response head, whose status must be 200.
     pub fn open(port: u16, path: &str) -> std::io::Result<Watch> {
-        let (status, _, mut reader) = exchange(&format!("127.0.0.1:{port}"), &written("GET", path, "", b""))?;
+        let (status, headers, mut reader) = exchange(&format!("127.0.0.1:{port}"), &written("GET", path, "", b""))?;
         if status == 200 {
-            return Ok(Watch { reader, partial: Vec::new() });
+            // A watch that expires at once is not sent in chunks.
+            let length = headers.iter().find(|(name, _)| name == "content-length");
+            let mut partial = vec![0; length.and_then(|(_, length)| length.parse().ok()).unwrap_or(0)];
+            reader.read_exact(&mut partial)?;
+            return Ok(Watch { reader, partial });
         }
         let mut body = Vec::new();
         let _ = reader.read_to_end(&mut body); // best effort, for the error message

@@ -158,7 +158,8 @@ pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result
     tasks.extend(allocators::tasks(options.network, backing, &network, &registries, options.metrics));
     let leases = registry("coordination.k8s.io", "leases");
     if backing.settings.features.enabled(FeatureGate::APIServerIdentity) {
-        tasks.extend(coordination::identity_tasks(leases, &options.host, options.peer_address));
+        let predecessors = coordination::Predecessors::new(backing, listers, &options.network.ranges);
+        tasks.extend(coordination::identity_tasks(leases, &options.host, options.peer_address, predecessors));
     }
     let repeated = |task: Task| task.repeated_after_restores(config_maps.lister());
     let mut tasks: Vec<Task> = tasks.into_iter().map(repeated).collect();

@@ -115,7 +115,7 @@ impl Taken {
     fn serve(&mut self, definition: &Value) {
         let Controller { dependencies, tables, .. } = &*self.controller;
         let text = json::encode(definition).into();
-        if let Some(served) = Served::new(Definition(definition), &text, None, dependencies) {
+        if let Some(served) = Served::new(Definition(definition), None, &text, None, dependencies) {
             self.paused = served.creates().pause();
             tables.set(&served);
             self.slot.served = Some(served);

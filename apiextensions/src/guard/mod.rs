@@ -20,16 +20,15 @@ use async_trait::async_trait;
 use auth::Authorizer;
 use generic_server::offload;
 use registry::{
-    Backing,
     admission::{Admission, Attributes, Operation, Steps},
     fields::items,
 };
 
-use self::scan::scan;
+use self::scan::{judge, scan};
 use crate::{
     definition::{Definition, PROTECT, UNPROTECT},
-    impact::{CrdChange, Impact},
-    serving::idle_lister,
+    impact::CrdChange,
+    serving::{Dependencies, idle_lister, unserved_webhook},
 };
 
 /// The longest time that a request reads objects for the sake of a warning.
@@ -62,8 +61,7 @@ impl Safeguards {
 
 /// The admission of CRDs: the server's chain, and then the safeguards.
 pub(crate) struct Guard {
-    pub(crate) chain: Arc<dyn Admission>,
-    pub(crate) backing: Backing,
+    pub(crate) dependencies: Dependencies,
     pub(crate) safeguards: Safeguards,
 }
 
@@ -75,7 +73,7 @@ impl Admission for Guard {
 
     /// Explains the refusals of validation, which comes between the two steps.
     async fn mutate(&self, a: &Attributes<'_>, new: &mut Value, warnings: &mut Vec<String>) -> Result<(), Status> {
-        self.chain.mutate(a, new, warnings).await?;
+        self.dependencies.admission.mutate(a, new, warnings).await?;
         if !self.safeguards.warns || !a.subresource.is_empty() || a.operation == Operation::Delete {
             return Ok(());
         }
@@ -90,7 +88,7 @@ impl Admission for Guard {
     }
 
     async fn validate(&self, a: &Attributes<'_>, new: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
-        self.chain.validate(a, new, warnings).await?;
+        self.dependencies.admission.validate(a, new, warnings).await?;
         if !a.subresource.is_empty() {
             return Ok(());
         }
@@ -117,12 +115,19 @@ impl Guard {
         // A manifest that merely lacks the annotation does not lift the protection for its own change.
         let was_protected = self.safeguards.protects_all || Definition(old).protection() == Some(true);
         let is_protected = Definition(new).protection().unwrap_or(was_protected);
+        if was_protected && !self.safeguards.protects_all && Definition(new).protection().is_none() {
+            warnings.push(format!(
+                "{}: this update removes the annotation {PROTECT}, so its objects are no longer protected; add it to \
+                 the manifest to keep them protected",
+                a.name
+            ));
+        }
         if !is_protected && !self.safeguards.warns || old.get("spec") == new.get("spec") {
             return Ok(());
         }
         let prepare = || {
-            let change = CrdChange::between(old, new, &self.backing.settings.features)?;
-            Some((change, idle_lister(Definition(old), &self.backing)?))
+            let change = CrdChange::between(old, new, &self.dependencies.backing.settings.features)?;
+            Some((change, idle_lister(Definition(old), &self.dependencies.backing)?))
         };
         let Some((change, lister)) = offload::once(usize::MAX, prepare) else { return Ok(()) };
         let may_list = self.may_list(a, old).await;
@@ -132,15 +137,13 @@ impl Guard {
             }
             return Ok(());
         }
-        let mut impact = Impact::default();
-        let mut visit = |stored: Option<Value>| match stored {
-            Some(stored) => impact.add(&stored, change.effects(&stored)),
-            None => impact.add_unreadable(),
+        // A warning is not worth making every update of the CRD wait for its webhook.
+        let (limit, webhook) = if is_protected {
+            (MAX_PROTECTION_TIME, offload::once(usize::MAX, || unserved_webhook(Definition(new), &self.dependencies)))
+        } else {
+            (MAX_WARNING_TIME, None)
         };
-        let limit = if is_protected { MAX_PROTECTION_TIME } else { MAX_WARNING_TIME };
-        if let Err(status) = scan(&lister, &a.user.name, limit, &mut visit).await {
-            impact.stop(&status.message);
-        }
+        let impact = judge(&lister, &a.user.name, limit, &change, webhook.as_deref()).await;
         if is_protected && (impact.loses_data() || !impact.is_complete()) {
             let harm = if impact.loses_data() { "the change loses data" } else { "not all of them could be checked" };
             let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };
@@ -158,7 +161,8 @@ impl Guard {
         if !is_protected && !warns {
             return Ok(());
         }
-        let Some(lister) = offload::once(usize::MAX, || idle_lister(Definition(old), &self.backing)) else {
+        let Some(lister) = offload::once(usize::MAX, || idle_lister(Definition(old), &self.dependencies.backing))
+        else {
             return Ok(());
         };
         let (name, may_list) = (Meta::of(old).name(), self.may_list(a, old).await);
@@ -198,7 +202,7 @@ impl Guard {
         }
         let (mut total, mut is_readable, mut is_scanned) = (0, true, false);
         if self.may_list(a, old).await
-            && let Some(lister) = offload::once(usize::MAX, || idle_lister(Definition(old), &self.backing))
+            && let Some(lister) = offload::once(usize::MAX, || idle_lister(Definition(old), &self.dependencies.backing))
         {
             let mut visit = |stored: Option<Value>| {
                 total += 1;

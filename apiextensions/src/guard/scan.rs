@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use apimachinery::{Value, meta::status::Status};
 use generic_server::offload;
-use registry::Lister;
+use registry::{Lister, resource::RemoteConversion};
+use storage::KeyValue;
 use tokio::time::{Instant, timeout};
 
-use crate::impact::{StoredPages, decode_stored};
+use crate::impact::{CrdChange, Impact, StoredPages, decode_stored};
 
 /// How long a scan keeps a CPU before other requests get their turn.
 const TURN: Duration = Duration::from_millis(50);
+/// A batch for a webhook then has about 1 MiB at most.
+const BATCHES_PER_PAGE: usize = 8;
 
 /// Shows each object to `visit`, or `None` if it is unreadable.
 ///
@@ -24,26 +27,76 @@ pub(super) async fn scan(
 ) -> Result<(), Status> {
     let all = async {
         let mut pages = StoredPages::new(lister);
-        while let Some(page) = pages.next_page().await.map_err(|e| Status::service_unavailable(e.to_string()))? {
-            let mut rest = page.iter();
-            while !rest.as_slice().is_empty() {
-                // The request may hold a turn already, which it passes on only here. So can the timeout fire.
-                tokio::task::yield_now().await;
-                let turn = || {
-                    let begun = Instant::now();
-                    for stored in rest.by_ref() {
-                        visit(decode_stored(&stored.value));
-                        if begun.elapsed() >= TURN {
-                            break;
-                        }
-                    }
+        while let Some(page) = pages.next_page().await.map_err(unavailable)? {
+            visit_all(&page, user, visit).await?;
+        }
+        Ok(())
+    };
+    timeout(limit, all).await.map_err(|_| late(limit))?
+}
+
+/// Finds what a change does to the objects. With a `webhook`, that includes the versions which only it can reach.
+pub(super) async fn judge(
+    lister: &Lister,
+    user: &str,
+    limit: Duration,
+    change: &CrdChange,
+    webhook: Option<&dyn RemoteConversion>,
+) -> Impact {
+    let mut impact = Impact::default();
+    let all = async {
+        let mut pages = StoredPages::new(lister);
+        while let Some(page) = pages.next_page().await.map_err(unavailable)? {
+            for batch in page.chunks(page.len().div_ceil(BATCHES_PER_PAGE)) {
+                let mut judged = Vec::new();
+                let mut visit = |stored: Option<Value>| match stored {
+                    Some(stored) if webhook.is_some() => judged.push((stored.clone(), change.effects(&stored))),
+                    Some(stored) => impact.add(&stored, change.effects(&stored)),
+                    None => impact.add_unreadable(),
                 };
-                // CEL rules can make the smallest object slow.
-                offload::sized(user, usize::MAX, turn).await?;
+                visit_all(batch, user, &mut visit).await?;
+                if let Some(webhook) = webhook {
+                    change.ask_webhook(webhook, &mut judged).await?;
+                    judged.into_iter().for_each(|(stored, effects)| impact.add(&stored, effects));
+                }
             }
         }
         Ok(())
     };
-    let late = |_| Status::service_unavailable(format!("it may take at most {} seconds", limit.as_secs()));
-    timeout(limit, all).await.map_err(late)?
+    if let Err(status) = timeout(limit, all).await.unwrap_or_else(|_| Err(late(limit))) {
+        impact.stop(&status.message);
+    }
+    impact
+}
+
+async fn visit_all(
+    values: &[KeyValue],
+    user: &str,
+    visit: &mut (dyn FnMut(Option<Value>) + Send),
+) -> Result<(), Status> {
+    let mut rest = values.iter();
+    while !rest.as_slice().is_empty() {
+        // The request may hold a turn already, which it passes on only here. So can the timeout fire.
+        tokio::task::yield_now().await;
+        let turn = || {
+            let begun = Instant::now();
+            for stored in rest.by_ref() {
+                visit(decode_stored(&stored.value));
+                if begun.elapsed() >= TURN {
+                    break;
+                }
+            }
+        };
+        // CEL rules can make the smallest object slow.
+        offload::sized(user, usize::MAX, turn).await?;
+    }
+    Ok(())
+}
+
+fn unavailable(error: storage::Error) -> Status {
+    Status::service_unavailable(error.to_string())
+}
+
+fn late(limit: Duration) -> Status {
+    Status::service_unavailable(format!("it may take at most {} seconds", limit.as_secs()))
 }

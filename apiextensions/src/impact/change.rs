@@ -1,5 +1,7 @@
 //! Finds what a change of a CRD does to one object, by reading and writing it under both definitions.
 
+mod round_trip;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use apimachinery::{

@@ -6,6 +6,7 @@
 
 mod change;
 mod difference;
+mod loss;
 mod pages;
 mod summary;
 #[cfg(test)]

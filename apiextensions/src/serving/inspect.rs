@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use apimachinery::{Value, codec::json, meta::GroupResource};
-use generic_server::custom::cel::RuleTree;
-use registry::{Backing, Lister, resource::Resource};
+use generic_server::custom::{CustomStrategy, cel::RuleTree};
+use registry::{
+    Backing, Lister,
+    resource::{RemoteConversion, Resource},
+};
 
-use super::{BUILT_IN_PATHS, CreateGate, has_names, rows, schemas::Schemas, strategy};
+use super::{BUILT_IN_PATHS, CreateGate, Dependencies, Webhook, has_names, rows, schemas::Schemas, strategy};
 use crate::definition::Definition;
 
 /// What a server would make of a stored CRD.
@@ -35,10 +38,17 @@ pub fn inspect(definition: &Value, backing: &Backing) -> Inspection {
 
 /// Builds the rows of a CRD's versions, without its conversion webhook.
 pub(crate) fn unserved_rows(view: Definition<'_>) -> Vec<Resource> {
+    rows::rows(view, &view.accepted_names(), false, &unserved_strategy(view), None)
+}
+
+/// Returns a CRD's conversion webhook, if it has one.
+pub(crate) fn unserved_webhook(view: Definition<'_>, dependencies: &Dependencies) -> Option<Arc<dyn RemoteConversion>> {
+    Some(Webhook::of(view, &unserved_strategy(view), &dependencies.services, &dependencies.metrics)?)
+}
+
+fn unserved_strategy(view: Definition<'_>) -> Arc<CustomStrategy> {
     let schemas = Schemas::new(view, json::encode(view.0).into());
-    let creates = CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural));
-    let strategy = strategy::of(view, &schemas, creates);
-    rows::rows(view, &view.accepted_names(), false, &strategy, None)
+    strategy::of(view, &schemas, CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural)))
 }
 
 /// Returns a lister of a CRD's objects whose cache is not started; `None` if the CRD would not be served.

@@ -3,6 +3,7 @@
 mod conversion;
 mod conversion_response;
 mod create_gate;
+mod generation;
 mod inspect;
 mod metrics;
 mod rows;
@@ -11,23 +12,29 @@ mod strategy;
 mod tables;
 mod webhook;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use apimachinery::{Str, meta::GroupResource};
+use apimachinery::{
+    Str,
+    meta::{GroupResource, Meta},
+};
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 pub(crate) use create_gate::CreateGate;
 use generic_server::{
     custom::CustomStrategy,
-    table::{TableEntry, Visibility},
+    table::{ResourceTable, TableEntry, Visibility},
 };
+use histograms::owned::Owner;
 pub use inspect::{Inspection, inspect};
-pub(crate) use inspect::{idle_lister, unserved_rows};
+pub(crate) use inspect::{idle_lister, unserved_rows, unserved_webhook};
 pub use metrics::ConversionMetrics;
 use outbound::Resolver;
 use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};
+use storage::cache::Object;
 pub(crate) use tables::Tables;
 
-use self::{schemas::Schemas, webhook::Webhook};
+use self::{generation::ServedGeneration, schemas::Schemas, webhook::Webhook};
 use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, has_bad_ca_bundle, is_true};
 
 /// The storage paths of built-in resources that have the form of a custom resource's.
@@ -44,12 +51,17 @@ pub(crate) struct Dependencies {
     /// The service resolver for webhooks.
     pub(crate) services: Arc<Resolver>,
     pub(crate) metrics: Arc<ConversionMetrics>,
+    /// The lister of CRDs.
+    pub(crate) definitions: Arc<Lister>,
+    /// The table that has their rows.
+    pub(crate) table: Weak<ArcSwap<ResourceTable>>,
 }
 
 /// The resource that one CRD serves.
 pub(crate) struct Served {
     uid: Str,
     schemas: Arc<Schemas>,
+    generation: Arc<ServedGeneration>,
     creates: Arc<CreateGate>,
     names: Names,
     terminating: bool,
@@ -57,14 +69,19 @@ pub(crate) struct Served {
     registry: Arc<Registry>,
     strategy: Arc<CustomStrategy>,
     webhook: Option<Arc<Webhook>>,
+    /// Keeps the series of the webhook's conversions.
+    _series: Vec<Owner>,
     entries: Vec<Arc<TableEntry>>,
 }
 
 impl Served {
-    /// Builds the served resource of a CRD, given its JSON and what was served for its previous spec.
+    /// Builds the served resource of a CRD, given its JSON and what was served for its previous spec. `crd` is its
+    /// stored state, unless it is about to be created.
+    ///
     /// Returns `None` until its names are accepted, and if its objects would be those of a built-in resource.
     pub(crate) fn new(
         view: Definition<'_>,
+        crd: Option<&Object>,
         text: &Bytes,
         previous: Option<&Served>,
         dependencies: &Dependencies,
@@ -85,14 +102,22 @@ impl Served {
             return None;
         }
         let lister = Lister::of_schemas(stored.clone(), &rows, &schemas.fingerprint(), &dependencies.backing);
+        let generation = ServedGeneration::new(crd, &schemas, &lister, dependencies);
+        lister.set_generation(generation.clone());
         if let Some(previous) = previous {
+            previous.generation.replaced.cancel();
             previous.registry.mark_outdated();
         }
         let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()).reserving(creates.clone()));
+        let converted = webhook.iter().flat_map(|_| view.versions());
         Some(Served {
+            _series: converted
+                .map(|version| dependencies.metrics.owner(Meta::of(view.0).name(), &version.name()))
+                .collect(),
             uid: view.uid(),
             entries: rows::entries(view, rows, &registry, &schemas),
             schemas,
+            generation,
             creates,
             names,
             terminating,
@@ -152,6 +177,9 @@ impl Served {
         tokio::spawn(async move {
             tokio::time::sleep(rows::GRACE).await;
             self.registry.stop();
+            if let Some(webhook) = &self.webhook {
+                webhook.close();
+            }
         });
     }
 }

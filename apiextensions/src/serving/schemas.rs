@@ -19,6 +19,8 @@ use crate::definition::Definition;
 /// shares the watch cache's memory. The cache itself may hold an older or newer spec, or none.
 pub(super) struct Schemas {
     text: ArcSwap<Text>,
+    /// The CRD's UID and generation.
+    identity: (Str, Option<i64>),
     /// `spec.preserveUnknownFields`, which only v1beta1 could turn on.
     pub(super) preserves_unknown_fields: bool,
 }
@@ -49,15 +51,23 @@ impl Schemas {
     /// Wraps a CRD's JSON, which `definition` was decoded from.
     pub(super) fn new(definition: Definition<'_>, text: Bytes) -> Arc<Self> {
         let preserves_unknown_fields = definition.preserves_unknown_fields();
-        Arc::new(Schemas { text: ArcSwap::from_pointee(Text::new(text)), preserves_unknown_fields })
+        Arc::new(Schemas {
+            text: ArcSwap::from_pointee(Text::new(text)),
+            identity: identity(definition),
+            preserves_unknown_fields,
+        })
     }
 
     pub(super) fn has_text(&self, text: &[u8]) -> bool {
         self.text.load().json[..] == *text
     }
 
-    /// Returns whether a CRD has the same spec. The generation cannot tell, because a restore turns it back.
+    /// Returns whether a CRD has the same generation. Its number alone cannot tell, because a restore turns that back.
+    /// Nor can its spec, which another replica may have seen change and return.
     pub(super) fn are_of(&self, definition: Definition<'_>, text: &[u8]) -> bool {
+        if identity(definition) != self.identity {
+            return false;
+        }
         let own = self.text.load();
         let spec = scan::field(&own.json, &["spec"]);
         spec == scan::field(text, &["spec"])
@@ -104,6 +114,10 @@ impl Schemas {
         props.set(&["x-kubernetes-preserve-unknown-fields"], Value::Bool(true));
         Some(json::encode(&props).into())
     }
+}
+
+fn identity(definition: Definition<'_>) -> (Str, Option<i64>) {
+    (definition.uid(), definition.0.at(&["metadata", "generation"]).and_then(Value::as_i64))
 }
 
 /// Returns a schema that prunes neither unknown fields nor nulls, at any depth.

@@ -10,9 +10,9 @@ use std::{
 };
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status, object, schema};
+use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use generic_server::custom::CustomStrategy;
-use histograms::owned::Owner;
 use outbound::{Call, Resolver};
 use registry::resource::RemoteConversion;
 use tokio::sync::Semaphore;
@@ -39,10 +39,12 @@ pub(super) struct Webhook {
     /// The first review version that both sides support.
     review: Option<&'static str>,
     strategy: Arc<CustomStrategy>,
-    hook: outbound::Webhook,
+    config: Value,
+    services: Arc<Resolver>,
+    /// `None` once it is closed.
+    client: ArcSwapOption<outbound::Webhook>,
     calls: Semaphore,
     metrics: Arc<ConversionMetrics>,
-    _series: Vec<Owner>,
 }
 
 /// A failed review: the kind of failure and upstream's message.
@@ -70,11 +72,23 @@ impl Webhook {
             group: definition.group(),
             review: versions.iter().find_map(known),
             strategy: strategy.clone(),
-            hook: outbound::Webhook::of_config(config, services.clone()),
+            config: config.clone(),
+            services: services.clone(),
+            client: ArcSwapOption::from_pointee(outbound::Webhook::of_config(config, services.clone())),
             calls: Semaphore::new(platform::capacity::by_cpus(CALLS)),
             metrics: metrics.clone(),
-            _series: definition.versions().map(|version| metrics.owner(name, &version.name())).collect(),
         }))
+    }
+
+    /// Gives up the connections and their series, since an old copy of a resource table may hold the webhook for long.
+    pub(super) fn close(&self) {
+        self.client.store(None);
+    }
+
+    /// Returns the client. A request that outlasts its CRD's generation gets one of its own.
+    fn client(&self) -> Arc<outbound::Webhook> {
+        let own = || Arc::new(outbound::Webhook::of_config(&self.config, self.services.clone()));
+        self.client.load_full().unwrap_or_else(own)
     }
 
     async fn review(&self, objects: &[Value], to: &str, what: &str) -> Result<Vec<Value>, Refusal> {
@@ -102,7 +116,8 @@ impl Webhook {
             a.int("object-count", objects.len());
             a.text("UID", &uid);
         });
-        let called = span.within(pin!(self.hook.call(document, call))).await;
+        let client = self.client();
+        let called = span.within(pin!(client.call(document, call))).await;
         let body = called.map_err(|why| failed(Failure::Call, why.to_string()))?;
         span.event("Request completed", |_| {});
         conversion_response::of_review(&body, version, &uid).map_err(|why| failed(Failure::Malformed, why))
@@ -157,11 +172,11 @@ impl RemoteConversion for Webhook {
         let elapsed = begun.elapsed();
         let to = api_version.rsplit('/').next().unwrap_or(api_version);
         self.metrics.observe(&self.definition, &from, to, elapsed, result.as_ref().err().map(|r| r.0));
-        self.hook.record(result.as_ref().err().map(|Refusal(_, why)| why.as_str()));
+        self.client().record(result.as_ref().err().map(|Refusal(_, why)| why.as_str()));
         result.map_err(|Refusal(_, why)| Status::unknown_error(why))
     }
 
     fn webhook_health(&self) -> Option<outbound::WebhookHealth> {
-        Some(self.hook.health())
+        Some(self.client().health())
     }
 }

@@ -69,6 +69,7 @@ pub(crate) async fn assemble<'a>(
     let extensions = assembly.apiextensions(&storage, &access);
     let (core, token_keys) = assembly.kube_core(&storage, &access, extensions.server.clone()).await?;
     let aggregator = assembly.aggregator(&storage, &access, core.server.clone())?;
+    storage.share_watch_floor([&extensions.definitions, &aggregator.registry]);
     let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys.clone())?;
     let applying = manifests.clone().map(|it| it.task().repeated_after_restores(extensions.definitions.lister()));
 

@@ -9,7 +9,7 @@ use registry::{Lister, external::External, read_error};
 use storage::cache::{CacheError, Start, WatchEvent, WatchOptions, Watcher};
 
 use super::{
-    Target, external,
+    Target, expiry, external,
     list::{self, Page},
     list_options::{ListOptions, Selection},
     transform::View,
@@ -46,11 +46,22 @@ struct Cached;
 #[async_trait]
 impl Collection for Cached {
     async fn page(&self, target: &Target, view: &View, options: &ListOptions) -> Result<Page, Status> {
-        list::read_page(&target.registry, view, &target.request.info.namespace, options).await
+        let registry = &target.registry;
+        if expiry::is_list_expired(registry, options).await? {
+            return Err(list::expired(registry, options).await);
+        }
+        let mut page = list::read_page(registry, view, &target.request.info.namespace, options).await?;
+        expiry::date_token(registry, options, &mut page.meta)?;
+        Ok(page)
     }
 
     async fn watch(&self, request: (&Target, &View), _: &Arc<Selection>, from: (Start, WatchOptions)) -> Opened {
         let ((target, _), (start, options)) = (request, from);
+        if let Start::After(revision) = start
+            && target.registry.is_expired(revision).await?
+        {
+            return Ok(Err(expiry::expired_watch(&target.registry, revision)));
+        }
         match target.registry.cache().watch(start, options).await {
             Ok(watcher) => Ok(Ok(Feed::Cache(watcher))),
             Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Ok(Err(read_error(&error))),

@@ -13,8 +13,8 @@ use apimachinery::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
-    let revision = field("rv", Schema::of(Shape::Integer(IntFormat::Int64)));
-    config::object("storage.continueToken", [text("v"), revision, text("start")])
+    let revision = |name| field(name, Schema::of(Shape::Integer(IntFormat::Int64)));
+    config::object("storage.continueToken", [text("v"), revision("rv"), text("start"), revision("begun")])
 });
 
 /// A decoded continue token.
@@ -24,13 +24,18 @@ pub(super) struct ContinueToken {
     pub revision: Option<u64>,
     /// The key to resume at, relative to the collection's prefix.
     pub start: String,
+    /// A revision of the CRD under which the first page was served, if that is later than the list's own.
+    pub begun: Option<u64>,
 }
 
 impl ContinueToken {
     /// Encodes the token.
     pub(super) fn token(&self) -> String {
         let revision = self.revision.map_or(-1, |r| r as i64);
-        let value = object! { "v" => "meta.k8s.io/v1", "rv" => revision, "start" => self.start.as_str() };
+        let mut value = object! { "v" => "meta.k8s.io/v1", "rv" => revision, "start" => self.start.as_str() };
+        if let Some(begun) = self.begun {
+            value.set(&["begun"], begun.cast_signed());
+        }
         URL_SAFE_NO_PAD.encode(json::encode(&value))
     }
 
@@ -59,7 +64,8 @@ impl ContinueToken {
         if !below.is_empty() && below.split('/').any(|part| matches!(part, "" | "." | "..")) {
             return Err(bad(start.to_owned()));
         }
-        Ok(ContinueToken { revision: u64::try_from(revision).ok(), start: below.to_owned() })
+        let begun = value.get("begun").and_then(Value::as_i64).filter(|begun| *begun > 0).map(i64::cast_unsigned);
+        Ok(ContinueToken { revision: u64::try_from(revision).ok(), start: below.to_owned(), begun })
     }
 }
 
@@ -70,7 +76,7 @@ mod tests {
     #[test]
     fn a_token_stays_below_its_collection() {
         let open = |start: &str| {
-            let token = ContinueToken { revision: Some(7), start: start.to_owned() }.token();
+            let token = ContinueToken { revision: Some(7), start: start.to_owned(), begun: None }.token();
             ContinueToken::open(&token).map(|c| c.start).ok()
         };
         for (start, expect) in [
@@ -92,7 +98,7 @@ mod tests {
 
     #[test]
     fn an_inconsistent_rest_has_no_revision() {
-        let rest = ContinueToken { revision: None, start: "a".into() };
+        let rest = ContinueToken { revision: None, start: "a".into(), begun: None };
         assert_eq!(ContinueToken::open(&rest.token()).ok(), Some(rest));
     }
 }

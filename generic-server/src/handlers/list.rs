@@ -14,7 +14,7 @@ use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Sn
 use super::{
     Target, collection,
     continue_token::ContinueToken,
-    converted,
+    converted, expiry,
     list_options::ListOptions,
     point_in_time, span,
     transform::{ListMeta, View},
@@ -33,7 +33,7 @@ pub fn set_uncached(is_uncached: impl Fn(&Resource) -> bool + Send + Sync + 'sta
 
 /// Serves the request.
 #[boxed::future]
-pub(super) async fn serve(target: Target) -> Result<Response, Status> {
+pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let view = match View::of_request(&target.request, &target.entry) {
         Err(unacceptable) if unacceptable.code == 406 => return Err(unacceptable),
         view => view,
@@ -46,8 +46,11 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let span = span::of_cache("cacher.GetList", &target.request, || target.registry.group_resource());
     let page = audit.timed(Layer::Storage, span.within(pin!(collection.page(&target, &view, &options)))).await?;
     span.event("Filtered items", |a| a.int("count", page.objects.len()));
-    drop(span);
-    audit.timed(Layer::Transform, view.list(target.registry.lister(), page.objects, &page.meta)).await
+    drop((span, collection));
+    if expiry::follow_change(&mut target, page.meta.revision).await? {
+        return serve(target).await;
+    }
+    target.request.audit.timed(Layer::Transform, view.list(target.registry.lister(), page.objects, &page.meta)).await
 }
 
 /// One page of a collection.
@@ -198,13 +201,13 @@ pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot, at: 
         ReadAt::Exact(revision) => revision,
         _ => snapshot.revision(),
     };
-    ContinueToken { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]) }.token()
+    ContinueToken { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]), begun: None }.token()
 }
 
 /// Builds the 410 for a list whose state has expired. A paginating client gets a token to continue inconsistently.
-async fn expired(registry: &Registry, options: &ListOptions) -> Status {
+pub(super) async fn expired(registry: &Registry, options: &ListOptions) -> Status {
     let Some(continuation) = &options.continuation else { return Status::compacted_list() };
     let current = registry.cache().read(ReadAt::Latest).await.map(|s| s.revision()).ok();
-    let token = ContinueToken { revision: current, start: continuation.start.clone() }.token();
+    let token = ContinueToken { revision: current, start: continuation.start.clone(), begun: None }.token();
     Status::expired_continue(&token)
 }

@@ -11,6 +11,7 @@ mod custom;
 mod delete;
 mod delete_collection;
 mod delete_options;
+mod expiry;
 mod external;
 mod get;
 mod list;

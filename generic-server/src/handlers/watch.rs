@@ -13,7 +13,7 @@ use apimachinery::{
     object, schema,
 };
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{future::select, stream};
 use http::StatusCode;
 use registry::{Lister, features::FeatureGate};
 use storage::cache::{EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions};
@@ -22,7 +22,7 @@ use streaming::websocket::is_websocket;
 use super::{
     Target,
     collection::{self, Feed},
-    converted,
+    converted, expiry,
     list_options::{ListOptions, Selection},
     read_ahead::ReadAhead,
     span,
@@ -51,14 +51,18 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         let streams = readable_media(&target.request.extensions).iter().filter_map(|media| media.stream_name());
         return Err(Status::not_acceptable(&streams.collect::<Vec<_>>()));
     }
-    let features = &target.registry.settings().features;
+    let registry = target.registry.clone();
+    let features = &registry.settings().features;
     let options = ListOptions::read(&target.request, &target.entry.row, true, features)?;
     let name = &target.request.info.name;
     if !name.is_empty() && !options.selection.is_of(name) {
         return Err(Status::bad_request("fieldSelector metadata.name doesn't match requested name"));
     }
     let start = start_of(&options)?;
-    let registry = target.registry.clone();
+    let asked = if let Start::After(asked) | Start::Initial(ReadAt::NotOlderThan(asked)) = start { asked } else { 0 };
+    if expiry::follow_change(&mut target, asked.max(registry.cache().revision())).await? {
+        return serve(target).await;
+    }
     let collection = collection::of(&registry);
     let selected =
         !collection.selects_converted() && view.remote_version().is_some() && options.selection.looks_into_objects();
@@ -91,7 +95,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         Media::Json | Media::Yaml => "application/json",
     };
     let (entry, lister) = (target.entry.clone(), target.registry.lister().clone());
-    let frames = Frames { view, entry, lister, selection, columns: true, failed: false };
+    let frames = Frames { view, entry, lister, selection, columns: true, revision: 0, failed: false };
     if matches!((start, &watch.scope), (Start::Initial(_), Scope::All)) {
         frames.view.expect_bulk(&frames.lister);
     }
@@ -159,10 +163,13 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
     let counted =
         metrics.map(|metrics| (metrics.long_running(request), metrics.watches.of(&frames.entry.row, listing)));
     // Register once per watch, not per event, because registering with the token takes its lock.
-    let server_ends: Pin<Box<dyn Future<Output = ()> + Send>> = match request.extensions.get::<Lifecycle>() {
+    let mut server_ends: Pin<Box<dyn Future<Output = ()> + Send>> = match request.extensions.get::<Lifecycle>() {
         Some(lifecycle) => Box::pin(lifecycle.stream_end()),
         None => Box::pin(std::future::pending()),
     };
+    if let Some(generation) = frames.lister.generation().cloned() {
+        server_ends = Box::pin(async move { drop(select(server_ends, generation.replaced()).await) });
+    }
     let state = (ReadAhead::new(watcher), frames, server_ends, counted);
     // An event cannot be rendered as a list of partial objects, so the first one ends the watch, as upstream.
     let shows = !matches!(state.1.view.accepted().form, Form::MetadataList { .. });
@@ -178,23 +185,20 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
                 () = &mut server_ends => None,
             };
             // The initial state is sent whole, since a client cannot resume within it.
-            let is_initial =
-                matches!(next, Some(Ok(WatchEvent::Object { change: None, .. } | WatchEvent::Bookmark { .. })));
-            if frames.lister.is_outdated() && !is_initial {
-                // The client resumes under the new schema. If it may hold objects that the old one altered, it lists.
-                if !frames.lister.has_altered_objects() {
-                    return None;
-                }
-                frames.failed = true;
-                break (frames.status(&Status::expired("the resource's schema has changed")), false);
-            }
-            let event = match next? {
-                Err(Some(status)) => {
+            let is_initial = matches!(
+                next,
+                Some(Ok(
+                    WatchEvent::Object { change: None, .. } | WatchEvent::Bookmark { initial_events_end: true, .. }
+                ))
+            );
+            let event = match next {
+                Some(Ok(event)) if shows && (is_initial || !frames.is_outdated()) => event,
+                Some(Err(Some(status))) => {
                     frames.failed = true;
                     break (frames.status(&status), false);
                 }
-                // The watcher is too slow or disconnected from the store; the client resumes or lists again.
-                next => next.ok().filter(|_| shows)?,
+                // The watch is over, outdated, too slow or cut off from the store; the client resumes or lists again.
+                _ => break (frames.last().await?, false),
             };
             if frames.view.webhook_version().is_some() {
                 Box::pin(watcher.convert_with(&event, &frames.lister, &frames.view, frames.selection.as_deref())).await;
@@ -211,7 +215,7 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
                         error = status.message,
                         "watch closed because conversion failed; check the CRD's conversion webhook"
                     );
-                    return None;
+                    break (frames.last().await?, false);
                 }
                 Err(status) => {
                     frames.failed = true;
@@ -238,11 +242,26 @@ struct Frames {
     selection: Option<Arc<Selection>>,
     /// Whether the next table includes column definitions; only a watch's first one does.
     columns: bool,
+    /// The newest revision that has been sent.
+    revision: u64,
     /// Whether an event failed to render. The client has been notified, and the watch ends.
     failed: bool,
 }
 
 impl Frames {
+    /// Returns whether the schema has been replaced, so that it would prune the fields which the new one adds.
+    fn is_outdated(&self) -> bool {
+        self.lister.is_outdated() || self.lister.generation().is_some_and(|generation| generation.has_ended())
+    }
+
+    /// Ends the watch. Returns an error if the client has a revision from after a change of the CRD: its next watch
+    /// would be accepted, although it has its objects in the old schema.
+    async fn last(&mut self) -> Option<Bytes> {
+        self.failed = true;
+        let is_expired = self.lister.generation()?.had_ended_at(self.revision).await;
+        is_expired.then(|| self.status(&expiry::expired_watch(&self.lister, self.revision)))
+    }
+
     /// Encodes an event for the client if it matches the selection.
     async fn selected(&mut self, event: WatchEvent) -> Result<Option<Bytes>, Status> {
         // The client keeps the last state that it saw. It would act on a deletion.
@@ -261,10 +280,11 @@ impl Frames {
 
     /// Encodes an event for the client. Large objects are re-encoded off the reactor.
     async fn shown(&mut self, event: &WatchEvent) -> Result<Bytes, Status> {
-        let size = match event {
-            WatchEvent::Object { object, .. } => object.json_len(),
-            WatchEvent::Bookmark { .. } => 0,
+        let (size, revision) = match event {
+            WatchEvent::Object { object, .. } => (object.json_len(), object.revision()),
+            WatchEvent::Bookmark { revision, .. } => (0, *revision),
         };
+        self.revision = self.revision.max(revision);
         if size <= offload::INLINE || (self.view.is_raw() && self.view.is_stored()) {
             return self.frame(event).await;
         }

@@ -233,6 +233,47 @@ fn annotation_protects_objects() {
 }
 
 #[test]
+fn removed_protection_is_warned_of() {
+    let (server, removal) = (populated(&[]), json!({"metadata": {"annotations": null}}));
+    protect(&server, "true");
+    assert!(patch(&server, CRD, &removal)[0].contains("no longer protected"));
+    protect(&server, "false");
+    assert!(patch(&server, CRD, &removal).is_empty());
+}
+
+#[test]
+fn protection_checks_through_webhook() {
+    let server = populated(&["--protect-custom-resources"]);
+    let rename = |mut object: Value, to: &str| {
+        let (old, new) = if to.ends_with("v1") { ("color", "colour") } else { ("colour", "color") };
+        (object["spec"], object["apiVersion"]) = (json!({new: object["spec"][old], "unused": 0}), to.into());
+        object
+    };
+    let webhook = Webhook::start(&["127.0.0.1"], move |review| Answer::Json(kube_rs::convert(&review, rename)));
+    let config = json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
+    let change = |versions: &[(&str, &str)]| {
+        let mut new = crd(versions);
+        new["spec"]["conversion"] =
+            json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": config}});
+        server.request("PATCH", CRD, Some(&new))
+    };
+    let (v1, v2) = (("v1", "colour"), ("v2", "color"));
+    assert_refused(&change(&[("v2", "shade"), v1]), "1 of 20 objects lose spec.colour when written through v2");
+    assert!(warnings(&change(&[v1, v2]), 200).is_empty());
+    assert_refused(&change(&[v1, ("v2", "shade")]), "1 of 20 objects lose spec.colour (such as red)");
+
+    // A version that already lacked the field may change, but must not become the storage version.
+    protect(&server, "false");
+    assert_eq!(change(&[("v3", "shade"), v1, v2]).status, 200);
+    protect(&server, "true");
+    assert_eq!(change(&[("v3", "tint"), v1, v2]).status, 200);
+    assert_refused(&change(&[v1, v2, ("v3", "tint")]), "lose spec.colour");
+
+    drop(webhook);
+    assert_refused(&change(&[("v3", "color"), v1, v2]), "not all of them could be checked");
+}
+
+#[test]
 fn flag_protects_objects() {
     let server = populated(&["--protect-custom-resources"]);
     assert_refused(&server.request("PATCH", CRD, Some(&crd(&[("v1", "color")]))), "lose spec.colour");

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod deletion;
+mod expiry;
 mod loading;
 mod schemas;
 mod stored;

@@ -91,6 +91,10 @@ fn series_end_with_crds_and_versions() {
     server.made(toys, toy("b"));
     await_creates(2);
 
+    // These documents are kept with the resource table that they were made from.
+    for path in ["/apis", "/openapi/v3"] {
+        await_status(&server, path, 200);
+    }
     delete(&server, &crd);
     await_status(&server, &crd, 404);
     await_none(&server, "churn.test");

@@ -78,6 +78,13 @@ impl Storage {
         generic_server::Storage::Open { backing: Box::new(self.backing.clone()), overrides: self.stores.others() }
     }
 
+    /// Lets the watches of these resources of the other servers resume across a restart, as the built-in groups' do.
+    pub(super) fn share_watch_floor(&self, others: [&Arc<Registry>; 2]) {
+        if let Some(floor) = self.listers.values().find_map(|lister| lister.watch_floor()) {
+            others.iter().for_each(|registry| floor.cover(registry.lister()));
+        }
+    }
+
     /// Returns the caches of the built-in groups, and of these resources of the other servers.
     pub(super) fn caches(&self, others: [&Arc<Registry>; 2]) -> Vec<Arc<Cache>> {
         let listers = self.listers.values().chain(others.map(|registry| registry.lister()));

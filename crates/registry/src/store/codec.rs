@@ -33,6 +33,7 @@ use storage::{
     limits::MAX_VALUE,
 };
 
+pub(super) use self::seal::edition;
 use self::{
     normalize::{Normalizer, read_untyped},
     seal::Seal,

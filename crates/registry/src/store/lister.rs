@@ -8,7 +8,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
@@ -22,6 +22,7 @@ use apimachinery::{
     },
     schema::raw,
 };
+use histograms::owned::Owner;
 use storage::{
     Error as StoreError, KeyValue, Memory, Range, RangeResult, Store,
     cache::{Cache, CacheEntry, CacheError, CacheOptions, Decode as _, DecodeError, Object, ReadAt, Snapshot},
@@ -30,7 +31,9 @@ use storage::{
 use super::{
     Backing, RegistrySettings, StoredForm,
     backend::{Backend, Stored, Subject, Visitor},
+    expiry::Expiry,
     external::{Adapter, External, Verbatim},
+    metrics,
     versions::ConversionCalls,
 };
 use crate::{features::FeatureGate, resource::Resource};
@@ -50,15 +53,18 @@ pub struct Lister {
     pub(super) prefix: Str,
     /// The rows of all versions, if there are several.
     versions: Vec<Resource>,
-    pub(super) conversion_calls: ConversionCalls,
+    pub(super) conversion_calls: Arc<ConversionCalls>,
     /// See [`Lister::is_outdated`].
     is_outdated: AtomicBool,
+    pub(super) expiry: OnceLock<Expiry>,
+    /// Keeps the store's series until the lister is stopped. An old copy of a resource table may hold it for much longer.
+    series: Mutex<Option<Owner>>,
     /// Where the objects are.
     pub(super) backend: Arc<dyn Backend>,
 }
 
 thread_safe::prove! {
-    Lister { row, store, cache, form, settings, prefix, versions, conversion_calls, is_outdated, backend }
+    Lister { row, store, cache, form, settings, prefix, versions, conversion_calls, is_outdated, expiry, series, backend }
 }
 
 impl Lister {
@@ -106,13 +112,15 @@ impl Lister {
         Arc::new(Lister {
             prefix: format!("{}/{}/", backing.root, row.storage_path).into(),
             store: backing.store_of(&row),
+            series: Mutex::new(Some(metrics::owner(&row))),
             row: Arc::new(row),
             cache: OnceLock::new(),
             form: Arc::new(form),
             settings: backing.settings.clone(),
             versions: if versions.len() > 1 { versions } else { Vec::new() },
-            conversion_calls: ConversionCalls::default(),
+            conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
+            expiry: OnceLock::new(),
             backend: Arc::new(Stored),
         })
     }
@@ -138,8 +146,10 @@ impl Lister {
             settings,
             prefix: prefix.into(),
             versions: if versions.len() > 1 { versions.to_vec() } else { Vec::new() },
-            conversion_calls: ConversionCalls::default(),
+            conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
+            expiry: OnceLock::new(),
+            series: Mutex::default(),
             backend: Arc::new(Adapter(external)),
         })
     }
@@ -154,8 +164,10 @@ impl Lister {
             settings: self.settings.clone(),
             prefix: self.prefix.clone(),
             versions: self.versions.clone(),
-            conversion_calls: ConversionCalls::default(),
+            conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
+            expiry: OnceLock::new(),
+            series: Mutex::default(),
             backend: Arc::new(Adapter(external)),
         }
     }
@@ -264,6 +276,7 @@ impl Lister {
     /// Stops the cache and its watches, when the resource is removed or its registry is replaced.
     pub fn stop(&self) {
         self.mark_outdated();
+        *self.series.lock().unwrap_or_else(PoisonError::into_inner) = None;
         if let Some(cache) = self.cache.get() {
             cache.stop();
         }
@@ -280,6 +293,7 @@ impl Lister {
     }
 
     /// Returns whether any custom resource has been read that its schema pruned or defaulted.
+    #[deprecated(note = "it does not tell whether a watch may resume; use `is_expired`")]
     pub fn has_altered_objects(&self) -> bool {
         self.form.has_altered()
     }

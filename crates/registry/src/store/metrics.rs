@@ -41,8 +41,13 @@ static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
     }
 });
 
-/// The resources that have a store. A changed CRD briefly has two.
+/// The resources that have a lister which is not stopped. A changed CRD briefly has two.
 static RESOURCES: ServerLocal<Owners> = ServerLocal::new(Owners::default);
+
+/// Returns the guard that keeps a resource's series.
+pub(super) fn owner(row: &Resource) -> Owner {
+    RESOURCES.get().add(&[&row.group, &row.plural])
+}
 
 /// Registers the storage operation metrics.
 pub fn register_storage_operations(registry: &Prometheus) {
@@ -76,7 +81,6 @@ pub(super) struct Measured {
     resource: Str,
     /// The series by [`Operation`], created on first use because most resources never need most of them.
     operations: [OnceLock<Series>; 6],
-    _series: Owner,
 }
 
 /// The series of one operation on one resource.
@@ -106,8 +110,7 @@ impl Drop for Running<'_> {
 impl Measured {
     pub(super) fn new(store: Arc<dyn Store>, row: &Resource) -> Self {
         let operations = from_fn(|_| OnceLock::new());
-        let owner = RESOURCES.get().add(&[&row.group, &row.plural]);
-        Measured { store, group: row.group.clone(), resource: row.plural.clone(), operations, _series: owner }
+        Measured { store, group: row.group.clone(), resource: row.plural.clone(), operations }
     }
 
     fn labels(&self, operation: usize) -> [&str; 3] {

@@ -4,8 +4,10 @@ use super::{
     object::CacheEntry,
     reader::{Cache, CacheError},
     snapshot::Snapshot,
+    sync::Ordering,
     writer::Phase,
 };
+use crate::Revision;
 
 impl Cache {
     /// Waits until the cache is ready. Fails if it was stopped.
@@ -20,6 +22,11 @@ impl Cache {
     /// Waits for readiness up to the read timeout. The cache may still not be ready afterward.
     pub async fn ready_in_time(&self) {
         let _ = tokio::time::timeout(self.shared.options.patience, self.ready()).await;
+    }
+
+    /// Returns the revision at which the cache last listed the store, or 0 before it is ready.
+    pub fn listed_at(&self) -> Revision {
+        self.shared.listed_at.load(Ordering::SeqCst)
     }
 
     pub(super) fn phase(&self) -> Phase {

@@ -64,6 +64,8 @@ pub(super) struct Shared {
     latest: RwLock<Snapshot>,
     /// The latest snapshot's revision.
     revision: AtomicU64,
+    /// The revision of the last list.
+    pub(super) listed_at: AtomicU64,
     pub(super) window: Window,
     pub(super) past: PastSnapshots,
     /// Notified when `latest` advances. Only reads waiting for a revision listen.
@@ -91,6 +93,7 @@ impl Shared {
             decodes_concurrently: AtomicBool::new(false),
             latest: RwLock::new(Snapshot::new(0, tree)),
             revision: AtomicU64::new(0),
+            listed_at: AtomicU64::new(0),
             window: Window::new(0, options.window),
             past: PastSnapshots::default(),
             fresh: Notify::new(),
@@ -119,6 +122,7 @@ impl Shared {
             _ => self.window.reset(snapshot.revision()),
         };
         let bytes = snapshot.tree().bytes();
+        self.listed_at.store(snapshot.revision(), Ordering::SeqCst);
         self.publish(snapshot);
         self.backlog.add_all(bytes);
         self.wake(ended);

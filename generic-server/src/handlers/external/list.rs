@@ -51,7 +51,7 @@ impl Position {
 
     fn token(&self, version: u64) -> String {
         let start = URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).expect("strings serialize"));
-        ContinueToken { revision: (version > 0).then_some(version), start }.token()
+        ContinueToken { revision: (version > 0).then_some(version), start, begun: None }.token()
     }
 }
 

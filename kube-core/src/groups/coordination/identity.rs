@@ -11,8 +11,11 @@ use apimachinery::{
 use aws_lc_rs::digest::{SHA256, digest};
 use generic_server::tasks::{Task, TaskResult};
 use registry::{Registry, options::DeleteOptions};
+use storage::cache::Object;
 
-const NAMESPACE: &str = "kube-system";
+use super::Predecessors;
+
+pub(super) const NAMESPACE: &str = "kube-system";
 const IDENTITY: &str = "kube-apiserver";
 const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
 const HOST_LABEL: &str = "kubernetes.io/hostname";
@@ -33,20 +36,35 @@ struct Lease {
     host: Str,
     /// This server's address, if advertised to peers.
     address: Option<String>,
+    predecessors: Arc<Predecessors>,
 }
 
 /// Renews this server's lease and removes expired ones.
-pub(crate) fn tasks(leases: &Arc<Registry>, host: &Str, address: Option<SocketAddr>) -> [Task; 2] {
+pub(crate) fn tasks(
+    leases: &Arc<Registry>,
+    host: &Str,
+    address: Option<SocketAddr>,
+    predecessors: Predecessors,
+) -> [Task; 2] {
     let name = server_name(host);
     let holder = format!("{name}_{}", uuid::Uuid::new_v4());
-    let lease =
-        Lease { leases: leases.clone(), name, holder, host: host.clone(), address: address.map(|a| a.to_string()) };
+    let lease = Lease {
+        leases: leases.clone(),
+        name,
+        holder,
+        host: host.clone(),
+        address: address.map(|a| a.to_string()),
+        predecessors: Arc::new(predecessors),
+    };
     let renew = Task::new("start-kube-apiserver-identity-lease-controller", move |cx| {
         let lease = lease.clone();
         async move {
             lease.leases.cache().ready().await?;
+            lease.predecessors.read(&lease.leases).await?;
             loop {
-                lease.renew().await?;
+                let renewed = lease.renew().await;
+                lease.predecessors.publish().await;
+                renewed?;
                 cx.ready();
                 tokio::select! {
                     () = cx.cancelled() => return Ok(()),
@@ -85,7 +103,7 @@ pub fn server_name(host: &str) -> String {
 }
 
 /// Encodes as lowercase, unpadded base32 (RFC 4648).
-fn base32(bytes: &[u8]) -> String {
+pub(super) fn base32(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let bit = |at: usize| bytes.get(at / 8).map_or(0, |byte| usize::from(byte >> (7 - at % 8) & 1));
     let digits = (0..(bytes.len() * 8).div_ceil(5)).map(|i| (0..5).fold(0, |n, k| n << 1 | bit(i * 5 + k)));
@@ -120,15 +138,20 @@ impl Lease {
         lease.set(&["spec", "holderIdentity"], self.holder.as_str());
         lease.set(&["spec", "leaseDurationSeconds"], DURATION);
         lease.set(&["spec", "renewTime"], Timestamp::now().text(TimeForm::Micros));
+        self.predecessors.annotate(&mut lease);
         lease
     }
+}
+
+pub(super) fn is_identity(lease: &Object) -> bool {
+    lease.labels().get(IDENTITY_LABEL) == Some(IDENTITY)
 }
 
 async fn collect(leases: &Registry) -> Result<(), Status> {
     let snapshot = leases.synced().await?;
     let now = Timestamp::now().seconds();
     for entry in snapshot.range(&leases.namespace_prefix(NAMESPACE), None) {
-        let Some(object) = entry.object().filter(|o| o.labels().get(IDENTITY_LABEL) == Some(IDENTITY)) else {
+        let Some(object) = entry.object().filter(|lease| is_identity(lease)) else {
             continue;
         };
         let lease = leases.decode(&object.json())?;

@@ -4,6 +4,7 @@ mod candidates;
 mod election;
 mod elections;
 mod identity;
+mod predecessors;
 
 use registry::resource::Resource;
 
@@ -20,6 +21,7 @@ const V1ALPHA2: GroupVersion = GroupVersion("coordination.k8s.io", "v1alpha2");
 pub(crate) use elections::task as elections;
 pub use identity::server_name;
 pub(crate) use identity::tasks as identity_tasks;
+pub(crate) use predecessors::Predecessors;
 
 pub use crate::leader_election::Timers as LeadershipTimers;
 

@@ -10,11 +10,16 @@ use crc32fast::Hasher;
 use crate::resource::Resource;
 
 /// Increment this when the built-in types, their defaults or their conversions change within a release, or the way that
-/// custom resources are pruned and defaulted.
+/// custom resources are pruned and defaulted. Watches from before such an upgrade then expire.
 const EDITION: u8 = 4;
 
 /// The length of a seal, in bytes.
 pub(super) const LEN: usize = u32::BITS as usize;
+
+/// Returns a checksum of this build's rules.
+pub(in crate::store) fn edition() -> u32 {
+    Seal::new(&[]).rules
+}
 
 /// Seals values, and recognizes those sealed under the same rules.
 pub(super) struct Seal {
@@ -38,7 +43,7 @@ impl Seal {
 
     /// Creates the seal of a custom resource, given a text that changes whenever one of its schemas does.
     pub(super) fn of_schemas(schemas: &[u8]) -> Self {
-        let mut rules = Hasher::new_with_initial(Seal::new(&[]).rules);
+        let mut rules = Hasher::new_with_initial(edition());
         rules.update(schemas);
         Seal { rules: rules.finalize() }
     }

@@ -1,21 +1,29 @@
 //! Converts cached objects for their readers, and keeps the results with the objects.
 //!
-//! A rule's result holds for good. A webhook can be replaced unnoticed, so its results expire. While it fails, lists and
-//! watches get expired ones, as they would from upstream's cache: an operator that serves its own webhook can start.
+//! A rule's result holds for good. A webhook can be replaced unnoticed, so its results expire. While it fails or hangs,
+//! lists and watches get expired ones, as they would from upstream's cache: an operator that serves its own webhook can
+//! start.
 
 use std::{
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use apimachinery::{codec::scan, meta::status::Status};
+use apimachinery::{codec::scan, meta::status::Status, schema::raw};
 use bytes::Bytes;
 use futures_util::{StreamExt, future::try_join_all, stream, stream::BoxStream};
 use storage::cache::{Fields, Labels, Object};
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    time::{Instant, timeout_at},
+};
 
 use super::{Lister, RESOURCE_VERSION, VersionForm, only};
-use crate::resource::{Converter, RemoteConversion};
+use crate::{
+    resource::{Converter, RemoteConversion, Resource},
+    store::codec,
+};
 
 /// How long a webhook's result is served to lists and watches.
 const MAX_AGE: Duration = Duration::from_secs(30);
@@ -24,6 +32,9 @@ const MAX_AGE: Duration = Duration::from_secs(30);
 const MAX_LABEL_AGE_PER_OBJECT: Duration = Duration::from_millis(50);
 /// How long expired results are served after a failure, before the webhook is asked for them again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How long a reader waits for expired results to be renewed: twice the time of the last late answer, within these bounds.
+const RENEWAL_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
+const LATE: &str = "it has not answered yet";
 /// The maximum objects and bytes per conversion batch.
 const BATCH_OBJECTS: usize = 200;
 const BATCH_BYTES: usize = 2 << 20;
@@ -36,19 +47,65 @@ const LOCKS: usize = 17;
 pub(in crate::store) struct ConversionCalls {
     /// Single-flight locks: one caller converts a batch, and the others reuse the result.
     locks: [Semaphore; LOCKS],
-    /// When a batch last failed.
-    failed_at: Mutex<Option<Instant>>,
+    renewals: Mutex<Renewals>,
+}
+
+/// How the calls for expired results have fared.
+#[derive(Default)]
+struct Renewals {
+    /// When one last failed or was overdue.
+    failed_at: Option<Instant>,
+    /// The time of the last late answer, unless one has failed since.
+    took: Duration,
 }
 
 impl Default for ConversionCalls {
     fn default() -> Self {
-        ConversionCalls { locks: std::array::from_fn(|_| Semaphore::new(1)), failed_at: Mutex::default() }
+        ConversionCalls { locks: std::array::from_fn(|_| Semaphore::new(1)), renewals: Mutex::default() }
     }
 }
 
 impl ConversionCalls {
-    fn failed_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
+    fn renewals(&self) -> MutexGuard<'_, Renewals> {
+        self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has_converted(&self, version: &VersionForm, object: &Object) -> bool {
+        let Some(kept) = object.converted(version.form(0)) else { return false };
+        let is_failing = || self.renewals().failed_at.is_some_and(|at| at.elapsed() < RETRY_DELAY);
+        !version.is_webhook || kept.at().elapsed() < MAX_AGE || is_failing()
+    }
+
+    fn known_in(&self, version: &VersionForm, object: &Object) -> Option<Bytes> {
+        if self.has_converted(version, object) {
+            return object.converted_json(version.form(0));
+        }
+        Some(object.json()).filter(|json| version.is_in(json))
+    }
+
+    /// Returns the lock of a batch, which is not empty.
+    fn lock_of(&self, batch: &[Arc<Object>]) -> &Semaphore {
+        &self.locks[batch[0].revision() as usize % LOCKS]
+    }
+
+    /// Returns the known results for a batch, and the objects that have none.
+    fn look_up(&self, version: &VersionForm, batch: &[Arc<Object>]) -> (Vec<Option<Bytes>>, Vec<Arc<Object>>) {
+        let found: Vec<_> = batch.iter().map(|object| self.known_in(version, object)).collect();
+        let missing = batch.iter().zip(&found).filter(|(_, json)| json.is_none()).map(|(object, _)| object.clone());
+        let missing = missing.collect();
+        (found, missing)
+    }
+
+    /// Converts the objects of a batch that still have no result. The caller has its lock.
+    async fn convert(
+        &self,
+        row: &Resource,
+        version: &VersionForm,
+        remote: &dyn RemoteConversion,
+        batch: &[Arc<Object>],
+    ) -> Result<Vec<Bytes>, Status> {
+        let (found, missing) = self.look_up(version, batch);
+        filled(found, ask(row, version, remote, &missing).await?)
     }
 }
 
@@ -58,7 +115,7 @@ impl Lister {
         if !version.is_remote() {
             return self.by_rule_in_version(version, object, true);
         }
-        match self.known_in(version, object) {
+        match self.conversion_calls.known_in(version, object) {
             Some(json) => Ok(json),
             None => only(self.batch_in_version(version, std::slice::from_ref(object)).await?),
         }
@@ -68,7 +125,7 @@ impl Lister {
     pub async fn reconvert(&self, version: &VersionForm, object: &Arc<Object>) -> Result<Bytes, Status> {
         match &version.converter {
             Converter::Remote(remote) if version.is_webhook && !version.is_in(&object.json()) => {
-                only(self.ask(version, &**remote, &[object]).await?)
+                only(ask(&self.row, version, &**remote, std::slice::from_ref(object)).await?)
             }
             _ => self.in_version(version, object).await,
         }
@@ -76,7 +133,7 @@ impl Lister {
 
     /// Returns an object's JSON in a locally converted version. `keep` caches the result with the object.
     pub fn by_rule_in_version(&self, version: &VersionForm, object: &Arc<Object>, keep: bool) -> Result<Bytes, Status> {
-        match (self.known_in(version, object), &version.converter) {
+        match (self.conversion_calls.known_in(version, object), &version.converter) {
             (Some(json), _) => Ok(json),
             (None, Converter::Rule(rule)) => {
                 let json = version.encode(&rule.from_storage(self.decode(&object.json())?));
@@ -137,16 +194,7 @@ impl Lister {
 
     /// Returns whether a conversion of the object is kept, and may still be served.
     pub fn has_converted(&self, version: &VersionForm, object: &Object) -> bool {
-        let Some(kept) = object.converted(version.form(0)) else { return false };
-        let is_failing = || self.conversion_calls.failed_at().is_some_and(|at| at.elapsed() < RETRY_DELAY);
-        !version.is_webhook || kept.at().elapsed() < MAX_AGE || is_failing()
-    }
-
-    fn known_in(&self, version: &VersionForm, object: &Object) -> Option<Bytes> {
-        if self.has_converted(version, object) {
-            return object.converted_json(version.form(0));
-        }
-        Some(object.json()).filter(|json| version.is_in(json))
+        self.conversion_calls.has_converted(version, object)
     }
 
     #[boxed::future]
@@ -154,74 +202,95 @@ impl Lister {
         let Converter::Remote(remote) = &version.converter else {
             return batch.iter().map(|object| self.by_rule_in_version(version, object, false)).collect();
         };
-        let mut found: Vec<Option<Bytes>> = batch.iter().map(|object| self.known_in(version, object)).collect();
-        if let Some(first) = found.iter().position(Option::is_none) {
-            let lock = &self.conversion_calls.locks[batch[first].revision() as usize % LOCKS];
-            let _turn = lock.acquire().await.map_err(Status::internal_error)?;
-            let mut missing = Vec::new();
-            for (json, object) in found.iter_mut().zip(batch) {
-                *json = json.take().or_else(|| self.known_in(version, object));
-                if json.is_none() {
-                    missing.push(object);
+        let calls = &self.conversion_calls;
+        let (found, missing) = calls.look_up(version, batch);
+        let expired: Option<Vec<Bytes>> = missing.iter().map(|object| object.converted_json(version.form(0))).collect();
+        let converted = match expired {
+            _ if missing.is_empty() => Vec::new(),
+            Some(expired) => self.renew(version, remote.clone(), missing).await.unwrap_or(expired),
+            None => {
+                let _turn = calls.lock_of(&missing).acquire().await;
+                calls.convert(&self.row, version, &**remote, &missing).await?
+            }
+        };
+        filled(found, converted)
+    }
+
+    /// Converts objects whose results have expired. Returns `None` if the webhook fails or is late. The call outlives its
+    /// reader, so that a hang is noticed even if clients give up first, and a slow webhook's answer is still kept.
+    async fn renew(
+        &self,
+        version: &VersionForm,
+        remote: Arc<dyn RemoteConversion>,
+        batch: Vec<Arc<Object>>,
+    ) -> Option<Vec<Bytes>> {
+        let (calls, row, version) = (self.conversion_calls.clone(), self.row.clone(), version.clone());
+        let (answer, answered) = oneshot::channel();
+        tokio::spawn(async move {
+            let (begun, (least, most)) = (Instant::now(), RENEWAL_TIMEOUT);
+            let deadline = begun + (2 * calls.renewals().took).clamp(least, most);
+            let note_failure = |error: &str| {
+                *calls.renewals() = Renewals { failed_at: Some(Instant::now()), took: Duration::ZERO };
+                tracing::warn!(resource = %row.qualified(), error, "conversion webhook failed, serving its earlier results");
+            };
+            let Ok(_turn) = timeout_at(deadline, calls.lock_of(&batch).acquire()).await else {
+                return note_failure(LATE);
+            };
+            let mut call = pin!(calls.convert(&row, &version, &*remote, &batch));
+            match timeout_at(deadline, &mut call).await {
+                Ok(Ok(converted)) => drop(answer.send(converted)),
+                Ok(Err(error)) => note_failure(&error.message),
+                Err(_) => {
+                    note_failure(LATE);
+                    drop(answer);
+                    if call.await.is_ok() {
+                        *calls.renewals() = Renewals { failed_at: None, took: begun.elapsed() };
+                    }
                 }
             }
-            let converted = self.ask_or_expired(version, &**remote, &missing).await?;
-            for (gap, json) in found.iter_mut().filter(|json| json.is_none()).zip(converted) {
-                *gap = Some(json);
-            }
-        }
-        found.into_iter().map(|json| json.ok_or_else(|| Status::internal_error("nothing converted"))).collect()
-    }
-
-    async fn ask_or_expired(
-        &self,
-        version: &VersionForm,
-        remote: &dyn RemoteConversion,
-        batch: &[&Arc<Object>],
-    ) -> Result<Vec<Bytes>, Status> {
-        let error = match self.ask(version, remote, batch).await {
-            Ok(converted) => return Ok(converted),
-            Err(error) => error,
-        };
-        let expired: Option<Vec<Bytes>> = batch.iter().map(|object| object.converted_json(version.form(0))).collect();
-        let Some(expired) = expired else { return Err(error) };
-        *self.conversion_calls.failed_at() = Some(Instant::now());
-        let resource = self.group_resource();
-        tracing::warn!(%resource, error = error.message, "conversion webhook failed, serving its earlier results");
-        Ok(expired)
-    }
-
-    /// Converts a batch remotely and keeps the results.
-    #[boxed::future]
-    async fn ask(
-        &self,
-        version: &VersionForm,
-        remote: &dyn RemoteConversion,
-        batch: &[&Arc<Object>],
-    ) -> Result<Vec<Bytes>, Status> {
-        if batch.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut values = Vec::with_capacity(batch.len());
-        for object in batch {
-            let mut value = self.decode(&object.json())?;
-            value.remove_at(&RESOURCE_VERSION);
-            values.push(value);
-        }
-        let begun = Instant::now();
-        let converted = remote.convert(values, &version.api_version).await?;
-        let kept = batch.iter().zip(converted).map(|(object, mut value)| {
-            // An external object's need not be a number, or be there at all.
-            if let Some(version) = scan::text(&object.json(), &RESOURCE_VERSION) {
-                value.set(&RESOURCE_VERSION, &*version);
-            }
-            let json = version.encode(&value);
-            let selectable = if version.is_webhook { Some(self.selectable(&self.row, &json)?) } else { None };
-            object.keep_converted(version.form(0), begun, &json, selectable);
-            Ok(json)
         });
-        kept.collect()
+        answered.await.ok()
     }
+}
+
+/// Converts a batch remotely and keeps the results.
+#[boxed::future]
+async fn ask(
+    row: &Resource,
+    version: &VersionForm,
+    remote: &dyn RemoteConversion,
+    batch: &[Arc<Object>],
+) -> Result<Vec<Bytes>, Status> {
+    if batch.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut values = Vec::with_capacity(batch.len());
+    for object in batch {
+        let mut value = raw::decode(&object.json()).map_err(Status::internal_error)?;
+        value.remove_at(&RESOURCE_VERSION);
+        values.push(value);
+    }
+    let begun = Instant::now();
+    let converted = remote.convert(values, &version.api_version).await?;
+    let kept = batch.iter().zip(converted).map(|(object, mut value)| {
+        // An external object's need not be a number, or be there at all.
+        if let Some(version) = scan::text(&object.json(), &RESOURCE_VERSION) {
+            value.set(&RESOURCE_VERSION, &*version);
+        }
+        let json = version.encode(&value);
+        let selectable = version.is_webhook.then(|| codec::selectable(&row.selectable_fields, &json));
+        let selectable = selectable.transpose().map_err(|error| Status::internal_error(error.0))?;
+        object.keep_converted(version.form(0), begun, &json, selectable);
+        Ok(json)
+    });
+    kept.collect()
+}
+
+/// Puts converted objects into the gaps of a batch.
+fn filled(found: Vec<Option<Bytes>>, converted: Vec<Bytes>) -> Result<Vec<Bytes>, Status> {
+    let mut converted = converted.into_iter();
+    let all: Option<_> = found.into_iter().map(|json| json.or_else(|| converted.next())).collect();
+    all.ok_or_else(|| Status::internal_error("nothing converted"))
 }
 
 /// Divides objects into batches that are bounded in count and size.

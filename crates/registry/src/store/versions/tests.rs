@@ -34,6 +34,7 @@ use crate::{
 struct Webhook {
     release: Mutex<Option<&'static str>>,
     objects: AtomicUsize,
+    delay: Mutex<Duration>,
 }
 
 #[async_trait]
@@ -41,6 +42,8 @@ impl RemoteConversion for Webhook {
     async fn convert(&self, mut objects: Vec<Value>, _: &str) -> Result<Vec<Value>, Status> {
         let release = *self.release.lock().unwrap();
         sleep(Duration::from_millis(1 + self.objects.fetch_add(objects.len(), Relaxed) as u64 / 100)).await;
+        let delay = *self.delay.lock().unwrap();
+        sleep(delay).await;
         let release = release.ok_or_else(|| Status::internal_error("down"))?;
         for object in &mut objects {
             object.set(&["metadata", "labels", "release"], release);
@@ -149,4 +152,34 @@ async fn stalled_list_blocks_no_other() {
     let mut stalled = it.lister.stream_in_version(it.version.clone(), it.objects.clone());
     stalled.try_next().await.unwrap();
     assert_eq!(timeout(Duration::from_secs(5), it.releases()).await.unwrap().len(), 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_webhook_does_not_stall_lists() {
+    let it = Fixture::new(1_000, 1).await;
+    it.releases().await;
+    *it.webhook.delay.lock().unwrap() = Duration::from_secs(3600);
+    sleep(Duration::from_secs(30)).await;
+    it.sent();
+    // A client that gives up at once still teaches the server.
+    assert!(timeout(Duration::from_millis(100), it.releases()).await.is_err());
+    sleep(Duration::from_secs(1)).await;
+    assert!(timeout(Duration::from_millis(100), it.releases()).await.is_ok());
+    for _ in 0..10 {
+        sleep(Duration::from_secs(7)).await;
+        assert_eq!(timeout(Duration::from_secs(2), it.releases()).await.unwrap(), ["old"; 1_000]);
+    }
+    assert_eq!(it.sent(), 400, "calls do not pile up");
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_webhook_still_renews_all_results() {
+    let it = Fixture::new(1_000, 1).await;
+    it.releases().await;
+    it.deploy(Some("new"));
+    *it.webhook.delay.lock().unwrap() = Duration::from_secs(3);
+    for release in ["old", "new"] {
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(it.releases().await, [release; 1_000]);
+    }
 }
