@@ -34,6 +34,10 @@ class Ended(Exception):
     """The case cannot go on."""
 
 
+class Violation(Exception):
+    """The first server broke a rule that needs no comparison."""
+
+
 class Stalled(Exception):
     """The servers differ after a slow step, so the case must start again."""
 

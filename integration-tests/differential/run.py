@@ -10,7 +10,7 @@ import traceback
 from collections.abc import Iterable
 
 from . import plan, shapes
-from .case import Case, Ended, Stalled
+from .case import Case, Ended, Stalled, Violation
 from .material import Material, Resource
 from .mutations import Mutations
 from .report import Report
@@ -160,6 +160,9 @@ class Run:
         except Stalled:
             session.close()
             raise
+        except Violation as violation:
+            self._counts["errors"] += 1
+            print(f"Violation in {planned.title}: {violation}")
         except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError):
             # A fault of the generator fails the run, but does not cost its findings.
             self._counts["errors"] += 1

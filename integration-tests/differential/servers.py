@@ -45,6 +45,7 @@ PROFILES = {
         "--feature-gates=MutatingAdmissionPolicy=true",
     ],
 }
+NO_WATCH_CACHE = "--watch-cache=false"
 ETCD_URL = f"http://{HOST}:{store.PORT}"
 GODEBUG = "madvdontneed=0,asyncpreemptoff=1,gcshrinkstackoff=1"
 # For requests that are sent together.
@@ -107,7 +108,7 @@ class Servers:
         if profile == COMBINATIONS:
             self.store = store.Store()
             # With a cache that lags, the Go server admits a write twice, first against an older object.
-            go.append("--watch-cache=false")
+            go.append(NO_WATCH_CACHE)
             ours = ours and [*ours, f"--etcd-servers={ETCD_URL}", prefix]
         first = [*ours, "--data-dir=data"] if ours else [*go, prefix]
         self.ours, self.go = Server("ours", directory, 20001, first), Server("Go", directory, 20002, go)

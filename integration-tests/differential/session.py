@@ -108,6 +108,15 @@ class Session:
             variables.values |= pair.webhook.variables(side)
         self._created: list[dict[str, None]] = [{} for _ in pair.servers]
 
+    @property
+    def first_server(self) -> Server:
+        """Our server, for requests that are not compared."""
+        return self._pair.servers[0]
+
+    def fill(self, text: str) -> str:
+        """Replaces variables with the first server's values."""
+        return self._variables[0].fill(text)
+
     def send(self, step: Step) -> Exchange:
         """Runs a step."""
         (step, requests), webhook = self._encode(step), self._pair.webhook

@@ -1,5 +1,6 @@
 """The family in which versions, conversion, webhooks, policies, verbs and a change of the schema meet."""
 
+import contextlib
 import random
 
 from testbed.client import Json
@@ -11,6 +12,7 @@ from .. import custom
 from . import built_in, definition
 from .admission import Admission
 from .history import History
+from .informers import Informers
 from .version import Version
 
 # The Go server needs seconds to load policies and schemas, so one configuration serves many objects.
@@ -34,22 +36,31 @@ def combination(case: Case, resource: Resource) -> None:
     """Configures admission for a kind, and takes objects through all of its versions."""
     if resource.plural in built_in.KINDS:
         versions = built_in.versions(resource.plural)
-        histories = _begin(case, Admission(case, versions), versions)
+        for history in _begin(case, Admission(case, versions), versions):
+            history.finish(versions)
     else:
-        crd = definition.draw(case.rng)
-        custom.install(case, resource, crd)
-        versions = definition.versions(crd)
-        admission = Admission(case, versions)
-        _await_schema(case, admission, crd)
-        histories = _begin(case, admission, versions)
+        _custom(case, resource)
+
+
+def _custom(case: Case, resource: Resource) -> None:
+    crd = definition.draw(case.rng)
+    custom.install(case, resource, crd)
+    versions = definition.versions(crd)
+    admission = Admission(case, versions)
+    _await_schema(case, admission, crd)
+    histories = _begin(case, admission, versions)
+    with contextlib.closing(Informers(case, crd)) as informers:
         crd = definition.changed(case.rng, crd)
         path, patch = f"{resource.path}/{crd['metadata']['name']}", {"spec": crd["spec"]}
         if not case.send("PATCH", path, patch, headers={"Content-Type": MERGE}).ok:
             raise Ended
         _await_schema(case, admission, crd)
+        informers.follow(crd)
+        informers.apply_again()
         versions = definition.versions(crd)
-    for history in histories:
-        history.finish(versions)
+        for history in histories:
+            history.finish(versions)
+        informers.follow_further_changes(path)
 
 
 def _begin(case: Case, admission: Admission, versions: list[Version]) -> list[History]:
