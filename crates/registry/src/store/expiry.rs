@@ -123,7 +123,12 @@ impl Lister {
         let Some(generation) = self.generation() else { return self.is_below_floor(revision).await };
         // A custom resource's cache begins with its first request, which may be long after the server's start.
         let since_start = generation.definitions().unwrap_or(self);
-        Ok(since_start.is_below_floor(revision).await? || generation.began_after(revision).await?)
+        if since_start.is_below_floor(revision).await? {
+            return Ok(true);
+        }
+        // The cache began within the generation. Its own revisions are valid even if the store has compacted them.
+        let is_of_cache = (1..=revision).contains(&self.cache().listed_at());
+        Ok(!is_of_cache && generation.began_after(revision).await?)
     }
 
     async fn is_below_floor(&self, revision: Revision) -> Result<bool, Status> {
