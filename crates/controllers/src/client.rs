@@ -227,6 +227,19 @@ impl Client {
         self.exchange(Method::PUT, path, Some(object)).await
     }
 
+    /// Runs a write that goes straight to the store. It is bound to the term and audited like an update.
+    pub(crate) async fn update_in_store(
+        &self,
+        path: &str,
+        object: &Value,
+        write: impl Future<Output = Result<Bytes, Status>>,
+    ) -> Result<(), Status> {
+        let request = Request::put(path).header(USER_AGENT, self.agent).body(object).map_err(Status::internal_error)?;
+        let pipeline = self.pipeline_slot.pipeline().await?;
+        let _term = self.term()?;
+        pipeline.audit_as(self.user.clone(), request, write).await
+    }
+
     /// Applies a JSON merge patch to an object.
     pub async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Status> {
         let body = json::encode(patch).into();

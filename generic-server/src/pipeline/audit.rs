@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{
-    Str,
+    Str, Value,
     codec::{Media, cbor, json, protobuf, yaml},
     meta::{
         go_text::quote,
@@ -43,6 +43,32 @@ pub(super) async fn step(request: &Request, recorder: &mut StepRecorder<'_>) -> 
     }
     recorder.passed();
     Ok(())
+}
+
+/// Emits the events of a request around the write that stands for it, which returns the JSON of its result.
+pub(super) async fn around(
+    request: &Request,
+    object: &Value,
+    deadline: Instant,
+    write: impl Future<Output = Result<Bytes, Status>>,
+) -> Result<(), Status> {
+    let audit = &request.audit;
+    begin(request, Some(&request.user), Instant::now());
+    if !audit.emit(Stage::RequestReceived).wait_until(deadline).await {
+        audit.refused();
+        return Err(Status::internal_error("failed to store audit event"));
+    }
+    audit.object(object);
+    let result = write.await;
+    match &result {
+        Ok(json) => {
+            audit.answered(200, None);
+            note(audit, vec![json.clone()], false);
+        }
+        Err(status) => audit.answered(status.code, Some(Arc::new(status.clone()))),
+    }
+    audit.emit(Stage::ResponseComplete).wait_until(deadline).await;
+    result.map(drop)
 }
 
 /// Evaluates the policy for a request once its user is known (`None` if unauthenticated).

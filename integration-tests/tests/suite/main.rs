@@ -22,6 +22,7 @@ mod continuous;
 mod controllers;
 mod conversion;
 mod crd_changes;
+mod crd_migration;
 mod crd_transitions;
 mod crd_versions;
 mod crds;

@@ -2,28 +2,36 @@
 //!
 //! That list is the only state, so a migration resumes after a restart. It needs no StorageVersionMigration, whose API
 //! and role are off by default before 1.37.
+//!
+//! It is a storage operation: admission and validation do not run, since they could change or refuse what was checked.
+
+mod loss;
+mod managers;
+mod object;
+mod pass;
 
 use std::{sync::Arc, time::Duration};
 
-use apiextensions::impact::{Effect, EffectKind, Impact, StoredPages, decode_stored, lost_fields};
+use apiextensions::impact::StoredPages;
 use apimachinery::{
     Str, Value,
     json::scan,
-    meta::{GrRef, Meta, kind_of, status::Status},
+    meta::{GrRef, Meta, status::Status},
     object,
 };
 use auth::User;
+use futures_util::future::join_all;
 use generic_server::{offload, table::Lookup};
 use registry::fields::items;
 use storage::cache::Object;
 use tokio::time::Instant;
 
-use super::{NAME, WORKERS, definition, objects};
+use self::pass::Pass;
+use super::{NAME, WORKERS, definition};
 use crate::{
     client::{Client, segment},
     context::ControllerContext,
     follow::follow,
-    kinds::StoredKind,
     leadership::Office,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
@@ -40,11 +48,17 @@ pub(crate) const OFFICE: Office = Office {
 
 /// The CRD's condition. A StorageVersionMigration keeps its own state in `StorageMigrating`.
 const CONDITION: &str = "StorageMigrated";
+const RUNNING: &str = "MigrationRunning";
+const FAILED: &str = "MigrationFailed";
 const SUCCEEDED: &str = "MigrationSucceeded";
 /// The time for other servers to see a new storage version, and for writes in the old one to end.
 const SETTLE: Duration = Duration::from_secs(5);
 /// A stopped migration pauses for this many times the duration of its last pass, between 5 and 105 seconds.
 const PAUSE_FACTOR: u32 = 20;
+/// A pass that has lasted this long reports its first obstacle without waiting for its end.
+const EARLY_REPORT: Duration = Duration::from_secs(20);
+/// The number of one CRD's objects that are migrated at once.
+const CONCURRENT_OBJECTS: usize = 4;
 
 /// Runs migrations.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
@@ -84,39 +98,27 @@ struct Migration<'a> {
     storage: Str,
 }
 
-/// The result of a pass over the objects.
-#[derive(Default)]
-struct Pass {
-    rewritten: usize,
-    /// What the objects that were left alone would have lost.
-    impact: Impact,
-}
-
 async fn sync(shared: &ControllerContext, name: &str) -> Result<Outcome, Status> {
     let Some(object) = shared.definitions.find("", name).await? else { return Ok(Outcome::Done) };
     let definition = offload::once(object.json_len(), || shared.definitions.decode(&object.json()))?;
     let Some(storage) = definition::storage_version(&definition).map(Str::from) else { return Ok(Outcome::Done) };
-    let is_due = items(&definition, &["status", "storedVersions"]).iter().any(|v| v.as_str() != Some(&storage));
     let client = shared.client().acting_as(User::loopback(), NAME);
     let mut migration = Migration { shared, client, definition, storage };
-    let is_begun = migration.condition().is_some_and(|condition| condition.str_at(&["reason"]) != Some(SUCCEEDED));
-    if !is_due && !is_begun || Meta::of(&migration.definition).is_terminating() {
+    let is_begun = migration.reason().is_some_and(|reason| reason != SUCCEEDED);
+    if !migration.is_due() && !is_begun || Meta::of(&migration.definition).is_terminating() {
         return Ok(Outcome::Done);
     }
     if !is_begun {
-        migration.report("MigrationRunning", "Objects are being rewritten in the storage version").await?;
+        migration.report(RUNNING, "Objects are being rewritten in the storage version").await?;
     }
     let settled = Instant::now() + SETTLE;
     loop {
         let begun = Instant::now();
         let (reason, message) = match migration.pass().await {
             Err(status) if status.is_conflict() => return Err(status),
-            Err(status) => ("MigrationFailed", status.message),
-            Ok(Pass { impact, .. }) if impact.loses_data() => {
-                ("FieldsWouldBeLost", format!("If they are rewritten, {}", impact.sentences("").join("; ")))
-            }
-            Ok(Pass { impact, .. }) if !impact.is_complete() => ("MigrationFailed", impact.sentences("").join("; ")),
-            Ok(Pass { rewritten: 0, .. }) if begun >= settled => {
+            Err(status) => (FAILED, status.message),
+            Ok(pass) if let Some(obstacle) = pass.obstacle() => obstacle,
+            Ok(pass) if !pass.is_unsettled && begun >= settled => {
                 let message = format!("All objects are stored in {}", migration.storage);
                 return migration.report(SUCCEEDED, &message).await.map(|()| Outcome::Done);
             }
@@ -131,42 +133,55 @@ async fn sync(shared: &ControllerContext, name: &str) -> Result<Outcome, Status>
 }
 
 impl Migration<'_> {
-    /// Rewrites the objects in other versions that lose nothing by it. Fails with a conflict if the CRD changes.
-    async fn pass(&self) -> Result<Pass, Status> {
-        let name = Meta::of(&self.definition).name();
+    fn is_due(&self) -> bool {
+        let is_old = |name: &Value| name.as_str() != Some(&self.storage);
+        // Clients of an old version record managers in it for as long as it is served.
+        let is_retired = |version: &Value| {
+            version.get("name").is_some_and(is_old) && version.get("served").and_then(Value::as_bool) != Some(true)
+        };
+        let observed = self.condition().and_then(|condition| condition.get("observedGeneration")?.as_i64());
+        let is_changed = observed.is_some_and(|observed| observed != Meta::of(&self.definition).generation());
+        items(&self.definition, &["status", "storedVersions"]).iter().any(is_old)
+            || is_changed && items(&self.definition, &["spec", "versions"]).iter().any(is_retired)
+    }
+
+    /// Migrates the objects that lose nothing by it. Fails with a conflict if the CRD changes.
+    async fn pass(&mut self) -> Result<Pass, Status> {
+        let name = Str::from(Meta::of(&self.definition).name());
         let (plural, group) = name.split_once('.').unwrap_or_default();
         let kinds = self.shared.kinds.confirmed(Lookup::Group(group)).await?;
         let kind = kinds.resource(GrRef::new(group, plural)).filter(|kind| !kind.lister.row.built_in);
         let kind = kind.ok_or_else(|| Status::service_unavailable("no version is served"))?;
-        let (lister, mut pass) = (&kind.lister, Pass::default());
-        let mut pages = StoredPages::new(lister);
+        let changed = Status::stale(&self.shared.definitions.group_resource(), &name);
+        if kind.lister.row.version != self.storage {
+            return Err(changed);
+        }
+        let (mut pages, mut pass, begun) = (StoredPages::new(&kind.lister), Pass::default(), Instant::now());
         while let Some(page) = pages.next_page().await.map_err(Status::internal_error)? {
-            for value in page {
+            for batch in page.chunks(CONCURRENT_OBJECTS) {
                 tokio::task::yield_now().await;
-                let size = value.value.len();
-                let Some(stored) = offload::once(size, || decode_stored(&value.value)) else {
-                    pass.impact.add_unreadable();
-                    continue;
-                };
-                if kind_of(&stored).version == self.storage {
-                    pass.impact.add(&stored, Vec::new());
-                    continue;
+                let results = join_all(batch.iter().map(|value| object::migrate(&self.client, kind, value.clone())));
+                let results = results.await;
+                if kind.lister.is_outdated() {
+                    return Err(changed);
                 }
-                let entry = offload::once(size, || lister.cache().entry_of(value));
-                let object = lister.readable(&entry)?;
-                let lost = lost_fields(&stored, &round_trip(kind, object).await?);
-                if lister.is_outdated() || lister.row.version != self.storage {
-                    return Err(Status::stale(&self.shared.definitions.group_resource(), name));
+                for (value, result) in batch.iter().zip(results) {
+                    pass.add(kind, &value.key, result);
                 }
-                if lost.is_empty() {
-                    objects::rewrite(&self.client, kind, object, objects::MERGE_PATCH).await?;
-                    pass.rewritten += 1;
+                // A webhook that hangs can make a pass last for hours.
+                if begun.elapsed() > EARLY_REPORT
+                    && self.reason() == Some(RUNNING)
+                    && let Some((reason, message)) = pass.obstacle()
+                {
+                    self.report(reason, &message).await?;
                 }
-                let effects = lost.into_iter().map(|field| Effect::new(EffectKind::Lost, &self.storage, field));
-                pass.impact.add(&stored, effects.collect());
             }
         }
         Ok(pass)
+    }
+
+    fn reason(&self) -> Option<&str> {
+        self.condition()?.str_at(&["reason"])
     }
 
     fn condition(&self) -> Option<&Value> {
@@ -198,17 +213,4 @@ impl Migration<'_> {
         self.definition = self.client.merge(&path, &patch).await?;
         Ok(())
     }
-}
-
-/// Returns what readers of an object's present version would get after a rewrite. Only the way back can tell whether
-/// a webhook has moved a field or dropped it.
-async fn round_trip(kind: &StoredKind, object: &Object) -> Result<Value, Status> {
-    let lister = &kind.lister;
-    let mut value = offload::once(object.json_len(), || lister.decode(&object.json()))?;
-    let own = kind_of(&value).version;
-    for version in [&kind.version, &lister.row.version, &own] {
-        let row = lister.versions().iter().find(|row| row.version == *version).unwrap_or(&lister.row);
-        value = lister.value_in_version(row, value).await?;
-    }
-    Ok(value)
 }

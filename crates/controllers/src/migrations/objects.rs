@@ -16,7 +16,7 @@ use storage::cache::Object;
 use super::{NAME, Resource};
 use crate::{client::Client, context::ControllerContext, kinds::StoredKind, objects::all};
 
-pub(super) const MERGE_PATCH: &str = "application/merge-patch+json";
+const MERGE_PATCH: &str = "application/merge-patch+json";
 
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {
@@ -72,12 +72,7 @@ pub(super) fn may_pass(status: &Status) -> bool {
 }
 
 /// Sends an empty patch for an object, unless it has been changed or deleted.
-pub(super) async fn rewrite(
-    client: &Client,
-    kind: &StoredKind,
-    object: &Object,
-    patch_type: &'static str,
-) -> Result<(), Status> {
+async fn rewrite(client: &Client, kind: &StoredKind, object: &Object, patch_type: &'static str) -> Result<(), Status> {
     let value = kind.lister.decode(&object.json())?;
     let meta = Meta::of(&value);
     let config = object! {

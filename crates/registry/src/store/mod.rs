@@ -23,6 +23,7 @@ mod metrics;
 mod reserve;
 mod rewrite;
 mod span;
+mod storage_write;
 #[cfg(test)]
 mod tests;
 mod timestamp_comparison;

@@ -43,6 +43,8 @@ pub(super) struct Translator<'a> {
     /// The schema errors that the object has already.
     errors: usize,
     probes_left: usize,
+    /// Whether probes may remove fields, besides altering them.
+    removes: bool,
 }
 
 /// The fields that differ only in list items and map keys. They are probed together, so the number of probes depends on
@@ -66,7 +68,17 @@ impl<'a> Translator<'a> {
         let source = versions.convert(object, to.0, from.0).ok();
         let errors = source.as_ref().map_or(0, |source| schema::validate(from.1, source, &Path::ROOT).len());
         let object = source.and_then(|source| versions.convert(&source, from.0, to.0).ok().map(|back| (source, back)));
-        Translator { versions, from, to, present, object, errors, probes_left }
+        Translator { versions, from, to, present, object, errors, probes_left, removes: true }
+    }
+
+    /// Makes later translations only alter fields, which finds fewer of those that depend on them.
+    pub(super) fn stop_removing(&mut self) {
+        self.removes = false;
+    }
+
+    /// Returns whether the object converts, and the translations so far had all the probes that they needed.
+    pub(super) fn has_probed_all(&self) -> bool {
+        self.object.is_some() && self.probes_left > 0
     }
 
     /// Returns the fields that depend on these fields of the version `from`.
@@ -90,15 +102,17 @@ impl<'a> Translator<'a> {
 
     /// Returns what depends on a group; none if no change to it converts.
     fn of_group(&mut self, fields: &FieldSet, path: &[Str], group: &Group<'_>) -> Option<FieldSet> {
-        let is_required = group.field.is_some_and(|field| field.required);
-        let mut found = if is_required { None } else { self.probe(fields, path, &|_| None) };
+        let is_required = self.versions.needs_whole_objects() && group.field.is_some_and(|field| field.required);
+        let mut found = if is_required || !self.removes { None } else { self.probe(fields, path, &|_| None) };
         // Removing a field that has its default shows nothing.
         let is_known = |found: &Option<FieldSet>| found.as_ref().is_some_and(|found| !found.is_empty());
         if !is_known(&found) || group.field.is_some_and(|field| field.schema.default.is_some()) {
+            let tries_all = found.is_none() && !self.versions.needs_whole_objects();
             for way in 0..ALTERATIONS {
                 let Some(more) = self.probe(fields, path, &|value| Some(group.altered(value, way))) else { continue };
                 // An altered key may be that of another item, which then seems to stay.
-                let is_enough = !more.is_empty() && !group.is_container;
+                // Without a removal, each part of a text may lead to a field of its own.
+                let is_enough = !more.is_empty() && !group.is_container && !tries_all;
                 found = Some(found.unwrap_or_default().union(&more));
                 if is_enough {
                     break;
@@ -110,7 +124,7 @@ impl<'a> Translator<'a> {
                 Some(FieldSet(Map::from_entries(outermost(&found.0, Type::root(self.to.1)))))
             }
             // An enum's tag can only go with the enum.
-            None if group.has_optional_parent => self.probe(fields, &path[..path.len() - 1], &|_| None),
+            None if group.has_optional_parent && self.removes => self.probe(fields, &path[..path.len() - 1], &|_| None),
             found => found,
         }
     }
@@ -120,7 +134,8 @@ impl<'a> Translator<'a> {
         self.probes_left = self.probes_left.checked_sub(1)?;
         let (source, before) = self.object.as_ref()?;
         let probe = edited(source, &fields.0, Type::root(self.from.1), path, edit);
-        if probe == *source || schema::validate(self.from.1, &probe, &Path::ROOT).len() > self.errors {
+        let is_invalid = || schema::validate(self.from.1, &probe, &Path::ROOT).len() > self.errors;
+        if probe == *source || self.versions.needs_whole_objects() && is_invalid() {
             return None;
         }
         let after = self.versions.convert(&probe, self.from.0, self.to.0).ok()?;
@@ -143,7 +158,9 @@ fn collect<'s>(
         if parent.keys.contains(&child.step) {
             return;
         }
-        let is_container = has_children(child.set) || !child.keys.is_empty();
+        // A manager can own a map's key without any of the fields in its value.
+        let is_struct = || matches!(child.ty.atom(Some(child.value)), Atom::Map(map) if !map.atomic);
+        let is_container = has_children(child.set) || !child.keys.is_empty() || child.step == ANY && is_struct();
         let group = Group { field: child.field, has_optional_parent, is_container, keys: child.keys };
         path.push(child.step.clone());
         collect(child.value, child.set, child.ty, &group, path, groups);

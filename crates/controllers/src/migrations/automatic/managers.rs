@@ -1,0 +1,66 @@
+//! Runs the search for the managers' fields, which is synchronous, with conversions that may call a webhook.
+
+use std::sync::Arc;
+
+use apimachinery::{
+    Str, Value,
+    meta::status::Status,
+    patch::apply::{ConvertError, MovedManagers, Versions},
+    schema::Schema,
+};
+use registry::{Lister, resource::Resource};
+use tokio::sync::{mpsc, oneshot};
+
+/// A conversion that the search waits for.
+struct Request {
+    object: Value,
+    to: Str,
+    reply: oneshot::Sender<Result<Value, Status>>,
+}
+
+/// A resource's versions, for a thread that may block.
+struct BlockingVersions {
+    lister: Arc<Lister>,
+    requests: mpsc::Sender<Request>,
+}
+
+/// Finds what the managers of `object`, which is in the storage version, own there. It was converted from `original`.
+pub(super) async fn find(lister: &Arc<Lister>, object: &Value, original: &Value) -> Result<MovedManagers, Status> {
+    let (requests, mut received) = mpsc::channel(1);
+    let versions = BlockingVersions { lister: lister.clone(), requests };
+    let states = (object.clone(), original.clone());
+    let search = tokio::task::spawn_blocking(move || MovedManagers::find(&states.0, &states.1, &versions));
+    while let Some(Request { object: probe, to, reply }) = received.recv().await {
+        let (from, to) = (row_of(lister, probe.str_at(&["apiVersion"]).unwrap_or_default())?, row_of(lister, &to)?);
+        let mut result = lister.value_as(to, probe.clone()).await;
+        if result.is_err() {
+            // The search takes an error to mean that it has made the object invalid, so an outage must not reach it.
+            lister.value_as(from, object.clone()).await?;
+            result = lister.value_as(to, probe).await;
+            lister.value_as(from, object.clone()).await?;
+        }
+        let _ = reply.send(result);
+    }
+    let found = search.await.map_err(Status::internal_error)?;
+    found.map_err(|why| Status::unknown_error(format!("its managedFields cannot be moved: {why}")))
+}
+
+/// Returns the row of a version, served or not.
+pub(super) fn row_of<'a>(lister: &'a Lister, api_version: &str) -> Result<&'a Resource, Status> {
+    let row = lister.versions().iter().find(|row| row.api_version() == api_version);
+    row.ok_or_else(|| Status::unknown_error(format!("the definition has no version {api_version}")))
+}
+
+impl Versions for BlockingVersions {
+    fn schema(&self, version: &str) -> Option<&Schema> {
+        row_of(&self.lister, version).ok().map(|row| &*row.schema)
+    }
+
+    fn convert(&self, object: &Value, _from: &str, to: &str) -> Result<Value, ConvertError> {
+        let (reply, result) = oneshot::channel();
+        // If the migration has ended, this drops `reply`.
+        let _ = self.requests.blocking_send(Request { object: object.clone(), to: to.into(), reply });
+        let result = result.blocking_recv().map_err(|_| ConvertError(Str::new_static("the migration has ended")))?;
+        result.map_err(|status| ConvertError(status.message.into()))
+    }
+}

@@ -1,0 +1,148 @@
+//! Migrates one object: converts it, checks the result, moves its managers, and stores that very value.
+
+use std::collections::BTreeSet;
+
+use apiextensions::impact::{decode_stored, lost_fields};
+use apimachinery::{
+    Value,
+    meta::{GvrRef, Meta, kind_of, status::Status},
+    patch::apply::MovedManagers,
+    schema,
+};
+use generic_server::offload;
+use registry::{
+    fields::items,
+    resource::{Converter, Resource},
+};
+use storage::KeyValue;
+
+use super::{loss::lost_by_webhook, managers};
+use crate::{
+    client::{Client, segment},
+    kinds::{StoredKind, collection},
+};
+
+/// The most writes of one object in a pass.
+const MAX_ATTEMPTS: usize = 5;
+
+/// What has become of an object.
+pub(super) enum Migrated {
+    /// It was in the storage version already, and now its managers are too. Or it is gone.
+    Current,
+    /// It was in another version.
+    Rewritten,
+    /// Other writes came first each time.
+    Contended,
+    /// It is left as it is stored, because it would lose these fields.
+    Lossy(Value, BTreeSet<String>),
+}
+
+/// Migrates a stored value, or those that replace it meanwhile.
+pub(super) async fn migrate(client: &Client, kind: &StoredKind, mut value: KeyValue) -> Result<Migrated, Status> {
+    let (lister, storage) = (&kind.lister, &kind.lister.row);
+    // This is kept across attempts, since a busy object changes more often than the search could be repeated.
+    let mut moved = MovedManagers::default();
+    for _ in 0..MAX_ATTEMPTS {
+        let size = value.value.len();
+        let stored = offload::once(size, || decode_stored(&value.value));
+        let stored = stored.ok_or_else(|| Status::unknown_error("it cannot be decrypted or decoded"))?;
+        let is_old = kind_of(&stored).version != storage.version;
+        let (mut original, mut object) = (stored.clone(), stored.clone());
+        if is_old {
+            original = read(kind, &value)?;
+            let (converted, lost) = convert(kind, &stored, &original, size).await?;
+            if !lost.is_empty() {
+                return Ok(Migrated::Lossy(stored, lost));
+            }
+            object = converted;
+        }
+        let mut result = offload::once(size, || moved.applied_to(&object));
+        if result.is_none() {
+            let served = if is_old { object.clone() } else { read(kind, &value)? };
+            moved = managers::find(lister, &served, &original).await?;
+            result = offload::once(size, || moved.applied_to(&object));
+        }
+        let object = result.ok_or_else(|| Status::unknown_error("its managedFields are malformed"))?;
+        if object == stored {
+            return Ok(Migrated::Current);
+        }
+        let (meta, resource) = (Meta::of(&object), GvrRef::new(&kind.group, &storage.version, &kind.plural));
+        let path = format!("{}/{}", collection(resource, meta.namespace()), segment(meta.name()));
+        match client.update_in_store(&path, &object, lister.replace_stored(&value, &object)).await {
+            Ok(()) if is_old => return Ok(Migrated::Rewritten),
+            Ok(()) => return Ok(Migrated::Current),
+            Err(status) if status.is_conflict() && !lister.is_outdated() => {}
+            Err(status) => return Err(status),
+        }
+        let page = lister.stored_page(Some(value.key.to_string()), 1).await.map_err(Status::internal_error)?;
+        match page.items.into_iter().find(|found| found.key == value.key) {
+            Some(newer) => value = newer,
+            None => return Ok(Migrated::Current),
+        }
+    }
+    Ok(Migrated::Contended)
+}
+
+/// Returns what readers of a value's own version see, without the resourceVersion.
+fn read(kind: &StoredKind, value: &KeyValue) -> Result<Value, Status> {
+    offload::once(value.value.len(), || {
+        let json = kind.lister.served_json(value).map_err(|error| Status::unknown_error(error.0))?;
+        let mut object = kind.lister.decode(&json)?;
+        object.remove_at(&["metadata", "resourceVersion"]);
+        Ok(object)
+    })
+}
+
+/// Returns an object in the storage version, with its defaults, and the fields that it loses there. Only the way back
+/// can tell whether a webhook has moved a field or dropped it.
+async fn convert(
+    kind: &StoredKind,
+    stored: &Value,
+    read: &Value,
+    size: usize,
+) -> Result<(Value, BTreeSet<String>), Status> {
+    let (lister, storage) = (&kind.lister, &kind.lister.row);
+    let own = managers::row_of(lister, read.str_at(&["apiVersion"]).unwrap_or_default())?;
+    let mut bare = lister.value_of_request(storage, read.clone()).await?;
+    let undeclared = offload::once(size, || {
+        let undeclared = schema::prune(&storage.schema, &mut bare);
+        schema::prune_converted(&storage.schema, &mut bare);
+        undeclared
+    });
+    let object = offload::once(size, || defaulted(storage, &bare))?;
+    let back = lister.value_as(own, object.clone()).await?;
+    if !matches!(own.conversion, Some(Converter::Remote(_))) {
+        return Ok((object, offload::once(size, || lost_fields(stored, &back))));
+    }
+    let bare = if bare == object { back.clone() } else { lister.value_as(own, bare).await? };
+    let lost = offload::once(size, || {
+        // The next write through the old version adds that version's defaults.
+        let on_write = lost_by_webhook(&own.schema, read, &bare, &defaulted(own, &back)?);
+        Ok::<_, Status>(&lost_by_webhook(&own.schema, stored, &bare, &back) | &on_write)
+    })?;
+    // An apply converts the object to the version of each manager, and does not prune it.
+    if let Some(field) = undeclared.first()
+        && lost.is_empty()
+        && kind.versions.contains(&own.version)
+        && has_applier(read, own)
+    {
+        return Err(Status::unknown_error(format!(
+            "applies in {} would fail, because the conversion webhook returns {field}, which {} does not declare",
+            own.version, storage.version
+        )));
+    }
+    Ok((object, lost))
+}
+
+fn defaulted(row: &Resource, object: &Value) -> Result<Value, Status> {
+    let mut object = object.clone();
+    schema::try_apply_defaults(&row.schema, &mut object).map_err(Status::request_entity_too_large)?;
+    Ok(object)
+}
+
+fn has_applier(object: &Value, row: &Resource) -> bool {
+    let version = row.api_version();
+    items(object, &["metadata", "managedFields"]).iter().any(|entry| {
+        entry.str_at(&["operation"]) == Some("Apply") && entry.str_at(&["apiVersion"]) == Some(version.as_str())
+    })
+}

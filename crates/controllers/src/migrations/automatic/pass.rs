@@ -1,0 +1,112 @@
+//! Counts the results of one pass over a CRD's objects, and says why it could not migrate them all.
+
+use apiextensions::impact::{Effect, EffectKind, Impact};
+use apimachinery::{
+    Value,
+    meta::{kind_of, status::Status},
+};
+use generic_server::logging::escaped;
+
+use super::object::Migrated;
+use crate::kinds::StoredKind;
+
+/// The most failed objects, and the most lossy ones, that the condition names.
+const MAX_NAMED: usize = 10;
+/// The most bytes of one object's error.
+const MAX_ERROR: usize = 400;
+
+/// The results so far.
+#[derive(Default)]
+pub(super) struct Pass {
+    /// Whether another pass has to confirm that nothing is left.
+    pub(super) is_unsettled: bool,
+    objects: usize,
+    failed: Examples,
+    lossy: Examples,
+    /// What the lossy objects would lose.
+    impact: Impact,
+    /// The command that gives up the fields of one of them.
+    command: String,
+}
+
+/// The number of some objects, and the first few.
+#[derive(Default)]
+struct Examples {
+    count: usize,
+    first: Vec<String>,
+}
+
+impl Pass {
+    /// Counts the object that is stored at a key.
+    pub(super) fn add(&mut self, kind: &StoredKind, key: &str, result: Result<Migrated, Status>) {
+        let name = escaped(key.strip_prefix(kind.lister.prefix()).unwrap_or(key));
+        self.objects += 1;
+        match result {
+            Ok(Migrated::Current) => {}
+            Ok(Migrated::Rewritten | Migrated::Contended) => self.is_unsettled = true,
+            Ok(Migrated::Lossy(stored, fields)) => {
+                if self.command.is_empty() {
+                    self.command = patch_command(kind, &stored, &name);
+                }
+                self.lossy.add(name);
+                let effects = fields.into_iter().map(|field| Effect::new(EffectKind::Lost, &kind.version, field));
+                return self.impact.add(&stored, effects.collect());
+            }
+            Err(Status { message, .. }) => {
+                self.failed.add(format!("{name} ({})", escaped(&message[..message.floor_char_boundary(MAX_ERROR)])));
+            }
+        }
+        self.impact.add(&Value::Null, Vec::new());
+    }
+
+    /// Returns the condition's reason and message, if any object was left alone.
+    pub(super) fn obstacle(&self) -> Option<(&'static str, String)> {
+        let mut parts = Vec::new();
+        if self.lossy.count > 0 {
+            parts.push(format!(
+                "If they are rewritten, {}. Left alone: {}. Correct the schema or the conversion webhook, or give the \
+                 fields up by writing each object, as with `{}`.",
+                self.impact.sentences("").join("; "),
+                self.lossy.list(),
+                self.command
+            ));
+        }
+        if self.failed.count > 0 {
+            parts.push(format!(
+                "{} of {} objects cannot be migrated: {}. Correct the cause, or edit or delete those objects.",
+                self.failed.count,
+                self.objects,
+                self.failed.list()
+            ));
+        }
+        if parts.is_empty() {
+            return None;
+        }
+        let reason = if self.lossy.count > 0 { "FieldsWouldBeLost" } else { super::FAILED };
+        Some((reason, format!("{} The migration then goes on by itself", parts.join(" "))))
+    }
+}
+
+impl Examples {
+    fn add(&mut self, example: String) {
+        self.count += 1;
+        if self.first.len() < MAX_NAMED {
+            self.first.push(example);
+        }
+    }
+
+    fn list(&self) -> String {
+        match self.count - self.first.len() {
+            0 => self.first.join(", "),
+            more => format!("{} and {more} more", self.first.join(", ")),
+        }
+    }
+}
+
+/// Prefers the object's own version, because a patch through one with other defaults can erase its managers.
+fn patch_command(kind: &StoredKind, stored: &Value, name: &str) -> String {
+    let own = kind_of(stored).version;
+    let version = if kind.versions.contains(&own) { &own } else { &kind.version };
+    let object = name.split_once('/').map_or_else(|| name.to_owned(), |(space, name)| format!("{name} -n {space}"));
+    format!("kubectl patch {}.{version}.{} {object} --type=merge -p '{{}}'", kind.plural, kind.group)
+}

@@ -1,0 +1,190 @@
+//! What `--migrate-custom-resources` stores, audits and reports. `make lifecycle` has its generated cases.
+
+use integration_tests::{Answer, Reply, Server, Webhook, send};
+use serde_json::{Value, json};
+
+use crate::kube_rs;
+
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/ws.a.test";
+
+fn version(name: &str, is_stored: bool, fields: &Value) -> Value {
+    let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}});
+    json!({"name": name, "served": true, "storage": is_stored, "schema": {"openAPIV3Schema": schema}})
+}
+
+/// Starts a server that audits the updates of a kind with these fields in v1.
+fn start(fields: &Value) -> Server {
+    let mut server = Server::prepare();
+    let rule = json!({"level": "RequestResponse", "verbs": ["update"], "resources": [{"group": "a.test"}]});
+    let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [rule]});
+    let (file, log) = (server.dir().join("policy.json"), server.dir().join("audit.log"));
+    std::fs::write(&file, policy.to_string()).expect("the policy is written");
+    let (file, log) =
+        (format!("--audit-policy-file={}", file.display()), format!("--audit-log-path={}", log.display()));
+    server.set_arguments(&["--migrate-custom-resources", &file, &log]);
+    server.run();
+    let (names, versions) = (json!({"plural": "ws", "kind": "W"}), [version("v1", true, fields)]);
+    let spec = json!({"group": "a.test", "scope": "Namespaced", "names": names, "versions": versions});
+    server.made(CRDS, json!({"metadata": {"name": "ws.a.test"}, "spec": spec}));
+    server
+}
+
+fn store_in_v2(server: &Server, old: &Value, new: &Value, webhook: Option<&Webhook>) {
+    let conversion = webhook.map(|webhook| {
+        let config = json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
+        json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": config}})
+    });
+    let spec = json!({"versions": [version("v1", false, old), version("v2", true, new)], "conversion": conversion});
+    let reply = server.request("PATCH", CRD, Some(&json!({"spec": spec})));
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
+/// Starts a webhook that converts each spec, to v2 if it is given `true`. It fails on objects named `bad`.
+fn converting(convert: fn(&Value, bool) -> Value) -> Webhook {
+    Webhook::start(&["127.0.0.1"], move |review| {
+        if review["request"]["objects"][0]["metadata"]["name"] == "bad" {
+            return Answer::Raw(500, "no".to_owned());
+        }
+        Answer::Json(kube_rs::convert(&review, |mut object, to| {
+            (object["spec"], object["apiVersion"]) = (convert(&object["spec"], to.ends_with("v2")), to.into());
+            object
+        }))
+    })
+}
+
+/// Omits and respells values as Go's types do.
+fn typed(spec: &Value) -> Value {
+    let members = spec.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null() && **value != false);
+    members.map(|(name, value)| (name.clone(), if value == "90s" { json!("1m30s") } else { value.clone() })).collect()
+}
+
+fn path(version: &str, name: &str) -> String {
+    format!("/apis/a.test/{version}/namespaces/default/ws/{name}")
+}
+
+fn get(server: &Server, name: &str) -> Value {
+    server.request("GET", &path("v2", name), None).json()
+}
+
+fn apply(server: &Server, version: &str, name: &str, manager: &str, spec: Value) -> Reply {
+    let object =
+        json!({"apiVersion": format!("a.test/{version}"), "kind": "W", "metadata": {"name": name}, "spec": spec});
+    let path = format!("{}?fieldManager={manager}", path(version, name));
+    send(server.port(), "PATCH", &path, "application/apply-patch+yaml", object.to_string().as_bytes()).expect("a reply")
+}
+
+fn wait_for_managers(server: &Server, name: &str) {
+    let is_moved = || get(server, name)["metadata"]["managedFields"][0]["apiVersion"] == "a.test/v2";
+    server.in_the_end("the managers are moved", is_moved);
+}
+
+/// Waits for a condition with this reason, and returns its message.
+fn wait_for(server: &Server, reason: &str) -> String {
+    let message = || {
+        let definition = server.request("GET", CRD, None).json();
+        let found = definition["status"]["conditions"].as_array()?.iter().find(|found| found["reason"] == reason)?;
+        found["message"].as_str().map(str::to_owned)
+    };
+    server.in_the_end(reason, || message().is_some());
+    message().expect("the condition stays")
+}
+
+#[test]
+fn stored_value_is_audited() {
+    let text = json!({"type": "string"});
+    let old = json!({"size": text, "debug": text});
+    let server = start(&old);
+    apply(&server, "v1", "a", "git", json!({"size": "big", "debug": "on"}));
+    let frozen = json!({"type": "string", "x-kubernetes-validations": [{"rule": "self != oldSelf"}]});
+    let new = json!({"size": frozen, "debug": text, "mode": {"type": "string", "default": "safe"}});
+    store_in_v2(&server, &old, &new, None);
+    let event = || {
+        let log = std::fs::read_to_string(server.dir().join("audit.log")).ok()?;
+        let mut events = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        events.find(|event| event["responseStatus"]["code"] == 200)
+    };
+    server.in_the_end("the write is audited", || event().is_some());
+    let (event, object) = (event().expect("an event"), get(&server, "a"));
+    assert_eq!((&event["responseObject"], &event["requestObject"]["spec"]), (&object, &object["spec"]));
+    assert_eq!(event["user"]["username"], "system:apiserver");
+    assert_eq!(event["requestURI"], path("v2", "a"));
+    assert_eq!(object["metadata"]["generation"], 1);
+    let edited = apply(&server, "v2", "a", "git", json!({"size": "small"})).json();
+    assert_eq!(edited["spec"], json!({"size": "small", "mode": "safe"}));
+}
+
+#[test]
+fn obstacles_are_named_and_passed() {
+    let old = json!({"on": {"type": "boolean"}, "hold": {"type": "string"}});
+    let (server, webhook) = (start(&old), converting(|spec, _| typed(spec)));
+    for (name, on) in [("bad", true), ("off", false), ("plain", true)] {
+        apply(&server, "v1", name, "git", json!({"on": on, "hold": "90s"}));
+    }
+    let new = json!({"on": {"type": "boolean", "default": true}, "hold": {"type": "string"}});
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    let message = wait_for(&server, "FieldsWouldBeLost");
+    for part in [
+        "1 of 3 objects lose spec.on (such as default/off)",
+        "`kubectl patch ws.v1.a.test off -n default --type=merge -p '{}'`",
+        "1 of 3 objects cannot be migrated: default/bad (conversion webhook",
+    ] {
+        assert!(message.contains(part), "{message}");
+    }
+    wait_for_managers(&server, "plain");
+    assert_eq!(server.request("GET", &path("v1", "off"), None).json()["spec"]["on"], false);
+
+    server.request("PATCH", &path("v1", "off"), Some(&json!({})));
+    // A change of the spec ends the pause.
+    server.request("PATCH", CRD, Some(&json!({"spec": {"names": {"shortNames": ["ww"]}}})));
+    wait_for(&server, "MigrationFailed");
+    wait_for_managers(&server, "off");
+}
+
+#[test]
+fn shared_respelled_field_still_applies() {
+    let fields = json!({"on": {"type": "boolean"}, "hold": {"type": "string"}, "size": {"type": "string"}});
+    let (server, webhook) = (start(&fields), converting(|spec, _| typed(spec)));
+    let spec = json!({"on": false, "hold": "90s", "size": "big"});
+    let apply_both =
+        |version| ["git", "helm"].map(|manager| apply(&server, version, "a", manager, spec.clone()).status);
+    assert_eq!(apply_both("v1"), [201, 200]);
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    wait_for_managers(&server, "a");
+    assert_eq!(apply(&server, "v2", "a", "git", json!({"size": "small"})).status, 409);
+    assert_eq!(apply_both("v2"), [200, 200]);
+}
+
+#[test]
+fn new_struct_keeps_separate_owners() {
+    let old = json!({"host": {"type": "string"}, "port": {"type": "integer"}});
+    let webhook = converting(|spec, is_up| {
+        let peer = if is_up { spec } else { &spec["peer"] };
+        match peer.get("host") {
+            None => json!({}),
+            Some(_) if is_up => json!({"peer": peer}),
+            Some(_) => peer.clone(),
+        }
+    });
+    let server = start(&old);
+    apply(&server, "v1", "a", "git", json!({"host": "one"}));
+    apply(&server, "v1", "a", "helm", json!({"port": 80}));
+    store_in_v2(&server, &old, &json!({"peer": {"type": "object", "properties": old}}), Some(&webhook));
+    wait_for_managers(&server, "a");
+    assert_eq!(apply(&server, "v2", "a", "helm", json!({"peer": {"host": "other", "port": 80}})).status, 409);
+    assert_eq!(apply(&server, "v2", "a", "helm", json!({"peer": {"port": 81}})).status, 200);
+}
+
+#[test]
+fn undeclared_result_spares_appliers() {
+    let (old, new) = (json!({"colour": {"type": "string"}}), json!({"color": {"type": "string"}}));
+    let webhook = converting(|spec, is_up| {
+        let value = &spec[if is_up { "colour" } else { "color" }];
+        typed(&json!({"colour": value, "color": value}))
+    });
+    let server = start(&old);
+    apply(&server, "v1", "a", "git", json!({"colour": "red"}));
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    assert!(wait_for(&server, "MigrationFailed").contains("returns spec.colour, which v2 does not declare"));
+    assert_eq!(apply(&server, "v1", "a", "git", json!({"colour": "red"})).status, 200);
+}
