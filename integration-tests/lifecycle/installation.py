@@ -67,8 +67,9 @@ class Installation:
     def start(self) -> None:
         """Starts the server, and waits until it is ready."""
         if self.flag("etcd-servers"):
-            # As if it had expired. Otherwise the controllers wait 15 seconds for the previous process.
-            self.delete_from_etcd("/registry/leases/kube-system/kube-apiserver-controllers")
+            # As if they had expired. Otherwise the controllers wait 15 seconds for the previous process.
+            for lease in ("controllers", "custom-resource-migrator"):
+                self.delete_from_etcd(f"/registry/leases/kube-system/kube-apiserver-{lease}")
         self.server.start()
         probe = Api(self.server.endpoint, retry_for=0)
         if not self.server.wait_until(lambda: probe.request("GET", "/readyz").ok, interval=0.02):

@@ -14,11 +14,12 @@ from . import damage, definitions, races
 from .api import CONFIG_MAPS, DEFINITIONS, SECRETS, TIMEOUT, Key, Resource, Write
 from .installation import Installation
 from .limits import MAX_STORED
+from .migration import Migration
 from .model import Entry
 from .violation import Check, require
 from .workload import WRITERS, Workload
 
-ANY_STORE = ["stop", "kill", "kill-writing", "schema-race", "rotate-key", "compact"]
+ANY_STORE = ["stop", "kill", "kill-writing", "schema-race", "rotate-key", "compact", "storage-version"]
 EMBEDDED_ONLY = ["backup", "live-restore", "from-snapshot", "fork", "damage-files", "lose-files", "repair", "to-etcd"]
 EMBEDDED_ONLY += ["point-in-time"]
 ETCD_ONLY = ["to-embedded"]
@@ -79,6 +80,9 @@ class Steps:
 
     def _schema_race(self) -> None:
         races.change_schema(self._workload, concurrently=True)
+
+    def _storage_version(self) -> None:
+        Migration(self._site, self._workload).run()
 
     def _backup(self) -> None:
         site, file, saved = self._site, self._site.new_path("backup"), self._model.save()

@@ -14,6 +14,7 @@ class Check(Enum):
     LIMIT = "limit"
     READ = "read"
     WATCH = "watch"
+    MIGRATION = "migration"
 
 
 class Violation(Exception):
