@@ -1,7 +1,10 @@
 //! What `--migrate-custom-resources` stores, audits and reports. `make lifecycle` has its generated cases.
 
+use std::sync::{Arc, Mutex};
+
 use integration_tests::{Answer, Reply, Server, Webhook, send};
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use crate::kube_rs;
 
@@ -112,6 +115,31 @@ fn stored_value_is_audited() {
     assert_eq!(object["metadata"]["generation"], 1);
     let edited = apply(&server, "v2", "a", "git", json!({"size": "small"})).json();
     assert_eq!(edited["spec"], json!({"size": "small", "mode": "safe"}));
+}
+
+#[test]
+fn concurrent_update_survives() {
+    let (release, released) = oneshot::channel();
+    let (released, held) = (Mutex::new(Some(released)), Arc::new(Mutex::new(Value::Null)));
+    let first = held.clone();
+    let webhook = Webhook::start(&["127.0.0.1"], move |review| {
+        let answer = kube_rs::convert(&review, |mut object, to| {
+            object["apiVersion"] = to.into();
+            object
+        });
+        let Some(released) = released.lock().expect("a lock").take() else { return Answer::Json(answer) };
+        *first.lock().expect("a lock") = answer;
+        Answer::Later(released)
+    });
+    let fields = json!({"size": {"type": "string"}});
+    let server = start(&fields);
+    apply(&server, "v1", "a", "git", json!({"size": "big"}));
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    server.in_the_end("the migration has read it", || !held.lock().expect("a lock").is_null());
+    assert_eq!(apply(&server, "v1", "a", "git", json!({"size": "small"})).status, 200);
+    release.send(held.lock().expect("a lock").take()).expect("the webhook waits");
+    wait_for_managers(&server, "a");
+    assert_eq!(get(&server, "a")["spec"]["size"], "small");
 }
 
 #[test]

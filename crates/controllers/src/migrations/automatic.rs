@@ -1,7 +1,7 @@
 //! `--migrate-custom-resources`: migrates each CRD whose `status.storedVersions` has more than its storage version.
 //!
-//! That list is the only state, so a migration resumes after a restart. It needs no StorageVersionMigration, whose API
-//! and role are off by default before 1.37.
+//! The CRD's status is the only state, so a migration resumes after a restart. It needs no StorageVersionMigration,
+//! whose API and role are off by default before 1.37.
 //!
 //! It is a storage operation: admission and validation do not run, since they could change or refuse what was checked.
 
@@ -173,7 +173,7 @@ impl Migration<'_> {
                     && self.reason() == Some(RUNNING)
                     && let Some((reason, message)) = pass.obstacle()
                 {
-                    self.report(reason, &message).await?;
+                    self.report(reason, &format!("Not all objects have been tried yet. {message}")).await?;
                 }
             }
         }
