@@ -4,7 +4,6 @@ use std::{
     ffi::OsString,
     io::{self, IsTerminal as _, Write as _},
     num::NonZeroU16,
-    path::{Path, PathBuf},
     process::ExitStatus,
 };
 
@@ -16,6 +15,7 @@ use configuration::flags::{
 };
 use futures_util::future::select_all;
 use generic_server::logging::escaped;
+use outbound::KubeconfigFiles;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
@@ -42,7 +42,8 @@ pub(super) const COMMAND: Command = Command {
 
 #[rustfmt::skip]
 const OWN: &[Flag] = &[
-    Flag::new("kubeconfig", Text, "", "The kubeconfig of an administrator. Unset: the first file in $KUBECONFIG."),
+    Flag::new("kubeconfig", Text, "", "The kubeconfig of an administrator. Unset: the files in $KUBECONFIG, merged."),
+    Flag::new("context", Text, "", "The context of the kubeconfig. Unset: its current context."),
     Flag::new("namespace", Text, "", "The workload's namespace. Unset: that of the kubeconfig's context. Also -n."),
     Flag::new("container", Text, "", "The container. Unset: the pod's default container, or its first. Also -c."),
     Flag::new("local-port", Strings, "", "PORT=LOCAL_PORT, if the program listens on another port than the container would."),
@@ -82,10 +83,9 @@ fn run(flags: &Parsed) -> Result<()> {
         let ports = pair.split_once('=').and_then(|(from, to)| port(from).zip(port(to)));
         options.ports.extend([ports.with_context(|| format!("--local-port: {pair:?} is not PORT=LOCAL_PORT"))?]);
     }
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let mut files = [PathBuf::from(flags.text("kubeconfig"))].into_iter().chain(std::env::split_paths(&listed));
-    let kubeconfig = files.find(|path| !path.as_os_str().is_empty()).context("set --kubeconfig or $KUBECONFIG")?;
-    let status = crate::run::runtime()?.block_on(attend(&kubeconfig, &options))?;
+    let kubeconfig = KubeconfigFiles::of_flag_or_environment(&flags.text("kubeconfig"));
+    let kubeconfig = kubeconfig.context("set --kubeconfig or $KUBECONFIG")?.with_context(&flags.text("context"));
+    let status = crate::run::runtime()?.block_on(attend(kubeconfig, &options))?;
     match status.map(::run_as::exit_code) {
         None | Some(0) => Ok(()),
         Some(code) => Err(Exited(code).into()),
@@ -93,7 +93,7 @@ fn run(flags: &Parsed) -> Result<()> {
 }
 
 /// Prints the run's progress, and stops it at a signal.
-async fn attend(kubeconfig: &Path, options: &RunAs) -> Result<Option<ExitStatus>> {
+async fn attend(kubeconfig: KubeconfigFiles, options: &RunAs) -> Result<Option<ExitStatus>> {
     let ((sender, mut progress), stop) = (watch::channel(Progress::default()), CancellationToken::new());
     // After any other signal, the program's watchdog cleans up.
     let mut kinds = vec![
@@ -109,7 +109,7 @@ async fn attend(kubeconfig: &Path, options: &RunAs) -> Result<Option<ExitStatus>
         kinds.push(SignalKind::interrupt());
     }
     let mut signals = kinds.into_iter().map(signal).collect::<io::Result<Vec<_>>>()?;
-    let mut running = ::run_as::run(kubeconfig, options, &sender, &stop);
+    let mut running = ::run_as::run_in_context(kubeconfig, options, &sender, &stop);
     loop {
         tokio::select! {
             biased;

@@ -44,6 +44,7 @@ fn run(flags: &Parsed) -> Result<()> {
     if flags.bool("export") {
         return json_thread(|| export(flags));
     }
+    ensure!(!flags.is_given("context"), "--context applies only to --export");
     let settings_file::Merged { flags, plan, notes } = settings_file::merge(flags)?;
     let format: Format = flags.text("output").parse().map_err(|why| anyhow!("--output: {why}"))?;
     plan.catalogue.verify().context("--schema-location")?;
@@ -87,10 +88,10 @@ fn json_thread(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
 
 fn export(flags: &Parsed) -> Result<()> {
     ensure!(
-        flags.operands.is_empty() && flags.arguments().count() == 1,
-        "--export takes no other argument; it uses kubectl's current context, and writes to standard output"
+        flags.operands.is_empty() && flags.arguments().all(|(flag, _)| matches!(flag, "export" | "context")),
+        "--export takes no other argument than --context; it runs kubectl, and writes to standard output"
     );
-    let (objects, omitted) = ::validate::export().context("--export")?;
+    let (objects, omitted) = ::validate::export_context(&flags.text("context")).context("--export")?;
     for what in omitted {
         writeln!(io::stderr(), "Warning: left out {what}")?;
     }

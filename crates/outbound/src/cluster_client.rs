@@ -1,9 +1,6 @@
 //! A minimal client of the cluster that an aggregated API server belongs to.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http::StatusCode;
@@ -13,7 +10,7 @@ use tokio::time::Instant;
 use crate::{
     body::OutboundBody,
     failure::{self, CallError},
-    kubeconfig::{KubeconfigError, Settings},
+    kubeconfig::{KubeconfigError, KubeconfigFiles, Settings},
     kubeconfig_webhook::KubeconfigWebhook,
     webhook::{self, Call},
 };
@@ -28,7 +25,7 @@ pub struct ClusterClient {
 }
 
 enum Source {
-    Kubeconfig(PathBuf),
+    Kubeconfig(KubeconfigFiles),
     /// The server's URL.
     InCluster(String),
 }
@@ -36,17 +33,17 @@ enum Source {
 impl Source {
     fn connect(&self, path: &str) -> Result<KubeconfigWebhook, KubeconfigError> {
         let (file, mut settings) = match self {
-            Source::Kubeconfig(file) => (file.as_path(), Settings::load(file)?),
+            Source::Kubeconfig(files) => (files.name(), files.settings()?),
             Source::InCluster(server) => {
                 let directory = Path::new(SERVICE_ACCOUNT);
-                (directory, Settings::in_cluster(server.clone(), directory))
+                (directory.to_owned(), Settings::in_cluster(server.clone(), directory))
             }
         };
         if path.is_empty() {
-            settings.warn(file);
+            settings.warn(&file);
         }
         settings.config.server.push_str(path);
-        KubeconfigWebhook::new(file, settings, None)
+        KubeconfigWebhook::new(&file, settings, None)
     }
 }
 
@@ -56,7 +53,15 @@ impl ClusterClient {
     /// # Errors
     /// The file, or one that it names, is unusable.
     pub fn from_kubeconfig(path: &Path) -> Result<Self, KubeconfigError> {
-        Self::new(Source::Kubeconfig(path.to_owned()))
+        Self::from_kubeconfigs(KubeconfigFiles::one(path))
+    }
+
+    /// Creates a client for a context of several kubeconfig files.
+    ///
+    /// # Errors
+    /// A file is unusable, or none has the context.
+    pub fn from_kubeconfigs(files: KubeconfigFiles) -> Result<Self, KubeconfigError> {
+        Self::new(Source::Kubeconfig(files))
     }
 
     /// Creates a client with the pod's service account. Returns `None` outside a pod.

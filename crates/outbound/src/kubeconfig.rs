@@ -3,6 +3,7 @@
 mod cluster;
 mod error;
 mod file;
+mod merged;
 mod user;
 
 use std::{
@@ -12,6 +13,7 @@ use std::{
 
 use apimachinery::{Value, codec::base64, go_text::io_error};
 pub use error::{KubeconfigError, KubeconfigFault};
+pub use merged::KubeconfigFiles;
 
 use crate::{exec_plugin::ExecConfig, forward_proxy::ProxyUrl};
 
@@ -71,11 +73,7 @@ impl Kubeconfig {
     /// The file is unusable, or has an `exec` plugin or a `proxy-url`, which this type cannot describe (see
     /// [`KubeconfigWebhook`](crate::KubeconfigWebhook)). The error includes the file's name.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
-        load(path, |document, directory| match Settings::of(document, directory)? {
-            Settings { proxy: Some(_), cluster, .. } => Err(KubeconfigFault::Proxy(cluster).invalid()),
-            Settings { exec: Some(_), user, .. } => Err(KubeconfigFault::Plugin { plugin: "exec", user }.invalid()),
-            settings => Ok(settings.config),
-        })
+        Ok(KubeconfigFiles::one(path).load()?.0)
     }
 }
 
@@ -85,6 +83,8 @@ pub(crate) struct Settings {
     /// The names of the entries.
     cluster: String,
     pub(crate) user: String,
+    /// The context's namespace.
+    namespace: String,
     pub(crate) proxy: Option<ProxyUrl>,
     pub(crate) disables_compression: bool,
     /// The cluster as a credential plugin sees it, without the CAs.
@@ -124,7 +124,7 @@ impl Settings {
     }
 
     fn users_of(document: &Value, directory: &Path) -> Result<(Vec<Self>, String), KubeconfigFault> {
-        let root = Part { value: document, name: "config", of: "", directory };
+        let root = Part::root(document, directory);
         let mut users = Vec::new();
         for entry in root.list("users") {
             let name = entry.str_at(&["name"]).unwrap_or_default();
@@ -155,6 +155,7 @@ impl Settings {
             config,
             cluster: String::new(),
             user: name.to_owned(),
+            namespace: String::new(),
             proxy: None,
             disables_compression: false,
             cluster_info: Value::Null,
@@ -166,19 +167,25 @@ impl Settings {
 
     /// Resolves the current context of a decoded file.
     fn of(document: &Value, directory: &Path) -> Result<Self, KubeconfigFault> {
-        let root = Part { value: document, name: "config", of: "", directory };
-        let context_name = root.text("current-context");
-        let context = root.named("contexts", "context", &context_name)?;
+        Self::of_context(&[Part::root(document, directory)], "")
+    }
+
+    /// Resolves a context of several files, or the current one if `chosen` is empty.
+    fn of_context(roots: &[Part<'_>], chosen: &str) -> Result<Self, KubeconfigFault> {
+        let mut names = [chosen.to_owned()].into_iter().chain(roots.iter().map(|root| root.text("current-context")));
+        let context_name = names.find(|name| !name.is_empty()).unwrap_or_default();
+        let context = Part::first_named(roots, "contexts", "context", &context_name)?;
         if context.is_none() && !context_name.is_empty() {
             return Err(KubeconfigFault::NoContext(context_name).invalid());
         }
         let of_context = |key: &str| context.as_ref().map(|context| context.text(key)).unwrap_or_default();
         let (cluster_name, user_name) = (of_context("cluster"), of_context("user"));
-        let Some(cluster) = root.named("clusters", "cluster", &cluster_name)? else {
+        let Some(cluster) = Part::first_named(roots, "clusters", "cluster", &cluster_name)? else {
             return Err(KubeconfigFault::NoCluster.invalid());
         };
         let mut settings = Self::of_user(&user_name);
-        match root.named("users", "user", &user_name)? {
+        settings.namespace = of_context("namespace");
+        match Part::first_named(roots, "users", "user", &user_name)? {
             Some(user) => user.user(&mut settings).map_err(KubeconfigFault::invalid)?,
             None if user_name.is_empty() => {}
             None => settings.ignored.push("the context's user, which is not defined"),
@@ -208,6 +215,15 @@ struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
+    fn root(document: &'a Value, directory: &'a Path) -> Self {
+        Part { value: document, name: "config", of: "", directory }
+    }
+
+    /// Finds an entry in the first file that has it.
+    fn first_named(roots: &[Self], list: &str, key: &'a str, name: &'a str) -> Result<Option<Self>, KubeconfigFault> {
+        roots.iter().find_map(|root| root.named(list, key, name).transpose()).transpose()
+    }
+
     fn member(&self, key: &str) -> Option<&'a Value> {
         self.value.get(key).filter(|value| !value.is_null())
     }

@@ -75,7 +75,7 @@ pub use environment::read_environment;
 pub use failure::{CallError, explanation, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};
 pub use grpc::{etcd_dialer, grpc_dialer, grpc_tls_dialer};
-pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, KubeconfigFault};
+pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, KubeconfigFault, KubeconfigFiles};
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use metrics::register_requests;
 pub use reloading::ReloadingClient;

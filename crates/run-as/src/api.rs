@@ -3,16 +3,11 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use apimachinery::{
-    Value, array,
-    codec::{json, yaml},
-    fields::{items, text},
-    object,
-};
+use apimachinery::{Value, array, codec::json, fields::text, object};
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt as _;
 use kube_core::simulated::LocalLogs;
-use outbound::{ContentSource, Credentials, HttpsClient, Identity, Kubeconfig, Trust};
+use outbound::{ContentSource, Credentials, HttpsClient, Identity, Kubeconfig, KubeconfigFiles, Trust};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,16 +33,9 @@ fn read(source: &ContentSource) -> Result<Vec<u8>> {
     }
 }
 
-fn namespace_of_context(kubeconfig: &Path) -> Result<String> {
-    let config = yaml::decode(&fs::read(kubeconfig)?)?;
-    let context = items(&config, &["contexts"]).iter().find(|entry| entry.get("name") == config.get("current-context"));
-    let namespace = context.and_then(|entry| entry.str_at(&["context", "namespace"]));
-    Ok(namespace.filter(|name| !name.is_empty()).unwrap_or("default").to_owned())
-}
-
 impl Api {
-    pub(crate) fn new(kubeconfig: &Path, namespace: &str) -> Result<Self> {
-        let config = Kubeconfig::load(kubeconfig)?;
+    pub(crate) fn new(kubeconfig: &KubeconfigFiles, namespace: &str) -> Result<Self> {
+        let (config, of_context) = kubeconfig.load()?;
         let authorities = config.authorities.as_ref().map(read).transpose()?.unwrap_or_default();
         let trust = match &authorities[..] {
             _ if config.insecure => Trust::Anybody,
@@ -64,10 +52,11 @@ impl Api {
             Credentials::Token(token) => Some(token.clone()),
             Credentials::TokenFile(path) => Some(fs::read_to_string(path).context("tokenFile")?.trim().to_owned()),
             _ if identity.is_some() => None,
-            _ => bail!("{} has neither a client certificate nor a token", kubeconfig.display()),
+            _ => bail!("the kubeconfig's user has neither a client certificate nor a token"),
         };
         let client = outbound::client(trust, config.server_name.clone(), identity.as_ref())?;
-        let namespace = if namespace.is_empty() { namespace_of_context(kubeconfig)? } else { namespace.to_owned() };
+        let namespace =
+            [namespace, &of_context].into_iter().find(|name| !name.is_empty()).unwrap_or("default").to_owned();
         Ok(Api { client, server: config.server.parse()?, config, token, namespace, authorities })
     }
 

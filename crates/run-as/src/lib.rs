@@ -25,4 +25,4 @@ mod workload;
 
 pub use options::RunAs;
 pub use progress::Progress;
-pub use supervisor::{exit_code, run};
+pub use supervisor::{exit_code, run, run_in_context};

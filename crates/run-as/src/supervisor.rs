@@ -6,6 +6,7 @@ use anyhow::{Error, Result, bail, ensure};
 use apimachinery::{fields::text, meta::Meta};
 use futures_util::FutureExt as _;
 use kube_core::simulated::{ProgramState, Takeover};
+use outbound::KubeconfigFiles;
 use rustix::process::Signal;
 use tokio::{
     signal::unix::{self, SignalKind},
@@ -51,9 +52,22 @@ pub fn run<'a>(
     progress: &'a watch::Sender<Progress>,
     stop: &'a CancellationToken,
 ) -> Pin<Box<dyn Future<Output = Result<Option<ExitStatus>>> + Send + 'a>> {
+    run_in_context(KubeconfigFiles::one(kubeconfig), options, progress, stop)
+}
+
+/// Does what [`run`] does, in any context of several kubeconfig files.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_in_context<'a>(
+    kubeconfig: KubeconfigFiles,
+    options: &'a RunAs,
+    progress: &'a watch::Sender<Progress>,
+    stop: &'a CancellationToken,
+) -> Pin<Box<dyn Future<Output = Result<Option<ExitStatus>>> + Send + 'a>> {
     // Boxed, so that it is compiled here and not in each caller.
     Box::pin(async move {
-        let Some(supervisor) = stop.run_until_cancelled(Supervisor::new(kubeconfig, options, progress)).await else {
+        let Some(supervisor) = stop.run_until_cancelled(Supervisor::new(&kubeconfig, options, progress)).await else {
             return Ok(None);
         };
         supervisor?.supervise(stop).await
@@ -79,7 +93,11 @@ struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    async fn new(kubeconfig: &Path, options: &'a RunAs, progress: &'a watch::Sender<Progress>) -> Result<Self> {
+    async fn new(
+        kubeconfig: &KubeconfigFiles,
+        options: &'a RunAs,
+        progress: &'a watch::Sender<Progress>,
+    ) -> Result<Self> {
         ensure!(!options.command.is_empty(), "there is no program to run");
         let interrupts = options.interactive.then(|| unix::signal(SignalKind::interrupt())).transpose()?;
         tokio::task::spawn_blocking(Directory::remove_abandoned).await?;

@@ -49,9 +49,17 @@ const CHARGED: [&str; 8] = [
 /// # Errors
 /// kubectl is missing, or has failed other than for lack of a permission or a resource.
 pub fn export() -> Result<(Vec<u8>, Vec<String>), CheckError> {
+    export_context("")
+}
+
+/// Does what [`export()`] does, in the context of this name. An empty name means the current one.
+///
+/// # Errors
+/// As for [`export()`].
+pub fn export_context(context: &str) -> Result<(Vec<u8>, Vec<String>), CheckError> {
     let (mut objects, mut omitted) = (Vec::new(), Vec::new());
     for resource in GOVERNING {
-        objects.extend(list(Listed::of(resource), &mut omitted)?);
+        objects.extend(list(context, Listed::of(resource), &mut omitted)?);
     }
     if objects.is_empty() {
         return Err(CheckError(format!("nothing could be read: {}", omitted.first().map_or("", String::as_str))));
@@ -66,12 +74,13 @@ pub fn export() -> Result<(Vec<u8>, Vec<String>), CheckError> {
             omitted.push("the Secrets that are parameters of policies".to_owned());
             continue;
         }
-        let all = list(Listed { name: &kind.kind, version: Some(&kind.version), group: &kind.group }, &mut omitted)?;
+        let all =
+            list(context, Listed { name: &kind.kind, version: Some(&kind.version), group: &kind.group }, &mut omitted)?;
         objects.extend(all.into_iter().filter(|object| parameters.has(&kind_of(object), object)));
     }
     for resource in CHARGED.into_iter().filter(|_| !limited.is_empty()) {
         objects.extend(
-            list(Listed::of(resource), &mut omitted)?
+            list(context, Listed::of(resource), &mut omitted)?
                 .into_iter()
                 .filter(|object| limited.contains(Meta::of(object).namespace())),
         );
@@ -100,20 +109,22 @@ impl<'a> Listed<'a> {
     }
 }
 
-fn list(listed: Listed<'_>, omitted: &mut Vec<String>) -> Result<Vec<Value>, CheckError> {
+fn list(context: &str, listed: Listed<'_>, omitted: &mut Vec<String>) -> Result<Vec<Value>, CheckError> {
     let resource = match listed {
         Listed { name, version: Some(version), group } => format!("{name}.{version}.{group}"),
         Listed { name, group: "", .. } => name.to_owned(),
         Listed { name, group, .. } => format!("{name}.{group}"),
     };
-    let why = match kubectl(&["get", "--all-namespaces", "--output=json", "--show-managed-fields", "--", &resource]) {
-        Ok(list) => return Ok(items(&list, &["items"]).to_vec()),
-        Err(why) => why,
-    };
+    let why =
+        match kubectl(context, &["get", "--all-namespaces", "--output=json", "--show-managed-fields", "--", &resource])
+        {
+            Ok(list) => return Ok(items(&list, &["items"]).to_vec()),
+            Err(why) => why,
+        };
     // kubectl has one status for all failures, so the server is asked for the cause.
-    match served_plural(listed) {
+    match served_plural(context, listed) {
         Ok(None) => {}
-        Ok(Some(plural)) if is_forbidden(listed.group, &plural).unwrap_or(false) => {
+        Ok(Some(plural)) if is_forbidden(context, listed.group, &plural).unwrap_or(false) => {
             omitted.push(format!("{resource}, which the user may not list"))
         }
         _ => return Err(CheckError(format!("cannot list {resource}: {why}"))),
@@ -122,15 +133,15 @@ fn list(listed: Listed<'_>, omitted: &mut Vec<String>) -> Result<Vec<Value>, Che
 }
 
 /// Looks a resource up in discovery.
-fn served_plural(Listed { name, version, group }: Listed<'_>) -> Result<Option<String>, CheckError> {
-    let all = kubectl(&["get", "--raw=/apis"])?;
+fn served_plural(context: &str, Listed { name, version, group }: Listed<'_>) -> Result<Option<String>, CheckError> {
+    let all = kubectl(context, &["get", "--raw=/apis"])?;
     let groups = items(&all, &["groups"]).iter().filter(|served| served.str_at(&["name"]) == Some(group));
     let versions =
         groups.flat_map(|group| items(group, &["versions"])).filter_map(|served| served.str_at(&["version"]));
     let (prefix, versions) =
         if group.is_empty() { ("/api".to_owned(), vec!["v1"]) } else { (format!("/apis/{group}"), versions.collect()) };
     for served in versions.into_iter().filter(|served| version.is_none_or(|wanted| wanted == *served)) {
-        for resource in items(&kubectl(&["get", &format!("--raw={prefix}/{served}")])?, &["resources"]) {
+        for resource in items(&kubectl(context, &["get", &format!("--raw={prefix}/{served}")])?, &["resources"]) {
             let [plural, kind] = ["name", "kind"].map(|field| resource.str_at(&[field]).unwrap_or_default());
             if !plural.contains('/') && [plural, kind].contains(&name) {
                 return Ok(Some(plural.to_owned()));
@@ -140,17 +151,21 @@ fn served_plural(Listed { name, version, group }: Listed<'_>) -> Result<Option<S
     Ok(None)
 }
 
-fn is_forbidden(group: &str, plural: &str) -> Result<bool, CheckError> {
+fn is_forbidden(context: &str, group: &str, plural: &str) -> Result<bool, CheckError> {
     let mut review = object! { "apiVersion" => "authorization.k8s.io/v1", "kind" => "SelfSubjectAccessReview" };
     review.set(&["spec", "resourceAttributes"], object! { "verb" => "list", "group" => group, "resource" => plural });
     let file = tempfile::NamedTempFile::new().map_err(CheckError::new)?;
     fs::write(&file, json::encode_text(&review)).map_err(CheckError::new)?;
-    let answer = kubectl(&["create", "--validate=false", "--output=json", "-f", &file.path().to_string_lossy()])?;
+    let answer =
+        kubectl(context, &["create", "--validate=false", "--output=json", "-f", &file.path().to_string_lossy()])?;
     Ok(answer.at(&["status", "allowed"]) == Some(&Value::Bool(false)))
 }
 
-fn kubectl(arguments: &[&str]) -> Result<Value, CheckError> {
+fn kubectl(context: &str, arguments: &[&str]) -> Result<Value, CheckError> {
     let mut command = Command::new("kubectl");
+    if !context.is_empty() {
+        command.arg(format!("--context={context}"));
+    }
     command.args(arguments);
     let printed = program::output(command).map_err(|why| CheckError::new(why.lines().last().unwrap_or_default()))?;
     json::decode(&printed).map_err(CheckError::new)

@@ -27,6 +27,6 @@ pub use check::{Plan, Starting, check};
 pub use cluster_flags::{ClusterFlag, cluster_flags};
 pub use document::{ApplyMode, Document};
 pub use error::CheckError;
-pub use export::export;
+pub use export::{export, export_context};
 pub use outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Totals, Verdict};
 pub use settings::{Settings, SettingsSource};

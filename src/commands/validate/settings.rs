@@ -40,6 +40,7 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("allow-read", StringArray, "", "A file or directory outside the repository that its links and paths may lead to. Repeat the flag for several."),
     Flag::new("confine-renderers", Bool, "true", "Run kustomize and helm with a clean environment and, where Linux has Landlock, without other files or a network. A version manager's wrapper may need false."),
     Flag::new("export", Bool, "", "Instead of validating, write what governs manifests in the cluster of kubectl's current context, for --with. No Secret is read."),
+    Flag::new("context", Text, "", "The context of the kubeconfig that --export reads, instead of the current one."),
     Flag::new("with", StringArray, "", "What the cluster already has, such as CRDs, policies and namespaces, which is not judged. A file, a directory, the output of kubectl get -o yaml, or a snapshot. Repeat the flag for several."),
     Flag::new("against", StringArray, "", "The manifests that were applied before, as a file, a directory or a git revision. The documents are then checked as updates. Repeat the flag for several."),
     Flag::new("as", Text, "", "The user who applies the documents, such as system:serviceaccount:ci:deployer. Unset: an administrator."),

@@ -73,7 +73,7 @@ fn flags_of(settings: &Settings, given: &Parsed) -> Result<Parsed> {
     for (flag, value) in settings.flags() {
         ensure!(!flag.contains('='), "{file}: {flag:?} is not the name of a flag");
         ensure!(
-            !["config", "config-revision", "export", "help", "print"].contains(&flag),
+            !["config", "config-revision", "context", "export", "help", "print"].contains(&flag),
             "{file}: --{flag} is only for the command line"
         );
         let path = settings.file.with_file_name(&value);
