@@ -288,6 +288,12 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the size on disk, in bytes.
     async fn size(&self) -> Result<u64, Error>;
 
+    /// Probes the members of etcd that the flags do not list, and returns their addresses. Returns `None` if the store
+    /// does not name its members.
+    async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
+        Ok(None)
+    }
+
     /// Returns the alarms that etcd has raised, such as that of its quota. Other stores have none.
     async fn alarms(&self) -> Result<Vec<String>, Error> {
         Ok(Vec::new())

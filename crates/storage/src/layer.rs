@@ -170,6 +170,10 @@ impl<L: Layer> Store for L {
         self.inner().failed().await
     }
 
+    async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
+        self.inner().unlisted_members().await
+    }
+
     async fn alarms(&self) -> Result<Vec<String>, Error> {
         self.inner().alarms().await
     }

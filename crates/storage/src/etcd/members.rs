@@ -1,5 +1,7 @@
 //! The members of one cluster and their condition, and the choice of a member for each request.
 
+mod unlisted;
+
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,

@@ -459,6 +459,10 @@ impl Store for Etcd {
         }
     }
 
+    async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
+        self.shared.members.unlisted(&self.shared.options).await
+    }
+
     async fn alarms(&self) -> Result<Vec<String>, Error> {
         let status = self.shared.call(|link| async move { link.connection.client.maintenance_client().status().await });
         Ok(status.await?.0.errors().to_vec())

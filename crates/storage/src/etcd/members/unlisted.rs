@@ -1,0 +1,104 @@
+//! Asks etcd for its members, and probes those that the flags do not list. Under kubeadm, they list only one.
+
+use std::{io, sync::Arc, time::Duration};
+
+use etcd_client::{Member, ResponseHeader};
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::{Condition, Link, Members};
+use crate::{
+    Error, MemberHealth,
+    etcd::{
+        EtcdOptions,
+        address::{Address, Place},
+        convert::{Failure, failure, root_cause},
+        dialers,
+    },
+};
+
+/// The limit for the list of members, and then for the probes.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Members {
+    /// Implements [`crate::Store::unlisted_members`].
+    pub(in crate::etcd) async fn unlisted(
+        &self,
+        options: &EtcdOptions,
+    ) -> Result<Option<Vec<(String, MemberHealth)>>, Error> {
+        let links: Vec<Arc<Link>> =
+            self.conditions.borrow().iter().filter_map(Condition::ranked).map(|(link, _)| link.clone()).collect();
+        let mut calls = Vec::new();
+        for link in links {
+            calls.push(timeout(TIMEOUT, async move { link.connection.client.cluster_client().member_list().await }));
+        }
+        // A listed member is known by its ID, since it may advertise another address.
+        let (mut listed, mut all) = (Vec::new(), Vec::new());
+        for answer in join_all(calls).await.into_iter().flatten() {
+            match answer.map_err(failure) {
+                Ok(list) => {
+                    listed.push(list.header().map_or(0, ResponseHeader::member_id));
+                    all = list.members().to_vec();
+                }
+                Err(Failure::Final(_)) => return Ok(None),
+                Err(_) => {}
+            }
+        }
+        if listed.is_empty() {
+            return Err(self.unanswered(TIMEOUT));
+        }
+        // A proxy or an SQL gateway lists itself, without an ID.
+        if all.iter().all(|member| member.id() == 0) {
+            return Ok(None);
+        }
+        let health = self.health();
+        let is_down = |url: &String| url.parse().is_ok_and(|it: Address| health.contains(&(it.to_string(), false)));
+        all.retain(|member| !listed.contains(&member.id()) && !member.client_urls().iter().any(is_down));
+        let probes: Vec<_> = all.iter().map(|member| probe_member(member, options)).collect();
+        Ok(Some(join_all(probes).await))
+    }
+}
+
+/// Returns the first address at which a member is up, or else its first.
+async fn probe_member(member: &Member, options: &EtcdOptions) -> (String, MemberHealth) {
+    let name = format!("member {:x}", member.id());
+    if member.client_urls().is_empty() {
+        return (name, MemberHealth::Down("it was added, and has not started".to_owned()));
+    }
+    let mut probes = Vec::new();
+    for url in member.client_urls() {
+        // The path of a socket means something else on this machine.
+        let Ok(address @ Address { place: Place::Tcp(..), .. }) = url.parse() else { continue };
+        probes.push(async move {
+            let probed = timeout(TIMEOUT, probe(member.id(), &address, options)).await;
+            let health = probed.unwrap_or_else(|_| MemberHealth::Unknown(format!("no answer in {TIMEOUT:?}")));
+            (address.to_string(), health)
+        });
+    }
+    let best = join_all(probes).await.into_iter().min_by_key(|(_, health)| *health != MemberHealth::Up);
+    best.unwrap_or_else(|| (name, MemberHealth::Unknown("it has no network address".to_owned())))
+}
+
+async fn probe(id: u64, address: &Address, options: &EtcdOptions) -> MemberHealth {
+    let dialers = match dialers(&EtcdOptions { servers: vec![address.to_string()], ..options.clone() }) {
+        Ok(dialers) => dialers,
+        Err(error) => return MemberHealth::Unknown(error.to_string()),
+    };
+    let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    let connection = match dialers[0].open().await {
+        Ok(connection) => connection,
+        Err(error) if error.downcast_ref().is_some_and(is_refused) => {
+            return MemberHealth::Down("it refuses connections".to_owned());
+        }
+        // A firewall or a certificate may keep only this server out.
+        Err(error) => return MemberHealth::Unknown(root_cause(&*error)),
+    };
+    match connection.leaderless.maintenance_client().status().await {
+        Ok(status) if status.header().map(ResponseHeader::member_id) != Some(id) => {
+            MemberHealth::Unknown("another member answers at its address".to_owned())
+        }
+        Ok(status) if status.leader() == 0 => MemberHealth::Down("it has no leader".to_owned()),
+        Ok(_) => MemberHealth::Up,
+        Err(error) => MemberHealth::Unknown(Error::from(failure(error)).to_string()),
+    }
+}
