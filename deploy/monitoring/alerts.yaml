@@ -138,7 +138,11 @@ groups:
   - name: apiserver-certificates
     rules:
       - alert: CertificateExpiring
-        expr: apiserver_certificate_expiration_timestamp_seconds{job="apiserver"} - time() < 14 * 86400
+        # A short-lived certificate is due only in the last quarter of its lifetime.
+        expr: |
+          apiserver_certificate_expiration_timestamp_seconds{job="apiserver"} - time() < 14 * 86400
+            unless apiserver_certificate_expiration_timestamp_seconds{job="apiserver"} - time()
+              >= apiserver_certificate_lifetime_seconds{job="apiserver"} / 4
         for: 10m
         labels: {severity: critical}
         annotations:

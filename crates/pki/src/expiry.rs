@@ -1,4 +1,4 @@
-//! The metric of when the server's certificates expire.
+//! The metrics of when the server's certificates expire.
 
 use std::{
     collections::HashMap,
@@ -20,6 +20,7 @@ use super::{Options, Pki};
 /// Reports the expiry of each certificate in use. A scrape reads only the files that have changed.
 pub struct Expiry {
     desc: Desc,
+    lifetime: Desc,
     sources: Mutex<Vec<Source>>,
 }
 
@@ -29,8 +30,8 @@ struct Source {
     certificate: PathBuf,
     key: Option<PathBuf>,
     stamp: Option<Stamp>,
-    /// The expiry of the last usable content, which is what the server keeps using.
-    not_after: Option<i64>,
+    /// The validity period of the last usable content, which is what the server keeps using.
+    validity: Option<(i64, i64)>,
 }
 
 impl Expiry {
@@ -64,31 +65,46 @@ impl Expiry {
             "When a certificate in use expires, in Unix seconds. For a chain or a CA bundle, the earliest.",
             &["name"],
         );
+        let lifetime = describe(
+            "apiserver_certificate_lifetime_seconds",
+            "The whole validity period of a certificate in use. For a chain or a CA bundle, of the first to expire.",
+            &["name"],
+        );
         // A pipe cannot be read again.
         let mut sources: Vec<_> = sources.filter(|source| source.certificate.is_file()).collect();
         sources.iter_mut().for_each(Source::refresh);
-        Expiry { desc, sources: Mutex::new(sources) }
+        Expiry { desc, lifetime, sources: Mutex::new(sources) }
     }
 }
 
 impl Collector for Expiry {
     fn desc(&self) -> Vec<&Desc> {
-        vec![&self.desc]
+        vec![&self.desc, &self.lifetime]
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        let series = sources.iter_mut().filter_map(|source| {
-            source.refresh();
-            Some(number(labels([("name", source.name.as_str())]), MetricType::GAUGE, source.not_after? as f64))
-        });
-        family(&self.desc, MetricType::GAUGE, series.collect()).into_iter().collect()
+        sources.iter_mut().for_each(Source::refresh);
+        let gauges = |desc: &Desc, value: fn((i64, i64)) -> i64| {
+            let series = sources.iter().filter_map(|source| {
+                Some(number(
+                    labels([("name", source.name.as_str())]),
+                    MetricType::GAUGE,
+                    value(source.validity?) as f64,
+                ))
+            });
+            family(desc, MetricType::GAUGE, series.collect())
+        };
+        gauges(&self.desc, |(_, end)| end)
+            .into_iter()
+            .chain(gauges(&self.lifetime, |(start, end)| end - start))
+            .collect()
     }
 }
 
 impl Source {
     fn bundle(name: &str, path: &Path) -> Self {
-        Source { name: name.to_owned(), certificate: path.to_owned(), key: None, stamp: None, not_after: None }
+        Source { name: name.to_owned(), certificate: path.to_owned(), key: None, stamp: None, validity: None }
     }
 
     fn pair(name: &str, files: &CertificateFiles) -> Self {
@@ -98,23 +114,23 @@ impl Source {
     fn refresh(&mut self) {
         let stamp = Some(Stamp::of([&self.certificate].into_iter().chain(&self.key)));
         if stamp != self.stamp {
-            self.not_after = self.read().or(self.not_after);
+            self.validity = self.read().or(self.validity);
             self.stamp = stamp;
         }
     }
 
-    fn read(&self) -> Option<i64> {
+    fn read(&self) -> Option<(i64, i64)> {
         let found = Pem::parse(&std::fs::read(&self.certificate).ok()?).authorities(Bundle::Etcd).ok()?;
         // The server has checked the first pair already.
         if let Some(key) = self.key.as_ref().filter(|_| self.stamp.is_some()) {
             Pem::parse(&std::fs::read(key).ok()?).key_for(&found.first()?.1, &x509::provider()).ok()?;
         }
         // A bundle may still hold the predecessor of a renewed CA.
-        let mut by_subject: HashMap<&[u8], i64> = HashMap::new();
+        let mut by_subject: HashMap<&[u8], (i64, i64)> = HashMap::new();
         for (_, certificate) in &found {
-            let latest = by_subject.entry(certificate.raw_subject()).or_insert(i64::MIN);
-            *latest = certificate.not_after().max(*latest);
+            let latest = by_subject.entry(certificate.raw_subject()).or_insert(certificate.validity());
+            *latest = std::cmp::max_by_key(*latest, certificate.validity(), |(_, end)| *end);
         }
-        by_subject.into_values().min()
+        by_subject.into_values().min_by_key(|(_, end)| *end)
     }
 }

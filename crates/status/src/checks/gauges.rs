@@ -7,7 +7,7 @@ use crate::{
     units::duration,
 };
 
-/// The remaining time below which a certificate is a problem.
+/// The remaining time below which a certificate is a problem, if it is also in the last quarter of its lifetime.
 const EXPIRING_SECONDS: i64 = 14 * 86_400;
 /// How far a backup may be behind.
 const LAG_SECONDS: i64 = 90;
@@ -19,7 +19,9 @@ pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
     for metric in series("apiserver_certificate_expiration_timestamp_seconds") {
         let name = metric.get_label().first().map_or("", |label| label.value());
         let seconds_left = value(metric) - now;
-        if seconds_left < EXPIRING_SECONDS {
+        let mut lifetimes = series("apiserver_certificate_lifetime_seconds").iter();
+        let lifetime = lifetimes.find(|other| other.get_label() == metric.get_label()).map_or(i64::MAX, value);
+        if seconds_left < (lifetime / 4).clamp(0, EXPIRING_SECONDS) {
             let time = duration(seconds_left.abs());
             let message =
                 if seconds_left < 0 { format!("It expired {time} ago.") } else { format!("It expires in {time}.") };

@@ -262,6 +262,10 @@ tests:
         values: 1200000x30
       - series: 'apiserver_certificate_expiration_timestamp_seconds{job="apiserver", instance="good"}'
         values: 1220000x30
+      - series: 'apiserver_certificate_expiration_timestamp_seconds{job="apiserver", instance="good", name="six-day"}'
+        values: 518400x30
+      - series: 'apiserver_certificate_lifetime_seconds{job="apiserver", instance="good", name="six-day"}'
+        values: 518400x30
     promql_expr_test:
       - {expr: *firing, eval_time: 9m}
       - expr: *firing
