@@ -21,6 +21,7 @@ use crate::{
     connection::{Connection, Protocol},
     failure::{EgressError, transport},
     forward_proxy::{Proxies, ProxyUrl, Scheme},
+    hedge::hedged,
     tcp::{self, host_and_port, unbracketed},
     tls::server_name,
 };
@@ -28,6 +29,10 @@ use crate::{
 /// The time that a proxy has to open a connection.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(60);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The dials for a connection that one request waits for.
+const MAX_DIALS: usize = 3;
+/// The dials for one that many wait for. They span the time that the first may take.
+const MAX_SHARED_DIALS: usize = 16;
 
 // ALPN protocol names.
 pub(crate) const HTTP1: &[u8] = b"http/1.1";
@@ -50,14 +55,39 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
+    /// Opens a connection for one request. A slow handshake is not repeated, which would multiply a burst's load.
     pub(crate) async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
+        let routed = hedged(MAX_DIALS, || self.route(uri)).await?;
+        self.handshake(uri, routed).await
+    }
+
+    /// Opens a connection that many requests may wait for, and dials again if any step is slow.
+    pub(crate) async fn connect_shared(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
+        hedged(MAX_SHARED_DIALS, || async move { self.handshake(uri, self.route(uri).await?).await }).await
+    }
+
+    /// Opens a byte stream to whoever reads a URL's requests: its server, or a forward proxy.
+    async fn route(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
         match (uri.scheme_str().unwrap_or_default(), self.proxies.select(uri)) {
-            ("https", _) => self.secure(self.tunnel(uri).await?, host_and_port(uri).0, self.alpn).await,
+            ("https", _) => Ok((self.tunnel(uri).await?, Protocol::Http1)),
             ("http", Some(proxy)) if self.allows_plain && proxy.scheme != Scheme::Socks5 => {
                 Ok((self.reach(proxy).await?, Protocol::Http1Proxy))
             }
             ("http", _) if self.allows_plain => Ok((self.tunnel(uri).await?, Protocol::Http1)),
             (scheme, _) => Err(failed(format!("unsupported protocol scheme {scheme:?}"))),
+        }
+    }
+
+    /// Starts TLS if the URL asks for it.
+    async fn handshake(
+        &self,
+        uri: &Uri,
+        routed: (Box<dyn Stream>, Protocol),
+    ) -> io::Result<(Box<dyn Stream>, Protocol)> {
+        if uri.scheme_str() == Some("https") {
+            self.secure(routed.0, host_and_port(uri).0, self.alpn).await
+        } else {
+            Ok(routed)
         }
     }
 

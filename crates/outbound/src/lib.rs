@@ -44,6 +44,7 @@ mod failure;
 mod forward_proxy;
 mod get;
 mod grpc;
+mod hedge;
 mod kubeconfig;
 mod kubeconfig_webhook;
 mod loopback;

@@ -1,6 +1,6 @@
 //! A channel to one server: one HTTP/2 connection, or as many as it takes if the server speaks only HTTP/1.1.
 //!
-//! All requests wait for the first dial, which tells the protocol. hyper's own pool would dial for each of them.
+//! All requests wait for the first connection, which tells the protocol. hyper's own pool would dial for each of them.
 
 use std::{
     future::poll_fn,
@@ -11,8 +11,8 @@ use std::{
 };
 
 use futures_util::{
-    StreamExt as _,
-    future::{BoxFuture, ready},
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, Shared, WeakShared, ready},
     stream::FuturesUnordered,
 };
 use http::Uri;
@@ -47,8 +47,12 @@ const FRAME_SIZE: u32 = 64 << 10;
 /// The maximum bytes and lines of a response's head.
 const MAX_HEAD: (u32, usize) = (1 << 20, 1000);
 
+type Opening = BoxFuture<'static, Client<Dialed, OutboundBody>>;
+
 pub(super) struct Channel {
     client: OnceCell<Client<Dialed, OutboundBody>>,
+    /// The dials in progress. They last as long as any request waits, even if the one that started them times out.
+    opening: Mutex<Option<WeakShared<Opening>>>,
     pub(super) state: Arc<ConnectionState>,
     pub(super) created: Instant,
 }
@@ -56,7 +60,12 @@ pub(super) struct Channel {
 impl Channel {
     /// Creates a channel that is assumed to allow this many streams, until its server says otherwise.
     pub(super) fn new(streams: usize) -> Self {
-        Channel { client: OnceCell::new(), state: Arc::new(ConnectionState::new(streams)), created: Instant::now() }
+        Channel {
+            client: OnceCell::new(),
+            opening: Mutex::default(),
+            state: Arc::new(ConnectionState::new(streams)),
+            created: Instant::now(),
+        }
     }
 
     /// Returns the client, after the first dial. If that has failed, the client fails every request in the same way.
@@ -66,32 +75,51 @@ impl Channel {
         environment: &Environment,
         uri: &Uri,
     ) -> &Client<Dialed, OutboundBody> {
-        self.client.get_or_init(|| Box::pin(self.open(connector, environment, uri))).await
+        if let Some(client) = self.client.get() {
+            return client;
+        }
+        let opening = self.opening(connector, environment, uri);
+        self.client.get_or_init(|| opening).await
     }
 
-    async fn open(&self, connector: &Connector, environment: &Environment, uri: &Uri) -> Client<Dialed, OutboundBody> {
-        let dialed = if environment.allows_http2 {
-            Connector { alpn: &[HTTP2, HTTP1], ..connector.clone() }.connect(uri).await.map(Some)
-        } else {
-            Ok(None)
-        };
-        let (builder, first, next) = match dialed {
-            Ok(Some((stream, Protocol::Http2))) => {
-                let stream = Observed::http2(stream, self.state.clone());
-                let first = Connection(TokioIo::new(Box::new(stream)), Protocol::Http2);
-                (http2_builder(environment), Some(first), Next::Fail(io::Error::other(Closed).into()))
-            }
-            Ok(first) => {
-                self.state.set_limit(usize::MAX);
-                (http1_builder(), first.map(|(stream, _)| http1(stream)), Next::Dial(connector.clone()))
-            }
-            Err(error) => {
-                self.state.close();
-                (http1_builder(), None, Next::Fail(error.into()))
-            }
-        };
-        builder.build(Dialed(Arc::new((Mutex::new(first), next))))
+    fn opening(&self, connector: &Connector, environment: &Environment, uri: &Uri) -> Shared<Opening> {
+        let mut current = self.opening.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(opening) = current.as_ref().and_then(WeakShared::upgrade) {
+            return opening;
+        }
+        let opening = open(self.state.clone(), connector.clone(), environment.clone(), uri.clone()).boxed().shared();
+        *current = opening.downgrade();
+        opening
     }
+}
+
+async fn open(
+    state: Arc<ConnectionState>,
+    connector: Connector,
+    environment: Environment,
+    uri: Uri,
+) -> Client<Dialed, OutboundBody> {
+    let dialed = if environment.allows_http2 {
+        Connector { alpn: &[HTTP2, HTTP1], ..connector.clone() }.connect_shared(&uri).await.map(Some)
+    } else {
+        Ok(None)
+    };
+    let (builder, first, next) = match dialed {
+        Ok(Some((stream, Protocol::Http2))) => {
+            let stream = Observed::http2(stream, state.clone());
+            let first = Connection(TokioIo::new(Box::new(stream)), Protocol::Http2);
+            (http2_builder(&environment), Some(first), Next::Fail(io::Error::other(Closed).into()))
+        }
+        Ok(first) => {
+            state.set_limit(usize::MAX);
+            (http1_builder(), first.map(|(stream, _)| http1(stream)), Next::Dial(connector))
+        }
+        Err(error) => {
+            state.close();
+            (http1_builder(), None, Next::Fail(error.into()))
+        }
+    };
+    builder.build(Dialed(Arc::new((Mutex::new(first), next))))
 }
 
 /// Returns the settings of HTTP/1.1 connections.

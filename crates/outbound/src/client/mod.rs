@@ -192,4 +192,6 @@ pub(crate) fn build(
 }
 
 #[cfg(test)]
+mod fault_tests;
+#[cfg(test)]
 mod tests;
