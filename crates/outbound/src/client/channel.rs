@@ -39,9 +39,12 @@ use crate::{
 
 /// How long an idle connection is kept.
 pub(super) const IDLE: Duration = Duration::from_secs(90);
-/// The bytes that a server may send ahead on one stream, which is what a stalled reader costs. The connection's window
-/// holds those of all its streams, so such a reader blocks nobody else.
-const STREAM_WINDOW: u32 = 192 << 10;
+/// The bytes that a server may send ahead on one stream, as in Go. It is the most that arrives in one round trip, and
+/// what a stalled reader costs.
+const STREAM_WINDOW: u32 = 4 << 20;
+/// The largest window that HTTP/2 allows. It holds those of all streams, so a stalled reader blocks nobody else.
+const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
+const _: () = assert!(STREAM_WINDOW * (MAX_STREAMS as u32) < CONNECTION_WINDOW);
 /// A large response costs a tenth less CPU time in frames of this size than in those of the default size.
 const FRAME_SIZE: u32 = 64 << 10;
 /// The maximum bytes and lines of a response's head.
@@ -147,7 +150,7 @@ fn http2_builder(environment: &Environment) -> Builder {
         .http2_max_header_list_size(MAX_HEAD.0)
         .http2_max_frame_size(FRAME_SIZE)
         .http2_initial_stream_window_size(STREAM_WINDOW)
-        .http2_initial_connection_window_size(STREAM_WINDOW * (MAX_STREAMS as u32 + 1))
+        .http2_initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keep_alive_interval(environment.ping_interval)
         .http2_keep_alive_timeout(environment.ping_timeout)
         .http2_keep_alive_while_idle(true);

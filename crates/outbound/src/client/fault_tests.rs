@@ -78,3 +78,28 @@ async fn dial_outlives_its_first_request() {
     }));
     assert_eq!(outcomes.await[40..], [true; 40]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn server_may_send_far_ahead() {
+    let (windows, mut window) = tokio::sync::mpsc::unbounded_channel();
+    let (client, _) = client_of(move |stream, _, _| {
+        let windows = windows.clone();
+        async move {
+            let stream = acceptor().accept(stream).await.expect("TLS");
+            let handshake = h2::server::Builder::new().max_send_buffer_size(1 << 30).handshake::<_, Bytes>(stream);
+            let (mut connection, mut bodies) = (handshake.await.expect("HTTP/2"), Vec::new());
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
+                let mut body = respond.send_response(Response::new(()), false).expect("a stream");
+                body.reserve_capacity(1 << 30);
+                windows.send(body.capacity()).expect("the test waits");
+                bodies.push(body);
+            }
+        }
+    });
+    // No response is read, and yet each has at least the window that Go's client gives.
+    let mut stalled = Vec::new();
+    for _ in 0..=observed::MAX_STREAMS {
+        stalled.push(client.send(request("GET", "https://server/")).await.expect("a response"));
+        assert!(window.recv().await >= Some(4 << 20));
+    }
+}

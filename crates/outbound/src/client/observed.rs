@@ -20,7 +20,7 @@ use traces::Stream;
 use crate::failure::find;
 
 /// The streams on one HTTP/2 connection, unless the server allows fewer.
-pub(super) const MAX_STREAMS: usize = 1000;
+pub(super) const MAX_STREAMS: usize = 500;
 
 // RFC 9113, sections 4.1 and 6.5.
 const HEADER_LEN: usize = 9;
