@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{Str, Value, codec::json};
 use futures_util::future::BoxFuture;
-use storage::cache::{Cache, CacheError, Object};
+use storage::cache::{Cache, CacheError, Object, Term};
 use tower::BoxError;
 
 use crate::{
@@ -193,12 +193,10 @@ impl Resolver {
     fn slice_objects(&self, service: &ServiceRef) -> Vec<Arc<Object>> {
         let Ok(snapshot) = self.slices.synced() else { return Vec::new() };
         let prefix = format!("{}{}/", self.slice_prefix, service.namespace);
-        snapshot
-            .range(&prefix, None)
-            .filter_map(|e| e.object())
-            .filter(|o| o.labels().get("kubernetes.io/service-name") == Some(&service.name))
-            .cloned()
-            .collect()
+        let label = [Term::Label(Str::new_static("kubernetes.io/service-name"), service.name.clone())];
+        // The index does not answer while a slice is unreadable.
+        let scan = || snapshot.range(&prefix, None).filter_map(|e| e.object()).filter(|o| label[0].holds(o)).collect();
+        snapshot.by_terms(&label, &prefix, None).unwrap_or_else(scan).into_iter().cloned().collect()
     }
 }
 
@@ -227,7 +225,13 @@ struct ServiceAddresses {
 
 impl AddressSource for ServiceAddresses {
     fn serials(&self) -> Vec<u64> {
-        if self.resolver.egress.router.is_some() { Vec::new() } else { self.resolver.serials(&self.service) }
+        if self.resolver.egress.router.is_some() {
+            Vec::new()
+        } else if self.resolver.to_endpoints {
+            self.resolver.serials(&self.service)
+        } else {
+            self.resolver.service_object(&self.service).iter().map(|it| it.serial()).collect()
+        }
     }
 
     fn addresses(&self) -> Result<Vec<(String, u16)>, String> {

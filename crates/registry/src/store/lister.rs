@@ -184,7 +184,11 @@ impl Lister {
     pub fn cache(&self) -> &Arc<Cache> {
         self.cache.get_or_init(|| {
             let indexed = self.indexed_fields();
-            let options = CacheOptions { namespaced: self.row.namespaced, indexed, ..CacheOptions::default() };
+            let mut options = CacheOptions { namespaced: self.row.namespaced, indexed, ..CacheOptions::default() };
+            // Each call to a Service looks up its slices by their label.
+            if self.row.group == "discovery.k8s.io" {
+                options.labels_from = 0;
+            }
             let cache = Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options);
             if self.settings().features.enabled(FeatureGate::ConcurrentWatchObjectDecode) {
                 cache.decode_concurrently();
