@@ -16,6 +16,7 @@
 mod autoregister;
 mod availability;
 mod backends;
+mod check_policy;
 mod discovery_documents;
 mod download;
 mod events;

@@ -26,6 +26,7 @@ use tokio::{
 use crate::{
     availability,
     backends::{Backend, Backends},
+    check_policy::{Finding, INTERVAL, Standing, Step},
     download::backoff,
     events::Events,
     metrics,
@@ -35,10 +36,6 @@ use crate::{
     triggers::Triggers,
 };
 
-/// The interval between checks of a server whose Service does not change.
-const INTERVAL: Duration = Duration::from_secs(8);
-/// The longest interval while it is unavailable. With a probe's timeout, it is noticed to be back within ten seconds.
-const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// The shortest interval at which failed requests bring a check forward.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that readiness waits for the first checks.
@@ -118,7 +115,8 @@ impl Monitors {
         changed: &watch::Sender<()>,
         mut unchecked: Unchecked,
     ) {
-        let (mut discovery, mut failures, mut was_available) = (Refresher::default(), 0, false);
+        let (mut discovery, mut failures) = (Refresher::default(), 0);
+        let mut standing = if backend.state.load().is_ok() { Standing::Inherited } else { Standing::Unavailable };
         let mut events = Events::new(self.registry.clone(), self.core.clone(), backend.name());
         let mut created = None;
         loop {
@@ -133,47 +131,69 @@ impl Monitors {
                 self.backends.changed();
                 events.clear();
             }
-            let (found, answers) = availability_of(backend).await;
-            let before = backend.state.swap(Arc::new(found.clone()));
-            if let (Err(why), Ok(())) = (&found, &*before) {
-                metrics::lost(&backend.name(), why.reason);
-            }
-            if (!answers || found.is_err() && before.is_ok()) && backend.fresh.swap(false, Ordering::AcqRel) {
-                self.backends.changed();
-            }
-            if found.is_ok() && !was_available {
-                changed.send_replace(());
-            }
-            was_available = found.is_ok();
-            // A client that waits for the condition finds the resources in discovery.
-            if was_available && discovery.refresh(backend).await {
-                self.backends.changed();
-                changed.send_replace(());
-            }
-            drop(unchecked.take());
-            match &found {
-                Err(why) if let Some(remedy) = service_remedy(why.reason) => {
-                    events.warn(why.reason, format!("{}; {remedy}", why.message)).await;
+            let (finding, found) = availability_of(backend).await;
+            backend.state.store(Arc::new(found.clone()));
+            failures = u32::saturating_add(failures, 1);
+            for step in finding.steps(standing) {
+                match step {
+                    Step::CountLoss => {
+                        if let Err(why) = &found {
+                            metrics::lost(&backend.name(), why.reason);
+                        }
+                    }
+                    Step::ExpireDiscovery => self.expire_discovery(backend),
+                    Step::RefreshDiscovery => self.refresh_discovery(backend, &mut discovery, changed).await,
+                    Step::RefreshOpenApi => changed.send_replace(()),
+                    Step::Report => {
+                        drop(unchecked.take());
+                        let is_written = self.report(backend, &found, &discovery, &mut events).await;
+                        if is_written && finding == Finding::Available && backend.is_fresh() {
+                            failures = 0;
+                        }
+                    }
                 }
-                _ => events.clear(),
             }
-            let openapi = backend.openapi_problems.iter().find_map(|problem| problem.load_full());
-            let flaw = discovery.problem().or(openapi.as_deref());
-            let is_written = availability::report(&self.registry, backend, &found, flaw).await;
-            // As upstream, discovery does not depend on the probe.
-            if !was_available && answers && discovery.refresh(backend).await {
-                self.backends.changed();
-            }
-            let is_well = was_available && is_written && backend.is_fresh();
-            failures = if is_well { 0 } else { u32::saturating_add(failures, 1) };
+            standing = finding.standing();
             let new_inputs = async { while trigger.changed().await.is_ok() && self.inputs(backend) == inputs {} };
-            let is_polled = found.is_err_and(|why| why.reason == availability::PROBE_FAILED);
             tokio::select! {
                 () = new_inputs => {}
-                () = sleep(backoff(failures, if is_polled { RETRY_INTERVAL } else { INTERVAL })) => {}
+                () = sleep(backoff(failures, finding.interval())) => {}
                 _ = join(sleep(RECHECK_INTERVAL), backend.recheck.notified()) => {}
             }
         }
+    }
+
+    fn expire_discovery(&self, backend: &Backend) {
+        if backend.fresh.swap(false, Ordering::AcqRel) {
+            self.backends.changed();
+        }
+    }
+
+    async fn refresh_discovery(&self, backend: &Backend, discovery: &mut Refresher, changed: &watch::Sender<()>) {
+        if discovery.refresh(backend).await {
+            self.backends.changed();
+            if backend.state.load().is_ok() {
+                changed.send_replace(());
+            }
+        }
+    }
+
+    /// Writes the result of a check, and returns whether that succeeded.
+    async fn report(
+        &self,
+        backend: &Backend,
+        found: &Result<(), Unavailable>,
+        discovery: &Refresher,
+        events: &mut Events,
+    ) -> bool {
+        match found {
+            Err(why) if let Some(remedy) = service_remedy(why.reason) => {
+                events.warn(why.reason, format!("{}; {remedy}", why.message)).await;
+            }
+            _ => events.clear(),
+        }
+        let openapi = backend.openapi_problems.iter().find_map(|problem| problem.load_full());
+        availability::report(&self.registry, backend, found, discovery.problem().or(openapi.as_deref())).await
     }
 
     /// Returns numbers that change with what a check depends on: the APIService's creation, its Service and its endpoints.
@@ -184,12 +204,15 @@ impl Monitors {
     }
 }
 
-/// Returns whether a server is available, and whether it answers requests at all.
-async fn availability_of(backend: &Backend) -> (Result<(), Unavailable>, bool) {
+/// Checks a server, and returns the finding with what the `Available` condition says about it.
+async fn availability_of(backend: &Backend) -> (Finding, Result<(), Unavailable>) {
     if let Err(why) = backend.resolver.check(&backend.service) {
-        return (Err(why), false);
+        return (Finding::NoEndpoints, Err(why));
     }
-    let Err(problem) = availability::probe(backend).await else { return (Ok(()), true) };
+    let Err(problem) = availability::probe(backend).await else { return (Finding::Available, Ok(())) };
     let why = Unavailable { reason: availability::PROBE_FAILED, message: problem.explained(&backend.service) };
-    (Err(why), matches!(problem.cause, Cause::Status(_)))
+    match problem.cause {
+        Cause::Status(_) => (Finding::Refusing, Err(why)),
+        _ => (Finding::Unreachable, Err(why)),
+    }
 }
