@@ -1,8 +1,10 @@
 //! Spreads requests over a Service's endpoints, and avoids those that have failed.
+//!
+//! A request goes to the endpoint with the fewest pending ones, so one that hangs loses its share before any times out.
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -11,6 +13,11 @@ use tokio::time::Instant;
 
 /// How long an endpoint that has failed gets only the requests that no other can take.
 const AVOIDANCE: Duration = Duration::from_secs(10);
+/// The same after a timeout. It doubles for each further one, because each trial may cost a request.
+const TIMEOUT_AVOIDANCE: Duration = Duration::from_secs(30);
+const MAX_AVOIDANCE: Duration = Duration::from_secs(480);
+/// A request that ends unanswered after this time counts as a timeout. A webhook's shortest timeout is a second.
+pub(crate) const SUSPICIOUS_WAIT: Duration = Duration::from_millis(800);
 
 /// The addresses of one Service's port. Without endpoint routing, there is only one.
 pub struct Balancer {
@@ -31,9 +38,28 @@ pub(crate) trait AddressSource: Send + Sync {
 struct State {
     /// The serials of the objects that the addresses were read from.
     serials: Vec<u64>,
-    addresses: Vec<Authority>,
-    failed_at: HashMap<Authority, Instant>,
+    endpoints: Vec<Arc<Endpoint>>,
     next: usize,
+}
+
+struct Endpoint {
+    address: Authority,
+    health: Mutex<Health>,
+}
+
+#[derive(Default)]
+struct Health {
+    pending: usize,
+    failed_at: Option<Instant>,
+    /// The last timeout, unless the endpoint has answered since, and how long it is avoided for that.
+    timeout: Option<(Instant, Duration)>,
+}
+
+/// A request that an endpoint has yet to answer.
+pub(crate) struct Pending {
+    endpoint: Arc<Endpoint>,
+    /// `None` once it is answered.
+    since: Option<Instant>,
 }
 
 impl Balancer {
@@ -66,19 +92,31 @@ impl Balancer {
 
     /// Notes that an address works.
     pub fn restore(&self, address: &Authority) {
-        self.state().failed_at.remove(address);
+        if let Some(endpoint) = self.find(address) {
+            let mut health = endpoint.health();
+            (health.failed_at, health.timeout) = (None, None);
+        }
     }
 
     /// Notes that an address has failed.
     pub fn avoid(&self, address: &Authority) {
-        self.state().failed_at.insert(address.clone(), Instant::now());
+        if let Some(endpoint) = self.find(address) {
+            endpoint.health().failed_at = Some(Instant::now());
+        }
+    }
+
+    /// Notes a request to an address, unless that has left the Service.
+    pub(crate) fn begin(&self, address: &Authority) -> Option<Pending> {
+        let endpoint = self.find(address)?;
+        endpoint.health().pending += 1;
+        Some(Pending { endpoint, since: Some(Instant::now()) })
     }
 
     pub(crate) fn pick_except(&self, excluded: &[Authority]) -> Result<Authority, String> {
         let mut state = self.state();
         let serials = self.source.serials();
         if serials.is_empty() || serials != state.serials {
-            state.addresses = self.source.addresses()?.into_iter().map(authority).collect::<Result<_, _>>()?;
+            state.set(self.source.addresses()?.into_iter().map(authority).collect::<Result<_, _>>()?);
             state.serials = serials;
         }
         state.pick(excluded).ok_or_else(|| "all endpoints have failed".to_owned())
@@ -86,7 +124,11 @@ impl Balancer {
 
     /// Returns the number of addresses at the last pick.
     pub(crate) fn len(&self) -> usize {
-        self.state().addresses.len()
+        self.state().endpoints.len()
+    }
+
+    fn find(&self, address: &Authority) -> Option<Arc<Endpoint>> {
+        self.state().endpoints.iter().find(|endpoint| endpoint.address == *address).cloned()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -95,15 +137,68 @@ impl Balancer {
 }
 
 impl State {
-    /// Returns the next address in turn that has not failed, or else the one that failed longest ago.
+    /// Replaces the addresses, and keeps what is known of those that stay.
+    fn set(&mut self, addresses: Vec<Authority>) {
+        let mut known: HashMap<_, _> = self.endpoints.drain(..).map(|it| (it.address.clone(), it)).collect();
+        for address in addresses {
+            let kept = known.remove(&address);
+            self.endpoints.push(kept.unwrap_or_else(|| Arc::new(Endpoint { address, health: Mutex::default() })));
+        }
+    }
+
+    /// Returns the next in turn of the least busy addresses that are not avoided, or else the one that failed longest ago.
     fn pick(&mut self, excluded: &[Authority]) -> Option<Authority> {
-        self.failed_at.retain(|_, at| at.elapsed() < AVOIDANCE);
-        let count = self.addresses.len();
+        let count = self.endpoints.len();
         let in_turn = (0..count).map(|offset| (self.next + offset) % count);
-        let allowed = in_turn.filter(|at| !excluded.contains(&self.addresses[*at]));
-        let best = allowed.min_by_key(|at| self.failed_at.get(&self.addresses[*at]))?;
+        let allowed = in_turn.filter(|at| !excluded.contains(&self.endpoints[*at].address));
+        let best = allowed.min_by_key(|at| {
+            let health = self.endpoints[*at].health();
+            (health.avoided_since(), health.pending)
+        })?;
         self.next = best + 1;
-        Some(self.addresses[best].clone())
+        Some(self.endpoints[best].address.clone())
+    }
+}
+
+impl Endpoint {
+    fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Health {
+    /// Returns the last failure for which the endpoint is avoided. After a timeout, it is tried with one request at a time.
+    fn avoided_since(&self) -> Option<Instant> {
+        let timeout = self.timeout.filter(|(at, avoidance)| at.elapsed() < *avoidance || self.pending > 0);
+        self.failed_at.filter(|at| at.elapsed() < AVOIDANCE).max(timeout.map(|(at, _)| at))
+    }
+
+    fn record_timeout(&mut self) {
+        let avoidance = match self.timeout {
+            None => TIMEOUT_AVOIDANCE,
+            // Requests that time out together count once.
+            Some((at, avoidance)) if at.elapsed() < avoidance => avoidance,
+            Some((_, avoidance)) => MAX_AVOIDANCE.min(avoidance * 2),
+        };
+        self.timeout = Some((Instant::now(), avoidance));
+    }
+}
+
+impl Pending {
+    pub(crate) fn answered(mut self) {
+        self.since = None;
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let mut health = self.endpoint.health();
+        health.pending -= 1;
+        match self.since {
+            None => health.timeout = None,
+            Some(since) if since.elapsed() >= SUSPICIOUS_WAIT => health.record_timeout(),
+            Some(_) => {}
+        }
     }
 }
 
@@ -113,23 +208,62 @@ fn authority((host, port): (String, u16)) -> Result<Authority, String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
+    use tokio::time::advance;
+
     use super::*;
+
+    /// A host for each letter.
+    pub(crate) struct Hosts(pub(crate) &'static str);
+
+    impl AddressSource for Hosts {
+        fn serials(&self) -> Vec<u64> {
+            Vec::new()
+        }
+
+        fn addresses(&self) -> Result<Vec<(String, u16)>, String> {
+            Ok(self.0.chars().map(|host| (host.to_string(), 1)).collect())
+        }
+    }
+
+    fn picks(balancer: &Balancer, excluded: &[Authority]) -> String {
+        (0..4).filter_map(|_| balancer.pick_except(excluded).ok()).map(|address| address.host().to_owned()).collect()
+    }
 
     #[tokio::test(start_paused = true)]
     async fn failed_endpoints_come_last() {
-        let [a, b, c] = ["a", "b", "c"].map(Authority::from_static);
-        let mut state = State { addresses: vec![a.clone(), b.clone(), c.clone()], ..State::default() };
-        let picks = |state: &mut State, excluded: &[Authority]| -> String {
-            (0..4).filter_map(|_| state.pick(excluded)).map(|address| address.to_string()).collect()
-        };
-        state.failed_at.insert(b.clone(), Instant::now());
-        assert_eq!(picks(&mut state, &[]), "acac");
-        tokio::time::advance(AVOIDANCE / 2).await;
-        state.failed_at.insert(a.clone(), Instant::now());
-        assert_eq!(picks(&mut state, std::slice::from_ref(&c)), "bbbb");
-        assert_eq!(picks(&mut state, &[a, b, c]), "");
-        tokio::time::advance(AVOIDANCE).await;
-        assert_eq!(picks(&mut state, &[]), "cabc");
+        let balancer = Balancer::of(Hosts("abc"));
+        let [a, b, c] = [(); 3].map(|()| balancer.pick().expect("an address"));
+        balancer.avoid(&b);
+        assert_eq!(picks(&balancer, &[]), "acac");
+        advance(AVOIDANCE / 2).await;
+        balancer.avoid(&a);
+        assert_eq!(picks(&balancer, std::slice::from_ref(&c)), "bbbb");
+        assert_eq!(picks(&balancer, &[a, b, c]), "");
+        advance(AVOIDANCE).await;
+        assert_eq!(picks(&balancer, &[]), "cabc");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hung_endpoint_gets_ever_fewer_trials() {
+        let balancer = Balancer::of(Hosts("ab"));
+        let [a, b] = [(); 2].map(|()| balancer.pick().expect("an address"));
+        drop(balancer.begin(&a));
+        assert_eq!(picks(&balancer, &[]), "abab", "a request that is cancelled early proves nothing");
+        for seconds in [30, 60, 120, 240, 480, 480] {
+            let hung = [balancer.begin(&a), balancer.begin(&a)];
+            assert_eq!(picks(&balancer, &[]), "bbbb");
+            advance(SUSPICIOUS_WAIT).await;
+            drop(hung);
+            advance(Duration::from_secs(seconds - 1)).await;
+            assert_eq!(picks(&balancer, &[]), "bbbb");
+            advance(Duration::from_secs(1)).await;
+            assert_eq!(picks(&balancer, &[]), "abab");
+        }
+        let (trial, _busy) = (balancer.begin(&a), [balancer.begin(&b), balancer.begin(&b)]);
+        assert_eq!(picks(&balancer, &[]), "bbbb");
+        trial.expect("an endpoint").answered();
+        let _next = balancer.begin(&a);
+        assert_eq!(picks(&balancer, &[]), "aaaa");
     }
 }

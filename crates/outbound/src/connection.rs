@@ -6,18 +6,25 @@
 use std::{
     io,
     pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll},
+    time::Duration,
 };
 
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::{
-    client::legacy::connect::{self, Connected},
-    rt::TokioIo,
+use http::Extensions;
+use hyper_util::client::legacy::connect::{self, Connected};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::Instant,
 };
 use traces::Stream;
 
-/// A stream that reports an unannounced close as an ordinary end of input.
-pub(crate) struct Connection(pub(crate) TokioIo<Box<dyn Stream>>, pub(crate) Protocol);
+/// A stream that records its activity, and reports an unannounced close as an ordinary end of input.
+pub(crate) struct Connection {
+    stream: Box<dyn Stream>,
+    protocol: Protocol,
+    activity: Activity,
+}
 
 /// How requests are written to a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,40 +35,120 @@ pub(crate) enum Protocol {
     Http2,
 }
 
+/// What has happened on a connection. It outlives the connection, so that a failed request can ask.
+#[derive(Clone)]
+pub(crate) struct Activity(Arc<Mutex<History>>);
+
+struct History {
+    phase: Phase,
+    /// The time of the last read, or else of the opening.
+    heard: Instant,
+    is_closed: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The server has sent nothing yet.
+    New,
+    /// The server was the last to send.
+    Answered,
+    /// The client has sent more since then.
+    Reused,
+}
+
+impl Activity {
+    pub(crate) fn of(connection: &Connected) -> Option<Self> {
+        let mut extras = Extensions::new();
+        connection.get_extras(&mut extras);
+        extras.remove()
+    }
+
+    /// Returns whether an HTTP/1.1 request that began at this time found the connection idle, and has heard nothing.
+    pub(crate) fn is_stale(&self, begun: Instant) -> bool {
+        let history = self.history();
+        history.phase == Phase::Reused || history.heard < begun
+    }
+
+    /// Returns the time for which the server has sent nothing.
+    pub(crate) fn silence(&self) -> Duration {
+        self.history().heard.elapsed()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.history().is_closed
+    }
+
+    fn record_read(&self) {
+        let mut history = self.history();
+        (history.phase, history.heard) = (Phase::Answered, Instant::now());
+    }
+
+    fn record_write(&self) {
+        let mut history = self.history();
+        if history.phase == Phase::Answered {
+            history.phase = Phase::Reused;
+        }
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Connection {
+    pub(crate) fn new(stream: Box<dyn Stream>, protocol: Protocol) -> Self {
+        let history = History { phase: Phase::New, heard: Instant::now(), is_closed: false };
+        Connection { stream, protocol, activity: Activity(Arc::new(Mutex::new(history))) }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.activity.history().is_closed = true;
+    }
+}
+
 impl connect::Connection for Connection {
     fn connected(&self) -> Connected {
-        match self.1 {
-            Protocol::Http1 => Connected::new(),
-            Protocol::Http1Proxy => Connected::new().proxy(true),
-            Protocol::Http2 => Connected::new().negotiated_h2(),
+        let connected = Connected::new().extra(self.activity.clone());
+        match self.protocol {
+            Protocol::Http1 => connected,
+            Protocol::Http1Proxy => connected.proxy(true),
+            Protocol::Http2 => connected.negotiated_h2(),
         }
     }
 }
 
-impl Read for Connection {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
-        match Pin::new(&mut self.0).poll_read(cx, buffer) {
+impl AsyncRead for Connection {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        if buffer.filled().len() > before {
+            self.activity.record_read();
+        }
+        match read {
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             other => other,
         }
     }
 }
 
-impl Write for Connection {
+impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
+        self.activity.record_write();
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 
     fn poll_write_vectored(
@@ -69,6 +156,7 @@ impl Write for Connection {
         cx: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, pieces)
+        self.activity.record_write();
+        Pin::new(&mut self.stream).poll_write_vectored(cx, pieces)
     }
 }

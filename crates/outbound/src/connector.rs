@@ -143,9 +143,9 @@ fn failed(why: String) -> io::Error {
 }
 
 impl Service<Uri> for Connector {
-    type Response = Connection;
+    type Response = TokioIo<Connection>;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Connection>>;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
@@ -155,7 +155,7 @@ impl Service<Uri> for Connector {
         let connector = self.clone();
         Box::pin(async move {
             let (stream, protocol) = connector.connect(&uri).await?;
-            Ok(Connection(TokioIo::new(stream), protocol))
+            Ok(TokioIo::new(Connection::new(stream, protocol)))
         })
     }
 }

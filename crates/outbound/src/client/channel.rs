@@ -39,6 +39,8 @@ use crate::{
 
 /// How long an idle connection is kept.
 pub(super) const IDLE: Duration = Duration::from_secs(90);
+/// The idle HTTP/1.1 connections that are kept to one server, as in client-go.
+pub(super) const MAX_IDLE: usize = 25;
 /// The bytes that a server may send ahead on one stream, as in Go. It is the most that arrives in one round trip, and
 /// what a stalled reader costs.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -110,7 +112,7 @@ async fn open(
     let (builder, first, next) = match dialed {
         Ok(Some((stream, Protocol::Http2))) => {
             let stream = Observed::http2(stream, state.clone());
-            let first = Connection(TokioIo::new(Box::new(stream)), Protocol::Http2);
+            let first = Connection::new(Box::new(stream), Protocol::Http2);
             (http2_builder(&environment), Some(first), Next::Fail(io::Error::other(Closed).into()))
         }
         Ok(first) => {
@@ -131,6 +133,7 @@ pub(super) fn http1_builder() -> Builder {
     builder
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE)
+        .pool_max_idle_per_host(MAX_IDLE)
         .http1_max_buf_size(MAX_HEAD.0 as usize)
         .http1_max_headers(MAX_HEAD.1)
         .http1_allow_obsolete_multiline_headers_in_responses(true)
@@ -158,7 +161,7 @@ fn http2_builder(environment: &Environment) -> Builder {
 }
 
 fn http1(stream: Box<dyn Stream>) -> Connection {
-    Connection(TokioIo::new(Box::new(Observed::http1(stream))), Protocol::Http1)
+    Connection::new(Box::new(Observed::http1(stream)), Protocol::Http1)
 }
 
 /// The channel's HTTP/2 connection ended before a request was sent on it.
@@ -176,9 +179,9 @@ enum Next {
 }
 
 impl Service<Uri> for Dialed {
-    type Response = Connection;
+    type Response = TokioIo<Connection>;
     type Error = SharedError;
-    type Future = BoxFuture<'static, Result<Connection, SharedError>>;
+    type Future = BoxFuture<'static, Result<Self::Response, SharedError>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), SharedError>> {
         Poll::Ready(Ok(()))
@@ -187,13 +190,13 @@ impl Service<Uri> for Dialed {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let (first, next) = &*self.0;
         if let Some(first) = first.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            return Box::pin(ready(Ok(first)));
+            return Box::pin(ready(Ok(TokioIo::new(first))));
         }
         match next {
             Next::Fail(error) => Box::pin(ready(Err(error.clone()))),
             Next::Dial(connector) => {
                 let connector = connector.clone();
-                Box::pin(async move { Ok(http1(connector.connect(&uri).await?.0)) })
+                Box::pin(async move { Ok(TokioIo::new(http1(connector.connect(&uri).await?.0))) })
             }
         }
     }

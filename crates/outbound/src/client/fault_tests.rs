@@ -7,21 +7,23 @@ use std::{
 };
 
 use futures_util::future::{join_all, pending};
+use http_body_util::BodyExt as _;
 use hyper::service::service_fn;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
 use tokio::{
-    io::DuplexStream,
+    io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy_bidirectional},
     time::{Instant, sleep, timeout},
 };
 use traces::Stream;
 
 use super::{tests::acceptor, *};
-use crate::body::full;
+use crate::{balancer::tests::Hosts, body::full};
 
 const SECOND: Duration = Duration::from_secs(1);
+const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
 
 /// Returns a client and the count of its dials. `serve` gets each connection with its number and its address.
 fn client_of<F>(
@@ -45,6 +47,11 @@ async fn answer(stream: DuplexStream) {
     let Ok(stream) = acceptor().accept(stream).await else { return };
     let service = service_fn(|_| async { io::Result::Ok(Response::new(String::new())) });
     let _ = auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
+}
+
+/// Reads a request without a body, and replies with a text. Returns whether there was a request.
+async fn reply(stream: &mut DuplexStream, text: &str) -> bool {
+    stream.read(&mut [0; 1000]).await.is_ok_and(|size| size > 0) && stream.write_all(text.as_bytes()).await.is_ok()
 }
 
 fn request(method: &str, url: &str) -> Request<OutboundBody> {
@@ -101,5 +108,89 @@ async fn server_may_send_far_ahead() {
     for _ in 0..=observed::MAX_STREAMS {
         stalled.push(client.send(request("GET", "https://server/")).await.expect("a response"));
         assert!(window.recv().await >= Some(4 << 20));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vanished_server_costs_one_request() {
+    let (client, _) = client_of(|mut stream, _, _| async move {
+        let (mut near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(answer(far));
+        let _ = timeout(SECOND, copy_bidirectional(&mut stream, &mut near)).await;
+        pending().await
+    });
+    assert!(succeeds(&client).await);
+    sleep(2 * SECOND).await;
+    assert_eq!([succeeds(&client).await, succeeds(&client).await], [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_endpoint_costs_one_request() {
+    for last_words in ["", "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n"] {
+        let (client, _) = client_of(move |mut stream, _, address| async move {
+            while reply(&mut stream, if address == "a:1" { last_words } else { OK }).await {}
+        });
+        let balancer = Balancer::of(Hosts("ab"));
+        let call = async || {
+            let request = Request::post(format!("http://{}/", balancer.pick().expect("an address")));
+            let response = client.send_buffered(request.body(Bytes::new()).expect("a request"), Some(&balancer)).await;
+            response.expect("a response").into_body().collect().await.expect("a body");
+        };
+        let outcomes = join_all((0..100).map(async |number| {
+            sleep(SECOND / 4 * number).await;
+            timeout(10 * SECOND, call()).await
+        }));
+        assert_eq!(outcomes.await.iter().filter(|outcome| outcome.is_err()).count(), 1, "{last_words:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_read_survives_idle_close() {
+    // Each connection gives these replies, and then closes. The last request is the one that counts.
+    let table: [(&[&str], &str, bool); 6] = [
+        (&[OK, ""], "GET", true),
+        (&[OK, ""], "HEAD", true),
+        (&[OK, ""], "POST", false),
+        (&[OK, ""], "DELETE", false),
+        (&[OK, "HTTP/1.1 2"], "GET", false),
+        (&[""], "GET", false),
+    ];
+    for (replies, method, is_resent) in table {
+        let (client, dials) = client_of(move |mut stream, _, _| async move {
+            for text in replies {
+                reply(&mut stream, text).await;
+            }
+        });
+        let mut is_answered = false;
+        for _ in replies {
+            is_answered = client.send(request(method, "http://server/")).await.is_ok();
+            sleep(SECOND).await;
+        }
+        assert_eq!((is_answered, dials.load(SeqCst) > 1), (is_resent, is_resent), "{method} {replies:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connections_are_bounded() {
+    let (client, dials) = client_of(|mut stream, _, _| async move { while reply(&mut stream, OK).await {} });
+    for expect in [100, 200 - channel::MAX_IDLE] {
+        join_all((0..100).map(|_| tokio::spawn(client.request(request("GET", "http://server/"))))).await;
+        sleep(SECOND).await;
+        assert_eq!(dials.load(SeqCst), expect);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_unwritten_request_is_stranded() {
+    for (url, is_queued) in [("http://server/", true), ("http://server/", false), ("https://server/", false)] {
+        let (client, _) = client_of(|stream, _, _| async { drop(timeout(SECOND / 10, answer(stream)).await) });
+        // As in the race between threads, the connection ends and nobody tells the request.
+        let send = |request: Request<OutboundBody>| async move {
+            let _queued = is_queued.then(|| request.extensions().clone());
+            drop(client.pools().send(request).await);
+            pending().await
+        };
+        let outcome = timeout(SECOND, attempt::attempt(send, request("POST", url), None)).await;
+        assert_eq!(matches!(outcome, Ok(Err(attempt::Failed(policy::Failure::Stranded, _)))), is_queued, "{url}");
     }
 }

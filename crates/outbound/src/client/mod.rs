@@ -1,7 +1,10 @@
 //! HTTPS clients for servers that this one calls: aggregated API servers, kubelets, webhooks, identity providers.
 
+mod attempt;
 mod channel;
+mod error;
 mod observed;
+mod policy;
 mod pools;
 mod replay;
 mod response;
@@ -16,11 +19,11 @@ use rustls::ClientConfig;
 use traces::Dial;
 
 pub(crate) use self::pools::Direct;
-use self::{pools::Pools, replay::Replay};
 pub use self::{
+    error::{SendError, SendErrorKind},
     response::ResponseBody,
-    retry::{SendError, SendErrorKind},
 };
+use self::{pools::Pools, replay::Replay};
 use crate::{
     balancer::Balancer,
     body::OutboundBody,
@@ -42,7 +45,8 @@ impl HttpsClient {
     }
 
     /// Sends a request over HTTP/2 if the server offers it. An upgrade, or a request with a `Host` header, uses
-    /// HTTP/1.1. A request is sent again if the server has provably not processed it.
+    /// HTTP/1.1. A request is sent again if the server has provably not processed it, and a read also if it crosses
+    /// the close of an idle connection.
     ///
     /// # Errors
     /// No response arrives.
@@ -61,10 +65,14 @@ impl HttpsClient {
         balancer: Option<&Balancer>,
     ) -> Result<Response<ResponseBody>, SendError> {
         let (head, body) = request.into_parts();
-        self.send_with_retries(head, Replay::new(body), balancer).await
+        let mut response = self.send_with_retries(head, Replay::new(body), balancer).await?;
+        // The body may be a watch, whose silence says nothing about its endpoint.
+        response.body_mut().count_as_answered();
+        Ok(response)
     }
 
-    /// Like [`HttpsClient::send_balanced`], for a body that is in memory.
+    /// Like [`HttpsClient::send_balanced`], for a body that is in memory. The endpoint has answered only once the
+    /// whole response has arrived.
     pub(crate) async fn send_buffered(
         &self,
         request: Request<Bytes>,

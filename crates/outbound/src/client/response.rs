@@ -12,7 +12,7 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 
 use super::{channel::Channel, replay::Replay};
-use crate::body::BoxError;
+use crate::{balancer::Pending, body::BoxError};
 
 /// The body of a response. It occupies one of its connection's streams until it is dropped.
 pub struct ResponseBody {
@@ -20,17 +20,25 @@ pub struct ResponseBody {
     is_http2: bool,
     _lease: Option<Arc<Channel>>,
     _request: Option<Replay>,
+    pending: Option<Pending>,
 }
 
 impl ResponseBody {
     pub(super) fn of(response: Response<Incoming>, lease: Option<Arc<Channel>>) -> Response<Self> {
         let is_http2 = response.version() == Version::HTTP_2;
-        response.map(|body| ResponseBody { body, is_http2, _lease: lease, _request: None })
+        response.map(|body| ResponseBody { body, is_http2, _lease: lease, _request: None, pending: None })
     }
 
-    /// Lets the request's body go on streaming for as long as this one lasts.
-    pub(super) fn holding(self, request: Replay) -> Self {
-        ResponseBody { _request: Some(request), ..self }
+    /// Lets the request's body go on streaming, and the request stay pending, for as long as this one lasts.
+    pub(super) fn holding(self, request: Replay, pending: Option<Pending>) -> Self {
+        ResponseBody { _request: Some(request), pending, ..self }
+    }
+
+    /// Tells the balancer, if there is one, that the endpoint has answered.
+    pub(super) fn count_as_answered(&mut self) {
+        if let Some(pending) = self.pending.take() {
+            pending.answered();
+        }
     }
 
     /// Returns a body that also fails if the server resets it with NO_ERROR before its end. hyper takes that for the end.
@@ -44,7 +52,11 @@ impl Body for ResponseBody {
     type Error = hyper::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let next = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if next.is_none() {
+            self.count_as_answered();
+        }
+        Poll::Ready(next)
     }
 
     fn is_end_stream(&self) -> bool {
