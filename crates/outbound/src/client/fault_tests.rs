@@ -1,0 +1,196 @@
+//! Tests clients against servers that are distant, silent or gone. Connections are in memory, and the clock is paused.
+
+use std::{
+    io,
+    sync::atomic::{AtomicUsize, Ordering::SeqCst},
+    time::Duration,
+};
+
+use futures_util::future::{join_all, pending};
+use http_body_util::BodyExt as _;
+use hyper::service::service_fn;
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy_bidirectional},
+    time::{Instant, sleep, timeout},
+};
+use traces::Stream;
+
+use super::{tests::acceptor, *};
+use crate::{balancer::tests::Hosts, body::full};
+
+const SECOND: Duration = Duration::from_secs(1);
+const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+
+/// Returns a client and the count of its dials. `serve` gets each connection with its number and its address.
+fn client_of<F>(
+    serve: impl Fn(DuplexStream, usize, String) -> F + Send + Sync + 'static,
+) -> (HttpsClient, Arc<AtomicUsize>)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let dials = Arc::<AtomicUsize>::default();
+    let counted = dials.clone();
+    let dial: Dial = Arc::new(move |address| {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(serve(far, counted.fetch_add(1, SeqCst), address));
+        Box::pin(async { Ok(Box::new(near) as Box<dyn Stream>) })
+    });
+    (plain_client(Some(&dial)).expect("a client"), dials)
+}
+
+/// Answers all requests over TLS.
+async fn answer(stream: DuplexStream) {
+    let Ok(stream) = acceptor().accept(stream).await else { return };
+    let service = service_fn(|_| async { io::Result::Ok(Response::new(String::new())) });
+    let _ = auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
+}
+
+/// Reads a request without a body, and replies with a text. Returns whether there was a request.
+async fn reply(stream: &mut DuplexStream, text: &str) -> bool {
+    stream.read(&mut [0; 1000]).await.is_ok_and(|size| size > 0) && stream.write_all(text.as_bytes()).await.is_ok()
+}
+
+fn request(method: &str, url: &str) -> Request<OutboundBody> {
+    Request::builder().method(method).uri(url).body(full("")).expect("a request")
+}
+
+/// Returns whether a write is answered within three seconds.
+async fn succeeds(client: &HttpsClient) -> bool {
+    matches!(timeout(3 * SECOND, client.send(request("POST", "https://server/"))).await, Ok(Ok(_)))
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_dial_fails_no_request() {
+    let (client, dials) =
+        client_of(|stream, number, _| async move { if number == 0 { pending().await } else { answer(stream).await } });
+    assert_eq!(join_all((0..20).map(|_| succeeds(&client))).await, [true; 20]);
+    assert_eq!(dials.load(SeqCst), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_outlives_its_first_request() {
+    let recovery = Instant::now() + 4 * SECOND;
+    let (client, _) = client_of(move |stream, _, _| async move {
+        sleep(if Instant::now() < recovery { 100 * SECOND } else { SECOND / 4 }).await;
+        answer(stream).await;
+    });
+    // The oldest request always has less time left than a handshake takes.
+    let outcomes = join_all((0..80).map(async |number| {
+        sleep(SECOND / 10 * number).await;
+        succeeds(&client).await
+    }));
+    assert_eq!(outcomes.await[40..], [true; 40]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_may_send_far_ahead() {
+    let (windows, mut window) = tokio::sync::mpsc::unbounded_channel();
+    let (client, _) = client_of(move |stream, _, _| {
+        let windows = windows.clone();
+        async move {
+            let stream = acceptor().accept(stream).await.expect("TLS");
+            let handshake = h2::server::Builder::new().max_send_buffer_size(1 << 30).handshake::<_, Bytes>(stream);
+            let (mut connection, mut bodies) = (handshake.await.expect("HTTP/2"), Vec::new());
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
+                let mut body = respond.send_response(Response::new(()), false).expect("a stream");
+                body.reserve_capacity(1 << 30);
+                windows.send(body.capacity()).expect("the test waits");
+                bodies.push(body);
+            }
+        }
+    });
+    // No response is read, and yet each has at least the window that Go's client gives.
+    let mut stalled = Vec::new();
+    for _ in 0..=observed::MAX_STREAMS {
+        stalled.push(client.send(request("GET", "https://server/")).await.expect("a response"));
+        assert!(window.recv().await >= Some(4 << 20));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vanished_server_costs_one_request() {
+    let (client, _) = client_of(|mut stream, _, _| async move {
+        let (mut near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(answer(far));
+        let _ = timeout(SECOND, copy_bidirectional(&mut stream, &mut near)).await;
+        pending().await
+    });
+    assert!(succeeds(&client).await);
+    sleep(2 * SECOND).await;
+    assert_eq!([succeeds(&client).await, succeeds(&client).await], [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_endpoint_costs_one_request() {
+    for last_words in ["", "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n"] {
+        let (client, _) = client_of(move |mut stream, _, address| async move {
+            while reply(&mut stream, if address == "a:1" { last_words } else { OK }).await {}
+        });
+        let balancer = Balancer::of(Hosts("ab"));
+        let call = async || {
+            let request = Request::post(format!("http://{}/", balancer.pick().expect("an address")));
+            let response = client.send_buffered(request.body(Bytes::new()).expect("a request"), Some(&balancer)).await;
+            response.expect("a response").into_body().collect().await.expect("a body");
+        };
+        let outcomes = join_all((0..100).map(async |number| {
+            sleep(SECOND / 4 * number).await;
+            timeout(10 * SECOND, call()).await
+        }));
+        assert_eq!(outcomes.await.iter().filter(|outcome| outcome.is_err()).count(), 1, "{last_words:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_read_survives_idle_close() {
+    // Each connection gives these replies, and then closes. The last request is the one that counts.
+    let table: [(&[&str], &str, bool); 6] = [
+        (&[OK, ""], "GET", true),
+        (&[OK, ""], "HEAD", true),
+        (&[OK, ""], "POST", false),
+        (&[OK, ""], "DELETE", false),
+        (&[OK, "HTTP/1.1 2"], "GET", false),
+        (&[""], "GET", false),
+    ];
+    for (replies, method, is_resent) in table {
+        let (client, dials) = client_of(move |mut stream, _, _| async move {
+            for text in replies {
+                reply(&mut stream, text).await;
+            }
+        });
+        let mut is_answered = false;
+        for _ in replies {
+            is_answered = client.send(request(method, "http://server/")).await.is_ok();
+            sleep(SECOND).await;
+        }
+        assert_eq!((is_answered, dials.load(SeqCst) > 1), (is_resent, is_resent), "{method} {replies:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connections_are_bounded() {
+    let (client, dials) = client_of(|mut stream, _, _| async move { while reply(&mut stream, OK).await {} });
+    for expect in [100, 200 - channel::MAX_IDLE] {
+        join_all((0..100).map(|_| tokio::spawn(client.request(request("GET", "http://server/"))))).await;
+        sleep(SECOND).await;
+        assert_eq!(dials.load(SeqCst), expect);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_unwritten_request_is_stranded() {
+    for (url, is_queued) in [("http://server/", true), ("http://server/", false), ("https://server/", false)] {
+        let (client, _) = client_of(|stream, _, _| async { drop(timeout(SECOND / 10, answer(stream)).await) });
+        // As in the race between threads, the connection ends and nobody tells the request.
+        let send = |request: Request<OutboundBody>| async move {
+            let _queued = is_queued.then(|| request.extensions().clone());
+            drop(client.pools().send(request).await);
+            pending().await
+        };
+        let outcome = timeout(SECOND, attempt::attempt(send, request("POST", url), None)).await;
+        assert_eq!(matches!(outcome, Ok(Err(attempt::Failed(policy::Failure::Stranded, _)))), is_queued, "{url}");
+    }
+}
