@@ -76,6 +76,19 @@ pub struct Range {
     pub at: Option<Revision>,
 }
 
+/// Returns the smallest string greater than all that start with `prefix`, or `None` if there is none.
+pub(crate) fn beyond(prefix: &str) -> Option<String> {
+    let mut beyond = prefix.to_owned();
+    while let Some(last) = beyond.pop() {
+        // Use a range to get the next character, since it skips the surrogate gap.
+        if let Some(next) = (last..=char::MAX).nth(1) {
+            beyond.push(next);
+            return Some(beyond);
+        }
+    }
+    None
+}
+
 /// The result of a range read.
 #[derive(Clone, Debug, Default)]
 pub struct RangeResult {
@@ -196,6 +209,12 @@ pub trait Store: Send + Sync + 'static {
 
     /// Reads a range. Fails with [`Error::Compacted`] or [`Error::FutureRevision`].
     async fn range(&self, range: Range) -> Result<RangeResult, Error>;
+
+    /// Like [`Store::range`], but may stop early, so that the values take at most about `max_bytes`. It returns at least
+    /// one key if there is one, and counts those that it leaves out as remaining.
+    async fn range_within(&self, range: Range, _max_bytes: usize) -> Result<RangeResult, Error> {
+        self.range(range).await
+    }
 
     /// Returns the revision that was current at a time, which must not be in the future. Fails with
     /// [`Error::Compacted`] if it is no longer retained, or [`Error::NoTimes`] if the store does not record write

@@ -118,6 +118,7 @@ pub async fn semantics<F: Future<Output = Arc<dyn Store>>>(make: impl Fn() -> F)
     series(&*make().await).await;
     ranges(&*make().await).await;
     ranges_of_the_past(&*make().await).await;
+    ranges_within_a_size(&*make().await).await;
     watches(&*make().await).await;
     watches_from_the_past(&*make().await).await;
     watch_hands_over_without_a_gap(make().await).await;
@@ -235,6 +236,20 @@ async fn ranges(store: &dyn Store) {
         assert_eq!(store.count(prefix).await.expect("it answers"), expect, "{prefix}");
     }
     assert!(store.size().await.is_ok());
+}
+
+async fn ranges_within_a_size(store: &dyn Store) {
+    for (i, size) in [1, 1, 3000, 1, 400, 400, 400, 400, 1].into_iter().enumerate() {
+        create(store, &format!("/a/{i}"), &"x".repeat(size)).await;
+    }
+    create(store, "/b", "x").await;
+    let all = store.range(prefix("/a/")).await.expect("the range is read").items;
+    for (i, first) in all.iter().enumerate() {
+        let range = Range { start: Some(first.key.to_string()), limit: 5, ..prefix("/a/") };
+        let part = store.range_within(range, 1000).await.expect("the part is read");
+        assert!((1..=5).contains(&part.items.len()) && all[i..].starts_with(&part.items), "from key {i}");
+        assert_eq!(i + part.items.len() + part.remaining, all.len());
+    }
 }
 
 async fn ranges_of_the_past(store: &dyn Store) {

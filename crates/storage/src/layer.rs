@@ -49,6 +49,11 @@ pub trait Layer: Send + Sync + 'static {
         self.inner().range(range).await
     }
 
+    /// The default ignores the bound, because it must not bypass the layer's own [`Layer::range`].
+    async fn range_within(&self, range: Range, _max_bytes: usize) -> Result<RangeResult, Error> {
+        Layer::range(self, range).await
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.inner().count(prefix).await
     }
@@ -92,6 +97,10 @@ impl<L: Layer> Store for L {
 
     async fn range(&self, range: Range) -> Result<RangeResult, Error> {
         Layer::range(self, range).await
+    }
+
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        Layer::range_within(self, range, max_bytes).await
     }
 
     async fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {

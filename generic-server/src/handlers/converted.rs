@@ -11,7 +11,7 @@ use apimachinery::meta::status::Status;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use registry::{Lister, VersionForm, resource::Resource};
-use storage::cache::{CacheEntry, EventType, Filter as _, FoundBy, Object, ReadAt, Snapshot, WatchEvent};
+use storage::cache::{CacheEntry, EventType, Filter as _, FoundBy, Object, Snapshot, WatchEvent};
 
 use super::{
     list::{Page, go_on_after},
@@ -40,7 +40,7 @@ pub(super) fn batches_in_version(
     offloaded.fuse().boxed()
 }
 
-/// Selects the requested page from a snapshot.
+/// Selects a page of up to `limit` objects (0 for no limit) from a snapshot.
 pub(super) async fn select(
     lister: &Arc<Lister>,
     row: &Resource,
@@ -48,7 +48,7 @@ pub(super) async fn select(
     namespace: &str,
     options: &ListOptions,
     snapshot: &Snapshot,
-    at: ReadAt,
+    limit: usize,
 ) -> Result<Page, Status> {
     let prefix = lister.namespace_prefix(namespace);
     let start = options.continuation.as_ref().map(|c| format!("{prefix}{}", c.start));
@@ -71,8 +71,6 @@ pub(super) async fn select(
     let all = entries.into_iter().filter_map(CacheEntry::object);
     let candidates: Vec<Arc<Object>> =
         all.filter(|object| names.matches(object) && known(object) != Some(false)).cloned().collect();
-    // A list at any resourceVersion is not paginated.
-    let limit = if options.resource_version == "0" { 0 } else { options.limit };
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
     let mut objects: Vec<Arc<Object>> = Vec::new();
@@ -93,7 +91,7 @@ pub(super) async fn select(
         }
         if limit > 0 && objects.len() == limit {
             if Some(objects[limit - 1].key()) != last {
-                meta.continuation = go_on_after(&objects[limit - 1], &prefix, snapshot, at);
+                meta.continuation = go_on_after(&objects[limit - 1], &prefix, snapshot);
             }
             break;
         }

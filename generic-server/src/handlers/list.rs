@@ -9,7 +9,7 @@ use apimachinery::meta::status::Status;
 use audit::Layer;
 use registry::{Registry, VersionForm, features::FeatureGate, read_error, resource::Resource};
 use server_local::ServerLocal;
-use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
+use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Listing, Object, ReadAt, Snapshot, Term};
 
 use super::{
     Target, collection,
@@ -71,37 +71,82 @@ pub(super) async fn read_page(
         Some(moment) => ReadAt::Exact(point_in_time::revision(registry, moment).await?),
         None => options.read_at()?,
     };
-    let (mut prefix, mut limit) = (registry.namespace_prefix(namespace), options.limit);
-    if let Some(name) = only_name(registry, namespace, options) {
+    let (mut prefix, mut limit) = (registry.namespace_prefix(namespace), page_size(registry, options));
+    let start = options.continuation.as_ref().map(|c| format!("{prefix}{}", c.start));
+    let name = only_name(registry, namespace, options);
+    if let Some(name) = name {
         prefix.push_str(name);
         limit = 1;
     }
+    let cache = registry.cache();
     let spares_store = at == ReadAt::Latest
         && registry.settings().features.enabled(FeatureGate::ConsistentListFromCacheSkipTimeoutFallback);
     let read = match spares_store {
-        true => registry.cache().read_prefix_without_fallback(&prefix, limit).await,
-        false => registry.cache().read_prefix(at, &prefix, limit).await,
+        true => cache.list_without_fallback(&prefix, start.as_deref(), limit).await,
+        false => cache.list(at, &prefix, start.as_deref(), limit).await,
     };
-    let snapshot = match read {
-        Ok(snapshot) => snapshot,
+    let mut listing = match read {
+        Ok(listing) => listing,
         Err(error @ CacheError::TooLarge { .. }) if spares_store => {
             return Err(Status::too_many_requests(read_error(&error).message, 1));
         }
-        Err(CacheError::Expired { .. }) => return Err(expired(registry, options).await),
-        Err(error) => return Err(read_error(&error)),
+        Err(error) => return Err(failure(registry, &prefix, options, error).await),
     };
     traces::event("Ready", |_| {});
+    let mut page = select_part(registry, view, namespace, options, &mut listing, limit).await?;
+    // A named object is the first key with its prefix.
+    while name.is_none() && listing.remaining() > 0 {
+        if limit > 0 && page.objects.len() == limit {
+            page.meta.continuation = go_on_after(&page.objects[limit - 1], &prefix, listing.part());
+            let remaining = page.meta.remaining.unwrap_or(0) + listing.remaining();
+            page.meta.remaining = options.selection.is_everything().then_some(remaining);
+            break;
+        }
+        if let Err(error) = cache.advance(&mut listing).await {
+            return Err(failure(registry, &prefix, options, error).await);
+        }
+        let missing = limit.saturating_sub(page.objects.len());
+        let next = select_part(registry, view, namespace, options, &mut listing, missing).await?;
+        page.objects.extend(next.objects);
+        page.meta = next.meta;
+        page.search.1 += next.search.1;
+    }
+    let (by, looked_at) = page.search;
+    cache.note_list(by, looked_at, page.objects.len());
+    Ok(page)
+}
+
+/// Returns the most objects in a page, or 0 for no limit.
+fn page_size(registry: &Registry, options: &ListOptions) -> usize {
+    // A list at any state (resourceVersion "0") is not paginated, matching upstream's cache.
+    let is_uncached = || UNCACHED.get().get().is_some_and(|is_uncached| is_uncached(&registry.row));
+    if options.resource_version == "0" && !is_uncached() { 0 } else { options.limit }
+}
+
+/// Selects up to `limit` objects from a listing's current part, as if no other part followed.
+async fn select_part(
+    registry: &Registry,
+    view: &View,
+    namespace: &str,
+    options: &ListOptions,
+    listing: &mut Listing,
+    limit: usize,
+) -> Result<Page, Status> {
     let needs_conversion = |version: &&VersionForm| {
         options.selection.looks_into_objects() && !(version.is_webhook() && registry.stores_only(version))
     };
+    let part = listing.part();
     let page = match view.remote_version().filter(needs_conversion) {
         Some(version) => {
-            converted::select(registry.lister(), view.row(), version, namespace, options, &snapshot, at).await
+            converted::select(registry.lister(), view.row(), version, namespace, options, part, limit).await
         }
-        None => select(registry, namespace, options, &snapshot, at),
+        None => select(registry, namespace, options, part, limit),
     }?;
-    let (by, looked_at) = page.search;
-    registry.cache().note_list(by, looked_at, page.objects.len());
+    listing.keep(&page.objects);
+    if listing.is_over_budget() {
+        let message = "too many large lists are being read from the storage; try again later, or set a lower limit";
+        return Err(Status::too_many_requests(message, 1));
+    }
     Ok(page)
 }
 
@@ -116,11 +161,8 @@ fn select(
     namespace: &str,
     options: &ListOptions,
     snapshot: &Snapshot,
-    at: ReadAt,
+    limit: usize,
 ) -> Result<Page, Status> {
-    // A list at any state (resourceVersion "0") is not paginated, matching upstream's cache.
-    let is_uncached = || UNCACHED.get().get().is_some_and(|is_uncached| is_uncached(&registry.row));
-    let limit = if options.resource_version == "0" && !is_uncached() { 0 } else { options.limit };
     let prefix = registry.namespace_prefix(namespace);
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
@@ -133,7 +175,7 @@ fn select(
     }
     let start = options.continuation.as_ref().map(|c| format!("{prefix}{}", c.start));
     let mut objects = Vec::new();
-    let go_on = |last: &Arc<Object>| go_on_after(last, &prefix, snapshot, at);
+    let go_on = |last: &Arc<Object>| go_on_after(last, &prefix, snapshot);
     // An index serves pinned fields and labels (a node's or an application's pods) without scanning other objects.
     let terms = options.selection.terms();
     if let Some(indexed) = snapshot.by_terms(&terms, &prefix, start.as_deref()) {
@@ -193,18 +235,18 @@ fn select(
 }
 
 /// Builds the continue token that resumes after this object.
-pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot, at: ReadAt) -> String {
-    let revision = match at {
-        ReadAt::Exact(revision) => revision,
-        _ => snapshot.revision(),
-    };
+pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot) -> String {
+    let revision = snapshot.revision();
     ContinueToken { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]) }.token()
 }
 
-/// Builds the 410 for a list whose state has expired. A paginating client gets a token to continue inconsistently.
-async fn expired(registry: &Registry, options: &ListOptions) -> Status {
+/// Reports a failed read. If its state has expired, a paginating client gets a token to continue inconsistently.
+async fn failure(registry: &Registry, prefix: &str, options: &ListOptions, error: CacheError) -> Status {
+    if !matches!(error, CacheError::Expired { .. }) {
+        return read_error(&error);
+    }
     let Some(continuation) = &options.continuation else { return Status::compacted_list() };
-    let current = registry.cache().read(ReadAt::Latest).await.map(|s| s.revision()).ok();
+    let current = registry.cache().list(ReadAt::Latest, prefix, None, 1).await.map(|it| it.part().revision()).ok();
     let token = ContinueToken { revision: current, start: continuation.start.clone() }.token();
     Status::expired_continue(&token)
 }

@@ -66,6 +66,7 @@ mod migrations;
 mod monitoring;
 mod object_controllers;
 mod outbound;
+mod past_lists;
 mod peers;
 mod profiling;
 mod protobuf;

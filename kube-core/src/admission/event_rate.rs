@@ -11,6 +11,7 @@ use apimachinery::{
     meta::{field_error::FieldError, status::Status},
 };
 use async_trait::async_trait;
+use aws_lc_rs::digest::{SHA256, digest};
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{PluginConfigError, aggregated};
@@ -136,12 +137,15 @@ fn key(kind: Kind, a: &Attributes<'_>, event: &Value) -> String {
     }
 }
 
+/// The hash of a key, which may be as large as an event.
+type KeyHash = [u8; 32];
+
 /// Token buckets by key, with LRU eviction.
 #[derive(Debug, Default)]
 struct Buckets {
-    by_key: HashMap<String, Bucket>,
+    by_key: HashMap<KeyHash, Bucket>,
     /// Keys ordered by last use.
-    used: BTreeMap<u64, String>,
+    used: BTreeMap<u64, KeyHash>,
     clock: u64,
 }
 
@@ -155,8 +159,9 @@ struct Bucket {
 impl Buckets {
     /// Takes a token, if there is one.
     fn take(&mut self, limit: &EventLimit, key: &str, now: Instant) -> bool {
+        let key: KeyHash = digest(&SHA256, key.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes");
         self.clock += 1;
-        match self.by_key.get(key) {
+        match self.by_key.get(&key) {
             Some(bucket) => drop(self.used.remove(&bucket.used)),
             None => {
                 let most = if limit.kind == Kind::Server { 1 } else { limit.keys };
@@ -165,11 +170,11 @@ impl Buckets {
                 {
                     self.by_key.remove(&oldest);
                 }
-                self.by_key.insert(key.to_owned(), Bucket { tokens: limit.burst, since: now, used: 0 });
+                self.by_key.insert(key, Bucket { tokens: limit.burst, since: now, used: 0 });
             }
         }
-        self.used.insert(self.clock, key.to_owned());
-        let bucket = self.by_key.get_mut(key).expect("it was there, or was put there");
+        self.used.insert(self.clock, key);
+        let bucket = self.by_key.get_mut(&key).expect("it was there, or was put there");
         bucket.used = self.clock;
         let elapsed = now.saturating_duration_since(bucket.since).as_secs_f64();
         bucket.tokens = (bucket.tokens + elapsed * limit.per_second).min(limit.burst);

@@ -11,6 +11,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use auth::ExpiringCache;
+use aws_lc_rs::digest::{SHA256, digest};
 use generic_server::audit::Level;
 use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 use registry::admission::{Admission, Attributes, Operation, Steps};
@@ -152,13 +153,14 @@ impl Admission for ImagePolicy {
             return Ok(());
         }
         let spec = spec_of(pod, a.subresource, a.namespace);
-        let key = json::encode(&spec);
-        let answer = match self.answers.get(&key) {
+        // The spec may be as large as the pod.
+        let key = digest(&SHA256, &json::encode(&spec));
+        let answer = match self.answers.get(key.as_ref()) {
             Some(answer) => answer,
             None => match self.ask(spec).await {
                 Ok(answer) => {
                     let ttl = if answer.allowed { self.settings.allow_ttl } else { self.settings.deny_ttl };
-                    self.answers.insert(&key, answer.clone(), ttl);
+                    self.answers.insert(key.as_ref(), answer.clone(), ttl);
                     answer
                 }
                 Err(error) if self.settings.default_allow => {

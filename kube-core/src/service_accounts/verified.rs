@@ -26,6 +26,8 @@ pub(super) struct Verified {
 
 /// The number of verified tokens that are kept.
 pub(super) const CAPACITY: usize = 4096;
+/// The longest token that is kept, in bytes. A pod's has about 1,300, but its requester may add any audiences.
+pub(super) const MAX_KEPT_TOKEN: usize = 4096;
 
 /// A token's hash. The token itself is not stored.
 pub(super) type Fingerprint = [u8; 32];

@@ -14,7 +14,7 @@ use super::{
     legacy::{self, Legacy},
     lookup::{Bound, Kind, Lookup},
     notes::{Noted, Uses},
-    verified::{CAPACITY, Verified, fingerprint},
+    verified::{CAPACITY, MAX_KEPT_TOKEN, Verified, fingerprint},
 };
 
 /// The authenticator for service account tokens.
@@ -45,7 +45,9 @@ impl TokenAuthenticator for Verifier {
                 let Some(parsed) = Token::parse(token).filter(|parsed| self.is_ours(parsed)) else { return Ok(None) };
                 let verified = self.verify(&parsed, &mut notes).await;
                 let verified = Arc::new(verified.map_err(|why| why.noted(std::mem::take(&mut notes)))?);
-                self.verified.insert_without_ttl(&fingerprint, verified.clone());
+                if token.len() <= MAX_KEPT_TOKEN {
+                    self.verified.insert_without_ttl(&fingerprint, verified.clone());
+                }
                 verified
             }
         };

@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use backup::Source;
 use configuration::config::{Config, ContinuousBackup};
 use generic_server::server::PreparedServer;
-use storage::{Layer, Store};
+use storage::{Layer, Range, RangeResult, Store};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -121,6 +121,10 @@ struct LastUpload {
 impl Layer for LastUpload {
     fn inner(&self) -> &dyn Store {
         &*self.store
+    }
+
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, storage::Error> {
+        self.inner().range_within(range, max_bytes).await
     }
 
     async fn before_close(&self) {

@@ -9,7 +9,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use storage::{Error, Expect, Layer, Revision, Store, limits::MAX_VALUE};
+use storage::{Error, Expect, Layer, Range, RangeResult, Revision, Store, limits::MAX_VALUE};
 
 /// The storage encoding of objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +57,10 @@ impl Layer for Encoded {
         &*self.store
     }
 
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        self.inner().range_within(range, max_bytes).await
+    }
+
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         self.store.put(key, self.form.encode(&value)?, expect, ttl).await
     }
@@ -92,6 +96,10 @@ pub(super) fn smaller(text: &[u8]) -> Option<Bytes> {
 impl Layer for ProtobufIfLarge {
     fn inner(&self) -> &dyn Store {
         &*self.0
+    }
+
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        self.inner().range_within(range, max_bytes).await
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {

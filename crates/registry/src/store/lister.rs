@@ -193,10 +193,12 @@ impl Lister {
         })
     }
 
-    /// Reads up to `limit` stored values from the key `start` on, decrypted and bypassing the cache.
+    /// Reads up to `limit` stored values from the key `start` on, decrypted and bypassing the cache. Large values end
+    /// the page early.
     #[boxed::future]
     pub async fn stored_page(&self, start: Option<String>, limit: usize) -> Result<RangeResult, StoreError> {
-        self.store.range(Range { prefix: self.prefix.to_string(), start, limit, at: None }).await
+        const MAX_PAGE_BYTES: usize = 16 << 20;
+        self.store.range_within(Range { prefix: self.prefix.to_string(), start, limit, at: None }, MAX_PAGE_BYTES).await
     }
 
     /// Converts a value from [`Lister::stored_page`] to the JSON that is served for it, as the cache does.

@@ -174,6 +174,10 @@ impl Layer for Measured {
         self.timed(Operation::List, self.store.range(range)).await
     }
 
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        self.timed(Operation::List, self.store.range_within(range, max_bytes)).await
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.timed(Operation::Count, self.store.count(prefix)).await
     }

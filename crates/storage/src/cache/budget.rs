@@ -1,4 +1,4 @@
-//! Bounds on the memory that past changes take in the whole process, however many resources it has.
+//! Bounds on the memory that past changes and states take in the whole process, however many resources it has.
 //!
 //! Nothing waits for a budget. While one is exceeded, those who hold more than an equal part of it keep less.
 
@@ -13,6 +13,11 @@ use platform::capacity;
 pub(super) static WINDOWS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(256 << 20)));
 /// For all chunks of the store's history, kept or being read.
 pub(super) static HISTORY: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(96 << 20)));
+/// For the objects that lists have read from the store, until they are sent.
+pub(super) static LISTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(LIST_BYTES)));
+const LIST_BYTES: usize = 64 << 20;
+/// For the trees of all retained past snapshots.
+pub(super) static SNAPSHOTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(64 << 20)));
 /// What a share may always hold, in bytes, so that its watchers make progress.
 const GUARANTEED: usize = 256 << 10;
 
@@ -71,6 +76,11 @@ impl Share {
     pub(super) fn is_excessive(&self) -> bool {
         self.is_exhausted() && self.bytes > self.budget.limit / self.budget.large.load(Relaxed).max(1)
     }
+
+    /// Returns whether the share is excessive, and the budget would be exceeded even without it.
+    pub(super) fn is_crowded_out(&self) -> bool {
+        self.is_excessive() && self.budget.used.load(Relaxed) > self.budget.limit + self.bytes
+    }
 }
 
 impl Drop for Share {
@@ -95,5 +105,12 @@ mod tests {
         assert!(!large.is_excessive());
         drop((small, modest, large));
         assert_eq!((BUDGET.used.load(Relaxed), BUDGET.large.load(Relaxed)), (0, 0));
+    }
+
+    #[test]
+    fn only_large_latecomers_are_crowded_out() {
+        static BUDGET: Budget = Budget::new(10 << 20);
+        let shares = [30 << 20, 5 << 20, 1 << 20].map(|bytes| BUDGET.share(bytes));
+        assert_eq!(shares.each_ref().map(Share::is_crowded_out), [false, true, false]);
     }
 }

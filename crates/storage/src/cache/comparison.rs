@@ -21,6 +21,8 @@ const FEW: usize = 100;
 #[derive(Clone, Copy)]
 pub(super) struct Listed<'a> {
     pub(super) prefix: &'a str,
+    /// The first key, if the list is continued.
+    pub(super) start: Option<&'a str>,
     /// The page size, or 0 for no limit.
     pub(super) limit: usize,
     /// Whether the store is read if the cache does not catch up in time.

@@ -1,27 +1,43 @@
 //! Snapshots at past revisions, retained for the later pages of lists.
+//!
+//! Only those within the window are retained. Their objects are then the window's or the cache's, so a snapshot costs
+//! only the nodes of its tree that differ.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{sync::Notify, task::spawn_blocking, time::Instant};
 
-use super::{snapshot::Snapshot, sync::Mutex};
+use super::{
+    budget::{self, Share},
+    snapshot::Snapshot,
+    sync::Mutex,
+    writer::Shared,
+};
 use crate::{Epoch, Revision};
 
 /// The number of snapshots retained.
 const SNAPSHOTS: usize = 32;
-/// How many of those may predate the window, and so retain objects that nothing else does.
-const OLD_SNAPSHOTS: usize = 4;
 /// The idle time after which a snapshot is dropped.
 const KEPT: Duration = Duration::from_secs(60);
+/// How often retained snapshots are checked for expiry.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The approximate size of the nodes that undoing one change copies, in bytes.
+const BYTES_PER_CHANGE: usize = 2048;
+/// The approximate size of a whole tree with its indexes, in bytes for each object.
+const BYTES_PER_OBJECT: usize = 256;
 
-/// The past snapshots of one cache, oldest first.
+/// The past snapshots of one cache.
 #[derive(Default)]
-pub(super) struct PastSnapshots(Mutex<VecDeque<Past>>);
+pub(super) struct PastSnapshots {
+    oldest_first: Mutex<VecDeque<Past>>,
+    inserted: Notify,
+}
 
 struct Past {
     snapshot: Snapshot,
     epoch: Epoch,
     used: Instant,
+    _memory: Share,
 }
 
 impl Past {
@@ -33,32 +49,49 @@ impl Past {
 impl PastSnapshots {
     /// Returns the snapshot at a revision, if it is retained.
     pub(super) fn get(&self, revision: Revision) -> Option<Snapshot> {
-        let mut all = self.0.lock();
+        let mut all = self.oldest_first.lock();
         let past = all.iter_mut().find(|past| past.snapshot.revision() == revision && !past.is_expired())?;
         past.used = Instant::now();
         Some(past.snapshot.clone())
     }
 
-    /// Retains a snapshot. `floor` is the revision at which the window starts.
-    pub(super) fn insert(&self, snapshot: Snapshot, epoch: Epoch, floor: Revision) {
+    /// Retains a snapshot that was made by undoing so many changes. Older ones make room for it.
+    pub(super) fn insert(&self, snapshot: Snapshot, epoch: Epoch, undone: usize) {
+        let memory = budget::SNAPSHOTS.share((undone * BYTES_PER_CHANGE).min(snapshot.len() * BYTES_PER_OBJECT));
         // Declared first, so that it is freed outside the lock.
-        let mut dropped = self.take_expired();
-        let mut all = self.0.lock();
-        if all.len() == SNAPSHOTS {
+        let mut dropped = Vec::new();
+        let mut all = self.oldest_first.lock();
+        while !all.is_empty() && (all.len() == SNAPSHOTS || memory.is_exhausted()) {
             dropped.extend(all.pop_front().map(|past| past.snapshot));
         }
-        while all.iter().filter(|past| past.snapshot.revision() < floor).count() >= OLD_SNAPSHOTS {
-            let oldest = all.iter().position(|past| past.snapshot.revision() < floor);
-            dropped.extend(oldest.and_then(|i| all.remove(i)).map(|past| past.snapshot));
-        }
-        all.push_back(Past { snapshot, epoch, used: Instant::now() });
+        all.push_back(Past { snapshot, epoch, used: Instant::now(), _memory: memory });
+        self.inserted.notify_one();
     }
 
-    /// Removes the expired snapshots. Each keeps alive the objects that were replaced since its revision.
-    pub(super) fn take_expired(&self) -> Vec<Snapshot> {
-        let mut all = self.0.lock();
-        let (expired, kept): (VecDeque<_>, _) = std::mem::take(&mut *all).into_iter().partition(Past::is_expired);
+    /// Removes the snapshots that are expired, or older than `floor`, where the window starts.
+    fn take_expired(&self, floor: Revision) -> VecDeque<Past> {
+        let mut all = self.oldest_first.lock();
+        let (expired, kept) = all.drain(..).partition(|past| past.is_expired() || past.snapshot.revision() < floor);
         *all = kept;
-        expired.into_iter().map(|past| past.snapshot).collect()
+        expired
+    }
+
+    fn is_empty(&self) -> bool {
+        self.oldest_first.lock().is_empty()
+    }
+}
+
+/// Frees snapshots as they expire. Does not wake up while there are none.
+pub(super) async fn expire(shared: &Arc<Shared>) {
+    loop {
+        shared.past.inserted.notified().await;
+        while !shared.past.is_empty() {
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            let expired = shared.past.take_expired(shared.window.floor());
+            if !expired.is_empty() {
+                // There may be much to free. It is fine if a runtime that is shutting down skips this.
+                let _ = spawn_blocking(move || drop(expired)).await;
+            }
+        }
     }
 }

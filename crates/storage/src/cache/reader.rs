@@ -17,10 +17,10 @@ use super::{
     comparison::Listed,
     encodings::FormId,
     history::History,
+    listing::Listing,
     object::{CacheEntry, Decode, Object},
     progress_requests::{Asked, ProgressRequests},
     reflector,
-    reflector::list,
     snapshot::{Snapshot, Tree},
     writer::{Phase, Shared},
 };
@@ -28,6 +28,8 @@ use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
 /// The number of changes above which they are undone on a blocking thread.
 const MANY_CHANGES: usize = 1000;
+/// The number of lists of one resource that read a part from the store at a time.
+const PART_READS: usize = 2;
 /// How often a waiting read requests progress from the store (same as upstream).
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -76,7 +78,7 @@ pub enum CacheError {
 
 impl CacheError {
     /// Converts the error of a historical read.
-    fn of_past(error: Error, asked: Option<Revision>) -> CacheError {
+    pub(super) fn of_past(error: Error, asked: Option<Revision>) -> CacheError {
         match error {
             Error::Compacted { oldest } => CacheError::Expired { asked: asked.unwrap_or(0), oldest },
             Error::FutureRevision { asked, current } => CacheError::TooLarge { asked, current },
@@ -93,11 +95,12 @@ pub struct Cache {
     asking: ProgressRequests,
     pub(super) history: Arc<History>,
     keeper: AbortHandle,
-    /// A limit of one store read at a time, since each may hold a full second copy of the resource.
-    past_reads: Semaphore,
+    /// A limit of one read at a time that may build a second tree of the whole resource.
+    pub(super) whole_reads: Semaphore,
+    pub(super) part_reads: Semaphore,
 }
 
-thread_safe::prove!(Cache { shared, store, asking, history, keeper, past_reads });
+thread_safe::prove!(Cache { shared, store, asking, history, keeper, whole_reads, part_reads });
 
 impl Cache {
     /// Starts a cache of the keys under `prefix` (which ends in `/`). Returns immediately; use [`Cache::ready`] to wait
@@ -111,7 +114,8 @@ impl Cache {
             asking: ProgressRequests::default(),
             history: History::new(),
             keeper,
-            past_reads: Semaphore::new(1),
+            whole_reads: Semaphore::new(1),
+            part_reads: Semaphore::new(PART_READS),
         })
     }
 
@@ -140,27 +144,50 @@ impl Cache {
     /// Returns a snapshot; see [`ReadAt`]. Waits (at most [`CacheOptions::patience`]) only if the cache is behind or
     /// not ready. If it is still not ready, reads from the store, since only watches require the cache.
     pub async fn read(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
-        self.read_for(at, None).await
+        self.join_parts(self.read_for(at, None).await?).await
     }
 
     /// Like [`Cache::read`], for a list of the keys that start with `prefix`, in pages of `limit` (0 for no limit).
-    /// Other keys in the snapshot may be older than its revision. That saves an old etcd dozens of messages.
+    /// Other keys in the snapshot may be missing, or older than its revision. That saves an old etcd dozens of messages.
     pub async fn read_prefix(&self, at: ReadAt, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
-        self.read_for(at, Some(Listed { prefix, limit, falls_back: true })).await
+        self.join_parts(self.list(at, prefix, None, limit).await?).await
+    }
+
+    /// Like [`Cache::read_prefix`], for one page from the key `start` on. If the store must be read, it is read in
+    /// parts, so the caller can stop when the page is full.
+    pub async fn list(
+        &self,
+        at: ReadAt,
+        prefix: &str,
+        start: Option<&str>,
+        limit: usize,
+    ) -> Result<Listing, CacheError> {
+        self.read_for(at, Some(Listed { prefix, start, limit, falls_back: true })).await
     }
 
     /// Like [`Cache::read_prefix`] of the latest state, but if the feed lags, it fails with [`CacheError::TooLarge`]
     /// and spares the store.
     #[boxed::future]
     pub async fn read_prefix_without_fallback(&self, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
-        self.read_for(ReadAt::Latest, Some(Listed { prefix, limit, falls_back: false })).await
+        self.join_parts(self.list_without_fallback(prefix, None, limit).await?).await
     }
 
-    async fn read_for(&self, at: ReadAt, listed: Option<Listed<'_>>) -> Result<Snapshot, CacheError> {
+    /// Like [`Cache::read_prefix_without_fallback`], for one page; see [`Cache::list`].
+    #[boxed::future]
+    pub async fn list_without_fallback(
+        &self,
+        prefix: &str,
+        start: Option<&str>,
+        limit: usize,
+    ) -> Result<Listing, CacheError> {
+        self.read_for(ReadAt::Latest, Some(Listed { prefix, start, limit, falls_back: false })).await
+    }
+
+    async fn read_for(&self, at: ReadAt, listed: Option<Listed<'_>>) -> Result<Listing, CacheError> {
         let counters = &self.shared.counters;
         let mut from_store = false;
         let read = match self.at_once(at)? {
-            Some(snapshot) => Ok(snapshot).inspect(|_| counters.was_fresh(at != ReadAt::Any)),
+            Some(snapshot) => Ok(Listing::cached(snapshot)).inspect(|_| counters.was_fresh(at != ReadAt::Any)),
             None => self.in_time(at, listed, &mut from_store).await,
         };
         if matches!(read, Err(CacheError::TooLarge { .. })) && listed.is_some_and(|listed| !listed.falls_back) {
@@ -178,11 +205,11 @@ impl Cache {
         at: ReadAt,
         listed: Option<Listed<'_>>,
         from_store: &mut bool,
-    ) -> Result<Snapshot, CacheError> {
+    ) -> Result<Listing, CacheError> {
         match self.read_slowly(at, listed, from_store).await {
             Err(CacheError::NotReady) => {
                 *from_store = true;
-                self.read_unready(at).await
+                self.read_unready(at, listed).await
             }
             done => done,
         }
@@ -192,7 +219,7 @@ impl Cache {
     pub(super) async fn read_cached(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         match self.at_once(at)? {
             Some(snapshot) => Ok(snapshot),
-            None => self.read_slowly(at, None, &mut false).await,
+            None => self.join_parts(self.read_slowly(at, None, &mut false).await?).await,
         }
     }
 
@@ -224,7 +251,7 @@ impl Cache {
             ReadAt::Exact(revision) => return self.get_exact(key, revision).await,
             _ => match self.at_once(at)? {
                 Some(snapshot) => return Ok(snapshot.get(key).cloned()),
-                None => return Ok(self.in_time(at, None, &mut false).await?.get(key).cloned()),
+                None => return self.get_in_time(key, at).await,
             },
         };
         // Each get sends at most one request. While the cache keeps up with the store, concurrent ones share it.
@@ -246,9 +273,15 @@ impl Cache {
         }
         match Box::pin(latest).await {
             Ok((entry, revision)) if revision >= least => Ok(entry),
-            Ok(_) => Ok(self.in_time(at, None, &mut false).await?.get(key).cloned()),
+            Ok(_) => self.get_in_time(key, at).await,
             Err(error) => Err(CacheError::Store(error)),
         }
+    }
+
+    /// Runs the slow path of [`Cache::get`]. Other keys with this prefix sort after the key itself.
+    async fn get_in_time(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, CacheError> {
+        let listed = Listed { prefix: key, start: None, limit: 1, falls_back: true };
+        Ok(self.in_time(at, Some(listed), &mut false).await?.part().get(key).cloned())
     }
 
     /// Returns whether the cache is complete up to a revision of the store's current epoch.
@@ -320,12 +353,15 @@ impl Cache {
 
     /// Converts a value from the store to an entry, reusing the cached one if it is the same.
     pub fn entry_of(&self, kv: KeyValue) -> CacheEntry {
-        let is_valid = !self.shared.epoch().is_over() && !self.store.has_new_keys();
-        let latest = self.shared.latest();
-        match latest.get(&kv.key) {
-            Some(known) if is_valid && known.revision() == kv.mod_revision => known.clone(),
-            _ => self.shared.entry_of(kv),
+        self.cached_entry(&kv).unwrap_or_else(|| self.shared.entry_of(kv))
+    }
+
+    /// Returns the cached entry for a value from the store, if it is the same.
+    pub(super) fn cached_entry(&self, kv: &KeyValue) -> Option<CacheEntry> {
+        if self.shared.epoch().is_over() || self.store.has_new_keys() {
+            return None;
         }
+        self.shared.latest().get(&kv.key).filter(|known| known.revision() == kv.mod_revision).cloned()
     }
 
     async fn read_slowly(
@@ -333,41 +369,43 @@ impl Cache {
         at: ReadAt,
         listed: Option<Listed<'_>>,
         from_store: &mut bool,
-    ) -> Result<Snapshot, CacheError> {
+    ) -> Result<Listing, CacheError> {
         let deadline = Instant::now() + self.shared.options.patience;
         match tokio::time::timeout_at(deadline, self.ready()).await {
             Ok(ready) => ready?,
             Err(_) => return Err(CacheError::NotReady),
         }
         match at {
-            ReadAt::Any => Ok(self.latest()),
-            ReadAt::NotOlderThan(revision) => self.wait_for(revision, deadline).await,
+            ReadAt::Any => Ok(Listing::cached(self.latest())),
+            ReadAt::NotOlderThan(revision) => self.wait_for(revision, deadline).await.map(Listing::cached),
             ReadAt::Exact(revision) => {
                 let epoch = self.shared.epoch();
                 if revision < epoch.start() {
                     return Err(CacheError::Expired { asked: revision, oldest: epoch.start() });
                 }
                 self.check_retained(revision)?;
-                match self.wait_for(revision, deadline).await {
-                    Ok(_) => self.exact(revision, epoch).await,
+                let cached = match self.wait_for(revision, deadline).await {
+                    Ok(_) => self.exact(revision, epoch).await?,
                     // The feed lags behind the server that the revision came from.
-                    Err(CacheError::TooLarge { .. }) if self.delivered().is_none() => {
-                        self.read_from_store(Some(revision)).await
-                    }
-                    Err(error) => Err(error),
+                    Err(CacheError::TooLarge { .. }) if self.delivered().is_none() => None,
+                    Err(error) => return Err(error),
+                };
+                match cached {
+                    Some(snapshot) => Ok(Listing::cached(snapshot)),
+                    None => self.read_from_store(Some(revision), listed).await,
                 }
             }
             ReadAt::Latest => {
                 if let Some(delivered) = self.delivered() {
-                    return Ok(self.known(Some(delivered)));
+                    return Ok(Listing::cached(self.known(Some(delivered))));
                 }
                 match Box::pin(self.catch_up(listed)).await {
                     // The feed is lagging, so read from the store directly.
                     Err(CacheError::TooLarge { .. }) if listed.is_none_or(|listed| listed.falls_back) => {
                         *from_store = true;
-                        self.read_from_store(None).await
+                        self.read_from_store(None, listed).await
                     }
-                    done => done,
+                    done => done.map(Listing::cached),
                 }
             }
         }
@@ -391,18 +429,18 @@ impl Cache {
     }
 
     /// Reads from the store while the cache is not ready. If that fails too, the client retries.
-    async fn read_unready(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
+    async fn read_unready(&self, at: ReadAt, listed: Option<Listed<'_>>) -> Result<Listing, CacheError> {
         let revision = match at {
             ReadAt::Exact(revision) => Some(revision),
             ReadAt::Any | ReadAt::Latest | ReadAt::NotOlderThan(_) => None,
         };
-        let found = match self.read_from_store(revision).await {
+        let found = match self.read_from_store(revision, listed).await {
             Err(CacheError::Store(_)) => return Err(CacheError::NotReady),
             found => found?,
         };
         match at {
-            ReadAt::NotOlderThan(asked) if found.revision() < asked => {
-                Err(CacheError::TooLarge { asked, current: found.revision() })
+            ReadAt::NotOlderThan(asked) if found.part().revision() < asked => {
+                Err(CacheError::TooLarge { asked, current: found.part().revision() })
             }
             _ => Ok(found),
         }
@@ -451,44 +489,32 @@ impl Cache {
         self.shared.latest().known_at(delivered.unwrap_or(0))
     }
 
-    /// Returns the state at a revision that the cache has reached, by undoing later changes or reading from the store.
-    async fn exact(&self, revision: Revision, epoch: Epoch) -> Result<Snapshot, CacheError> {
+    /// Returns the state at a revision that the cache has reached by undoing later changes, if the window has them.
+    async fn exact(&self, revision: Revision, epoch: Epoch) -> Result<Option<Snapshot>, CacheError> {
         if let Some(past) = self.shared.past.get(revision) {
-            return Ok(past);
+            return Ok(Some(past));
         }
         let published = self.shared.latest();
         if published.revision() <= revision {
-            return Ok(Snapshot::new(revision, published.tree().clone()));
+            return Ok(Some(Snapshot::new(revision, published.tree().clone())));
         }
-        let snapshot = match self.shared.window.backwards(revision, published.revision()) {
-            Some(changes) => {
-                let many = changes.len() > MANY_CHANGES;
-                let undo = move || {
-                    let mut tree = Tree::clone(published.tree());
-                    for change in changes {
-                        tree.set(&change.key, change.previous.clone());
-                    }
-                    Snapshot::new(revision, Arc::new(tree))
-                };
-                match many {
-                    true => spawn_blocking(undo).await.map_err(|_| CacheError::Stopped)?,
-                    false => undo(),
-                }
+        let Some(changes) = self.shared.window.backwards(revision, published.revision()) else { return Ok(None) };
+        let undone = changes.len();
+        let undo = move || {
+            let mut tree = Tree::clone(published.tree());
+            for change in changes {
+                tree.set(&change.key, change.previous.clone());
             }
-            None => self.read_from_store(Some(revision)).await?,
+            Snapshot::new(revision, Arc::new(tree))
         };
-        self.shared.past.insert(snapshot.clone(), epoch, self.shared.window.floor());
-        Ok(snapshot)
-    }
-
-    /// Reads the state at a revision, or the current state, from the store.
-    async fn read_from_store(&self, at: Option<Revision>) -> Result<Snapshot, CacheError> {
-        let _turn = self.past_reads.acquire().await.map_err(|_| CacheError::Stopped)?;
-        if let Some(past) = at.and_then(|revision| self.shared.past.get(revision)) {
-            return Ok(past);
-        }
-        self.shared.counters.store_reads.add(1);
-        list(&*self.store, &self.shared, at).await.map_err(|error| CacheError::of_past(error, at))
+        let snapshot = if undone > MANY_CHANGES {
+            let _turn = self.whole_reads.acquire().await.map_err(|_| CacheError::Stopped)?;
+            spawn_blocking(undo).await.map_err(|_| CacheError::Stopped)?
+        } else {
+            undo()
+        };
+        self.shared.past.insert(snapshot.clone(), epoch, undone);
+        Ok(Some(snapshot))
     }
 
     /// Returns an alternate form of an object if it is cached.

@@ -10,10 +10,11 @@ use tokio::{
 use super::{
     compression,
     object::CacheEntry,
+    past,
     snapshot::{Snapshot, Tree},
     writer::{Phase, Shared, decode_share},
 };
-use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
+use crate::{Epoch, Error, KeyValue, Range, Store};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -34,6 +35,7 @@ pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
         () = keep(store, shared.clone()) => {}
         () = wake(&shared) => {}
         () = age(&shared) => {}
+        () = past::expire(&shared) => {}
         () = compression::run(&shared) => {}
         () = interrupt(&shared) => {}
     }
@@ -48,19 +50,14 @@ async fn wake(shared: &Shared) {
     }
 }
 
-/// Evicts expired changes from the window, and past snapshots, when no new ones arrive to push them out.
+/// Evicts expired changes from the window when no new ones arrive to push them out.
 async fn age(shared: &Arc<Shared>) {
     loop {
         tokio::time::sleep((shared.options.window.max_age / 2).max(MIN_AGING)).await;
-        let expired = shared.past.take_expired();
-        if !expired.is_empty() || shared.window.has_aged(std::time::Instant::now()) {
+        if shared.window.has_aged(std::time::Instant::now()) {
             let shared = shared.clone();
             // There may be many to free. It is fine if a runtime that is shutting down skips this.
-            let _ = spawn_blocking(move || {
-                drop(expired);
-                shared.window.age(std::time::Instant::now());
-            })
-            .await;
+            let _ = spawn_blocking(move || shared.window.age(std::time::Instant::now())).await;
         }
     }
 }
@@ -124,7 +121,7 @@ async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &
     if !*listed {
         shared.counters.lists.add(1);
         let begun = Instant::now();
-        let found = list(store, shared, None).await;
+        let found = list(store, shared).await;
         shared.counters.initialized(found.is_ok().then(|| begun.elapsed()));
         match found {
             Ok(snapshot) => shared.replace(snapshot),
@@ -151,9 +148,9 @@ async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &
 }
 
 /// Reads all objects as they are at one revision.
-pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Revision>) -> Result<Snapshot, Error> {
+async fn list(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot, Error> {
     let begun = Instant::now();
-    let found = read_pages(store, shared, at).await;
+    let found = read_pages(store, shared).await;
     if let Some(latencies) = &shared.latencies {
         latencies.lists[usize::from(store.streams_ranges())].observe(begun.elapsed());
     }
@@ -161,12 +158,12 @@ pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Rev
 }
 
 /// Decodes each page while the next one is read.
-async fn read_pages(store: &dyn Store, shared: &Arc<Shared>, at: Option<Revision>) -> Result<Snapshot, Error> {
+async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot, Error> {
     let prefix = &shared.prefix;
     let page = |start, at| store.range(Range { prefix: prefix.clone(), start, limit: shared.options.page, at });
     let mut tree = Tree::new(&shared.options.indexed, shared.options.labels_from);
-    let mut found = page(None, at).await?;
-    let at = at.unwrap_or(found.revision);
+    let mut found = page(None, None).await?;
+    let at = found.revision;
     loop {
         shared.counters.store_objects.add(found.items.len());
         let next = match found.items.last() {
@@ -206,7 +203,7 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>, at: Option<Revision
 }
 
 /// Decodes a page in order, on several threads if it is large.
-async fn decode(
+pub(super) async fn decode(
     shared: &Arc<Shared>,
     page: Vec<KeyValue>,
     compresses: bool,

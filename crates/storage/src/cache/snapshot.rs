@@ -8,7 +8,7 @@ use super::{
     index::{self, Index, Term},
     object::{CacheEntry, Object},
 };
-use crate::Revision;
+use crate::{Revision, api::beyond};
 
 /// The objects of a resource, and its indexes. Cheap to clone.
 #[derive(Clone, Default)]
@@ -265,19 +265,6 @@ impl Snapshot {
 const WORTH_A_WALK: usize = 8;
 /// The number of matches that are always worth looking up.
 const FEW: usize = 1024;
-
-/// Returns the smallest string greater than all that start with `prefix`, or `None` if there is none.
-fn beyond(prefix: &str) -> Option<String> {
-    let mut beyond = prefix.to_owned();
-    while let Some(last) = beyond.pop() {
-        // Use a range to get the next character, since it skips the surrogate gap.
-        if let Some(next) = (last..=char::MAX).nth(1) {
-            beyond.push(next);
-            return Some(beyond);
-        }
-    }
-    None
-}
 
 impl std::fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

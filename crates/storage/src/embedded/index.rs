@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::format::Record;
-use crate::{Error, Revision};
+use crate::{Error, Revision, api::beyond};
 
 /// The location of a key's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,10 +115,10 @@ impl Index {
     pub(crate) fn range(&self, prefix: &str, start: &str, limit: usize, at: Revision) -> (Vec<IndexedKey>, usize) {
         let (mut found, mut remaining) = (Vec::new(), 0);
         let from = if start > prefix { start } else { prefix };
-        for (key, versions) in self.keys.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
-            if !key.starts_with(prefix) {
-                break;
-            }
+        // With an upper bound, counting the remainder examines no key's text.
+        let end = beyond(prefix);
+        let upto = end.as_deref().map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(from)));
+        for (key, versions) in self.keys.range::<str, _>((Bound::Included(from), upto)) {
             let Some(version) = versions.at(at).filter(Version::exists) else { continue };
             if limit == 0 || found.len() < limit {
                 found.push(version.found(key));

@@ -487,6 +487,11 @@ impl Store for Embedded {
         blocking(move || shared.range(&range)).await
     }
 
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        let shared = self.shared.clone();
+        blocking(move || shared.range_within(&range, max_bytes)).await
+    }
+
     async fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {
         let shared = self.shared.clone();
         blocking(move || {

@@ -72,7 +72,12 @@ impl Shared {
 
     /// Reads a range.
     pub(crate) fn range(&self, range: &Range) -> Result<RangeResult, Error> {
-        self.serving(|damage| self.range_once(range, damage))
+        self.serving(|damage| self.range_once(range, None, damage))
+    }
+
+    /// Reads a range, up to the value that reaches `max_bytes`.
+    pub(crate) fn range_within(&self, range: &Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        self.serving(|damage| self.range_once(range, Some(max_bytes), damage))
     }
 
     /// Reads the changes that a watch has missed; see [`changes`]. Fails with [`Error::Compacted`] if they are gone.
@@ -85,14 +90,24 @@ impl Shared {
         })
     }
 
-    fn range_once(&self, range: &Range, damage: Option<&Arc<Damage>>) -> Result<RangeResult, Error> {
+    fn range_once(
+        &self,
+        range: &Range,
+        max_bytes: Option<usize>,
+        damage: Option<&Arc<Damage>>,
+    ) -> Result<RangeResult, Error> {
         let start = range.start.as_deref().unwrap_or("");
         let ((found, remaining), revision, view) = self.consult(|index| {
             let at = range.at.unwrap_or(index.revision);
             index.check_readable(at)?;
             Ok(index.range(&range.prefix, start, range.limit, at))
         })?;
-        Ok(RangeResult { items: Values::open(&view)?.tolerating(damage).key_values(found)?, remaining, revision })
+        let (values, keys) = (Values::open(&view)?.tolerating(damage), found.len() + remaining);
+        let items = match max_bytes {
+            Some(max_bytes) => values.first_key_values(found, max_bytes)?,
+            None => values.key_values(found)?,
+        };
+        Ok(RangeResult { remaining: keys - items.len(), items, revision })
     }
 }
 
@@ -148,6 +163,20 @@ impl Values {
             items[at] = Some(self.key_value(found[at].clone())?);
         }
         Ok(items.into_iter().flatten().collect())
+    }
+
+    /// Reads the values of indexed keys, up to the one that reaches `max_bytes`.
+    fn first_key_values(&self, found: Vec<IndexedKey>, max_bytes: usize) -> Result<Vec<KeyValue>, Error> {
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        for key in found {
+            let item = self.key_value(key)?;
+            bytes += item.value.len();
+            items.push(item);
+            if bytes >= max_bytes {
+                break;
+            }
+        }
+        Ok(items)
     }
 
     pub(crate) fn value(&self, revision: Revision) -> Result<Option<Bytes>, Error> {

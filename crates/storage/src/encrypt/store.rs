@@ -81,6 +81,16 @@ impl Encrypted {
             Ok(decrypt())
         }
     }
+
+    async fn decrypted_range(&self, mut result: RangeResult) -> Result<RangeResult, Error> {
+        let mut stored = std::mem::take(&mut result.items).into_iter();
+        result.items.reserve_exact(stored.len());
+        while stored.len() > 0 {
+            let part: Vec<KeyValue> = stored.by_ref().take(PART).collect();
+            result.items.extend(self.decrypted(part).await?);
+        }
+        Ok(result)
+    }
 }
 
 #[async_trait]
@@ -120,14 +130,11 @@ impl Layer for Encrypted {
     }
 
     async fn range(&self, range: Range) -> Result<RangeResult, Error> {
-        let mut result = self.store.range(range).await?;
-        let mut stored = std::mem::take(&mut result.items).into_iter();
-        result.items.reserve_exact(stored.len());
-        while stored.len() > 0 {
-            let part: Vec<KeyValue> = stored.by_ref().take(PART).collect();
-            result.items.extend(self.decrypted(part).await?);
-        }
-        Ok(result)
+        self.decrypted_range(self.store.range(range).await?).await
+    }
+
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        self.decrypted_range(self.store.range_within(range, max_bytes).await?).await
     }
 
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {

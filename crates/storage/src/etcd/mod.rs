@@ -175,6 +175,64 @@ impl Etcd {
     pub async fn unreachable(&self) {
         self.shared.members.all_failing().await;
     }
+
+    /// Reads a range in pages. With `max_bytes`, it reads one page of at most that size.
+    async fn read_range(&self, range: Range, max_bytes: Option<usize>) -> Result<RangeResult, Error> {
+        let Range { prefix, start, limit, mut at } = range;
+        let end = prefix_end(&prefix);
+        let mut from = start.filter(|start| *start > prefix).unwrap_or_else(|| prefix.clone()).into_bytes();
+        let mut found = RangeResult::default();
+        if from.is_empty() {
+            from.push(0);
+        }
+        if !end.is_empty() && end != [0] && from >= end {
+            found.revision = self.revision().await?;
+            return Ok(found);
+        }
+        let mut page = if max_bytes.is_some() { PAGE.1 } else { PAGE.0 };
+        let epoch = self.epoch();
+        loop {
+            if limit > 0 {
+                page = page.min(limit - found.items.len());
+            }
+            let options = GetOptions::new().with_range(end.clone()).with_limit(page as i64);
+            let options = options.with_revision(at.unwrap_or(0) as i64);
+            let (key, options, streams) = (from.as_slice(), &options, self.streams_ranges.load(Relaxed));
+            let most = if page > 1 { max_bytes.unwrap_or(usize::MAX) } else { usize::MAX };
+            let read = self
+                .shared
+                .call(|link| async move { range_stream::read_page(&link, key, options, most, streams).await });
+            let ((kvs, answer), link) = match read.await {
+                Ok(_) if at.is_some() && epoch.is_over() => return Err(Error::Compacted { oldest: 0 }),
+                Ok(answered) => answered,
+                Err(Failure::TooLarge) if page > 1 => {
+                    page = page.div_ceil(4);
+                    continue;
+                }
+                Err(failed) => return Err(self.shared.explain(failed, at.unwrap_or(0)).await),
+            };
+            let revision = link.history.saw(answer.header());
+            if found.items.is_empty() {
+                // Later pages report a later revision, although they are read at this one.
+                found.revision = revision;
+            }
+            at.get_or_insert(revision);
+            found.remaining = (answer.count() as usize).saturating_sub(kvs.len());
+            let Some(last) = kvs.last() else { return Ok(found) };
+            from = last.key().to_vec();
+            from.push(0);
+            let average = kvs.iter().map(|kv| kv.value().len()).sum::<usize>() / kvs.len();
+            page = (PAGE_BYTES / average.max(1)).clamp(1, PAGE.1);
+            let known = found.items.len();
+            for kv in kvs {
+                found.items.push(key_value(kv)?);
+            }
+            link.history.saw_values(&found.items[known..]);
+            if found.remaining == 0 || max_bytes.is_some() || (limit > 0 && found.items.len() >= limit) {
+                return Ok(found);
+            }
+        }
+    }
 }
 
 impl Drop for Etcd {
@@ -317,57 +375,11 @@ impl Store for Etcd {
     }
 
     async fn range(&self, range: Range) -> Result<RangeResult, Error> {
-        let Range { prefix, start, limit, mut at } = range;
-        let end = prefix_end(&prefix);
-        let mut from = start.filter(|start| *start > prefix).unwrap_or_else(|| prefix.clone()).into_bytes();
-        let mut found = RangeResult::default();
-        if from.is_empty() {
-            from.push(0);
-        }
-        if !end.is_empty() && end != [0] && from >= end {
-            found.revision = self.revision().await?;
-            return Ok(found);
-        }
-        let (mut page, epoch) = (PAGE.0, self.epoch());
-        loop {
-            if limit > 0 {
-                page = page.min(limit - found.items.len());
-            }
-            let options = GetOptions::new().with_range(end.clone()).with_limit(page as i64);
-            let options = options.with_revision(at.unwrap_or(0) as i64);
-            let (key, options, streams) = (from.as_slice(), &options, self.streams_ranges.load(Relaxed));
-            let read =
-                self.shared.call(|link| async move { range_stream::read_page(&link, key, options, streams).await });
-            let ((kvs, answer), link) = match read.await {
-                Ok(_) if at.is_some() && epoch.is_over() => return Err(Error::Compacted { oldest: 0 }),
-                Ok(answered) => answered,
-                Err(Failure::TooLarge) if page > 1 => {
-                    page = page.div_ceil(4);
-                    continue;
-                }
-                Err(failed) => return Err(self.shared.explain(failed, at.unwrap_or(0)).await),
-            };
-            let revision = link.history.saw(answer.header());
-            if found.items.is_empty() {
-                // Later pages report a later revision, although they are read at this one.
-                found.revision = revision;
-            }
-            at.get_or_insert(revision);
-            found.remaining = (answer.count() as usize).saturating_sub(kvs.len());
-            let Some(last) = kvs.last() else { return Ok(found) };
-            from = last.key().to_vec();
-            from.push(0);
-            let average = kvs.iter().map(|kv| kv.value().len()).sum::<usize>() / kvs.len();
-            page = (PAGE_BYTES / average.max(1)).clamp(1, PAGE.1);
-            let known = found.items.len();
-            for kv in kvs {
-                found.items.push(key_value(kv)?);
-            }
-            link.history.saw_values(&found.items[known..]);
-            if found.remaining == 0 || (limit > 0 && found.items.len() >= limit) {
-                return Ok(found);
-            }
-        }
+        self.read_range(range, None).await
+    }
+
+    async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
+        self.read_range(range, Some(max_bytes)).await
     }
 
     async fn count(&self, prefix: &str) -> Result<usize, Error> {

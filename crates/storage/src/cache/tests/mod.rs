@@ -6,6 +6,7 @@ mod compression;
 mod embedded;
 mod feed;
 mod history;
+mod listing;
 mod model;
 mod reads;
 mod remote;

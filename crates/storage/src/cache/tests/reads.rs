@@ -144,11 +144,11 @@ async fn what_is_older_than_the_window_comes_from_the_store_until_it_is_compacte
     assert_eq!(cache.metrics().store_reads, 0);
     assert_eq!(show(&exact(1).await.unwrap()), "a/x=1");
     assert_eq!(show(&exact(1).await.unwrap()), "a/x=1");
-    assert_eq!(cache.metrics().store_reads, 1, "kept for the next page");
+    assert_eq!(cache.metrics().store_reads, 2, "nothing from before the window is kept");
     store.compact(revisions[3]).await.unwrap();
     assert_eq!(show(&exact(3).await.unwrap()), "a/x=3");
     store.compact(revisions[5]).await.unwrap();
-    // One is only in the store, one is kept for the next page, and one is in the window.
+    // One is only in the store, one has been read before, and one is in the window.
     for i in [0, 1, 4] {
         let error = exact(i).await.unwrap_err();
         assert!(
