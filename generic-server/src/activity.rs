@@ -141,6 +141,17 @@ impl Activity {
         }
     }
 
+    /// Waits until only long-running responses are open, and the others have had time to leave the buffers.
+    pub(crate) async fn only_streams(&self) {
+        let has_only_streams = || {
+            let state = self.state();
+            state.lasting > 0 && state.open == state.lasting && state.since.elapsed() >= LINGER
+        };
+        while !has_only_streams() {
+            tokio::time::sleep(LINGER).await;
+        }
+    }
+
     /// Waits until the connection should be closed. Returns false if unconsumed responses remain.
     pub(crate) async fn overdue(&self, told: Option<Instant>) -> bool {
         loop {
@@ -209,6 +220,16 @@ mod tests {
         assert_eq!(lasts(&usage, None).await, (90, false), "an answer that nobody takes");
         drop(open);
         assert_eq!(lasts(&usage, Some(Instant::now())).await, (1, true), "told to go");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_beside_stream_is_awaited() {
+        let usage = Activity::new(true, TIMEOUT, None);
+        let (mut watch, list) = (usage.begin(), usage.begin());
+        watch.lasts();
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_err());
+        drop(list);
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

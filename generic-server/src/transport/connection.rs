@@ -312,7 +312,8 @@ where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let go_away = Arc::new(Notify::new());
-    let stop = server.lifecycle.stopped_listening().clone();
+    let lifecycle = server.lifecycle.clone();
+    let stop = lifecycle.stopped_listening();
     let turns = Turns::default();
     let streams = server.options.max_streams.max(ConnectionOptions::DEFAULT_MAX_STREAMS) as usize;
     let mut http = hyper::server::conn::http2::Builder::new(turns.clone());
@@ -354,6 +355,7 @@ where
         tokio::select! {
             ended = turns.within(connection.as_mut(), &stream) => return ended.map_err(Into::into),
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
+            () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle || told.is_some() {
                 return Ok(());
             },
@@ -373,7 +375,8 @@ where
     S: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
 {
-    let stop = server.lifecycle.stopped_listening().clone();
+    let lifecycle = server.lifecycle.clone();
+    let stop = lifecycle.stopped_listening();
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
         // Match the header casing of Go's servers, since some HTTP/1.1 clients are case-sensitive.
@@ -415,6 +418,7 @@ where
         tokio::select! {
             ended = connection.as_mut() => return ended.map_err(Into::into),
             () = closing(), if told.is_none() => {}
+            () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle || told.is_some() {
                 return Ok(());
             },
@@ -422,6 +426,13 @@ where
         told = Some(Instant::now());
         connection.as_mut().graceful_shutdown();
     }
+}
+
+/// Waits until a connection delays the shutdown only with streams that will not end.
+async fn held_by_streams(lifecycle: &Lifecycle, usage: &Activity) {
+    // Boxed, so that a connection needs no room for these until then.
+    Box::pin(lifecycle.streams_overdue()).await;
+    Box::pin(usage.only_streams()).await;
 }
 
 async fn respond<S, F>(

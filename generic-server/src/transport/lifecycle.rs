@@ -25,6 +25,10 @@ use super::usage::Usage;
 /// The grace period for a connection that is still busy after its streams were signaled to end.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
+/// The part of that period that a connection gets for streams alone. The port is closed meanwhile, and leaders give up
+/// their leases after ten seconds without a server.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The slowest pace at which streams end (upstream: 200 per second), so that a few do not use the whole grace period.
 const STREAM_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -134,6 +138,12 @@ impl Lifecycle {
                 tokio::time::sleep(inner.options.stream_grace.mul_f64(turn.fract())).await;
             }
         }
+    }
+
+    /// Waits until streams have had their time to end. One that is still open is proxied, or is not being read.
+    pub(super) async fn streams_overdue(&self) {
+        self.0.end_streams.cancelled().await;
+        tokio::time::sleep(self.0.options.stream_grace + STREAM_TIMEOUT).await;
     }
 
     /// Tracks a request as in flight until the guard is dropped. The connection layer tracks every request until its

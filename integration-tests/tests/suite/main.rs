@@ -92,6 +92,7 @@ mod slow_watchers;
 mod snapshots;
 mod soak;
 mod status_report;
+mod stopping;
 mod storage_flags;
 mod stored_objects;
 mod streams;
