@@ -90,7 +90,8 @@ pub(super) async fn read_page(
         Err(error @ CacheError::TooLarge { .. }) if spares_store => {
             return Err(Status::too_many_requests(read_error(&error).message, 1));
         }
-        Err(error) => return Err(failure(registry, &prefix, options, error).await),
+        Err(CacheError::Expired { .. }) => return Err(expired(registry, options).await),
+        Err(error) => return Err(read_error(&error)),
     };
     traces::event("Ready", |_| {});
     let mut page = select_part(registry, view, namespace, options, &mut listing, limit).await?;
@@ -102,8 +103,10 @@ pub(super) async fn read_page(
             page.meta.remaining = options.selection.is_everything().then_some(remaining);
             break;
         }
-        if let Err(error) = cache.advance(&mut listing).await {
-            return Err(failure(registry, &prefix, options, error).await);
+        match cache.advance(&mut listing).await {
+            Ok(()) => {}
+            Err(CacheError::Expired { .. }) => return Err(expired(registry, options).await),
+            Err(error) => return Err(read_error(&error)),
         }
         let missing = limit.saturating_sub(page.objects.len());
         let next = select_part(registry, view, namespace, options, &mut listing, missing).await?;
@@ -240,13 +243,11 @@ pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot) -> S
     ContinueToken { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]) }.token()
 }
 
-/// Reports a failed read. If its state has expired, a paginating client gets a token to continue inconsistently.
-async fn failure(registry: &Registry, prefix: &str, options: &ListOptions, error: CacheError) -> Status {
-    if !matches!(error, CacheError::Expired { .. }) {
-        return read_error(&error);
-    }
+/// Builds the 410 for a list whose state has expired. A paginating client gets a token to continue inconsistently.
+async fn expired(registry: &Registry, options: &ListOptions) -> Status {
     let Some(continuation) = &options.continuation else { return Status::compacted_list() };
-    let current = registry.cache().list(ReadAt::Latest, prefix, None, 1).await.map(|it| it.part().revision()).ok();
+    let current =
+        registry.cache().list(ReadAt::Latest, registry.prefix(), None, 1).await.map(|it| it.part().revision()).ok();
     let token = ContinueToken { revision: current, start: continuation.start.clone() }.token();
     Status::expired_continue(&token)
 }

@@ -85,7 +85,11 @@ fn etcd_pages_equal_cached_ones() {
     check_against_cache(server);
 }
 
-fn check_large_lists(mut server: Server) {
+#[test]
+#[ignore = "needs etcd"]
+fn large_lists_share_a_budget() {
+    let etcd = Etcd::start();
+    let mut server = on(&etcd);
     server.set_env("GOMEMLIMIT", "1GiB");
     server.run();
     for i in 0..70 {
@@ -104,17 +108,4 @@ fn check_large_lists(mut server: Server) {
     assert_eq!(list(&server, &format!("{path}&limit=2"))["metadata"]["remainingItemCount"], 68);
     drop(unread);
     server.in_the_end("the budget is free again", || Watch::open(server.port(), &path).is_ok());
-}
-
-#[test]
-#[ignore = "slow"]
-fn embedded_lists_share_a_budget() {
-    check_large_lists(Server::prepare());
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn etcd_lists_share_a_budget() {
-    let etcd = Etcd::start();
-    check_large_lists(on(&etcd));
 }

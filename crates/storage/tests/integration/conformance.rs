@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use storage::{
-    Memory, Store, conformance,
+    Memory, Range, Store, conformance,
     embedded::{Embedded, EmbeddedOptions, UnsyncedFiles},
 };
 
@@ -37,4 +37,15 @@ async fn embedded_passes_the_suite_when_relaxed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_passes_the_suite_when_nothing_is_synced() {
     embedded(EmbeddedOptions { relaxed: true, files: Arc::new(UnsyncedFiles), ..EmbeddedOptions::default() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn embedded_range_stops_at_its_size() {
+    let folder = scratch::folder();
+    let store = Embedded::open(&folder.path().join("store"), EmbeddedOptions::default()).unwrap();
+    for key in ["/a", "/b", "/c"] {
+        conformance::create(&*store, key, "four").await;
+    }
+    let part = store.range_within(Range::default(), 8).await.unwrap();
+    assert_eq!((part.items.len(), part.remaining), (2, 1));
 }
