@@ -37,8 +37,8 @@ const MAX_WARNING_TIME: Duration = Duration::from_secs(10);
 const MAX_PROTECTION_TIME: Duration = Duration::from_secs(30);
 /// The size that an object's annotations may have together, in bytes.
 const ANNOTATIONS_SIZE: usize = 256 << 10;
-/// A write through another version would erase the fields which that version lacks.
-const REWRITE: &str = "rewrite them with an empty patch through the storage version and no other, then ";
+/// A write through another version would erase the fields which that version lacks, and a patch may erase managers.
+const REWRITE: &str = "rewrite them with an empty apply through the storage version and no other, then ";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// How a server looks after custom resources when their CRD is changed or deleted.

@@ -30,7 +30,7 @@ struct RoundTrip<'a> {
 
 /// Returns the fields of `before` that are gone or mean something else in `after`, with `[*]` for the items of a list.
 /// `bare` is the result of the same round trip without defaults. All are in the version of `schema`.
-pub(super) fn lost_by_webhook(schema: &Schema, before: &Value, bare: &Value, after: &Value) -> BTreeSet<String> {
+pub fn lost_by_webhook(schema: &Schema, before: &Value, bare: &Value, after: &Value) -> BTreeSet<String> {
     let mut lost = BTreeSet::new();
     RoundTrip { before, bare: Some(bare), after: Some(after), schema: Some(schema), is_field: false }
         .compare(&Path::ROOT, &mut lost);

@@ -14,5 +14,6 @@ mod tests;
 
 pub use change::{CrdChange, Effect, EffectKind};
 pub use difference::lost_fields;
+pub use loss::lost_by_webhook;
 pub use pages::{StoredPages, decode_stored};
 pub use summary::Impact;

@@ -5,7 +5,6 @@
 //!
 //! It is a storage operation: admission and validation do not run, since they could change or refuse what was checked.
 
-mod loss;
 mod managers;
 mod object;
 mod pass;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use apiextensions::impact::{decode_stored, lost_fields};
+use apiextensions::impact::{decode_stored, lost_by_webhook, lost_fields};
 use apimachinery::{
     Value,
     meta::{GvrRef, Meta, kind_of, status::Status},
@@ -16,7 +16,7 @@ use registry::{
 };
 use storage::KeyValue;
 
-use super::{loss::lost_by_webhook, managers};
+use super::managers;
 use crate::{
     client::{Client, segment},
     kinds::{StoredKind, collection},
