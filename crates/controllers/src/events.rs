@@ -1,6 +1,6 @@
 //! Records events that report problems with an object to users. A repeated event only increments the count.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, hash::BuildHasher, sync::Arc};
 
 use apimachinery::{
     Value,
@@ -43,8 +43,8 @@ pub struct Events {
 
 #[derive(Default)]
 struct Seen {
-    /// Each event's name and count, by UID, reason and message.
-    made: HashMap<(String, String, String), (String, i64)>,
+    /// Each event's name and count, by a hash of its UID, reason and message. A message can quote a user's long text.
+    made: HashMap<u64, (String, i64)>,
     /// Each object's remaining event allowance and last refill time, by UID.
     left: HashMap<String, (u32, Instant)>,
 }
@@ -82,8 +82,8 @@ impl Events {
         let namespace = if about.namespace.is_empty() { "default" } else { about.namespace };
         let events = collection(GvrRef::new("", "v1", "events"), namespace);
         let now = Timestamp::now();
-        let key = (about.uid.to_owned(), reason.to_owned(), message.to_owned());
         let mut seen = self.seen.lock().await;
+        let key = seen.made.hasher().hash_one((about.uid, reason, message));
         if !seen.allows(about.uid) {
             return;
         }

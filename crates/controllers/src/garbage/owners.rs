@@ -3,12 +3,13 @@
 
 use std::{
     collections::HashMap,
+    hash::BuildHasher,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use apimachinery::{
-    Str, Value,
+    Value,
     json::scan,
     meta::{GrRef, GvrRef, status::Status},
 };
@@ -73,8 +74,9 @@ pub(super) struct Owners {
     kinds: Arc<Kinds>,
     definitions: Arc<Lister>,
     warnings: Arc<Warnings>,
-    /// When each owner was searched for in all namespaces and whether it was found, by UID.
-    searched: Mutex<HashMap<Str, (Instant, bool)>>,
+    /// When each owner was searched for in all namespaces and whether it was found, by a hash of its UID, which
+    /// may be any text.
+    searched: Mutex<HashMap<u64, (Instant, bool)>>,
 }
 
 impl Owners {
@@ -216,14 +218,15 @@ impl Owners {
     fn is_elsewhere(&self, kind: &StoredKind, reference: &Reference) -> bool {
         let now = Instant::now();
         let mut searched = self.searched.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, found)) = searched.get(&reference.uid).filter(|(at, _)| now - *at < SEARCH_INTERVAL) {
+        let key = searched.hasher().hash_one(&reference.uid);
+        if let Some((_, found)) = searched.get(&key).filter(|(at, _)| now - *at < SEARCH_INTERVAL) {
             return *found;
         }
         let found = self.search(kind, reference);
         if searched.len() >= SEARCHED {
             searched.clear();
         }
-        searched.insert(reference.uid.clone(), (now, found));
+        searched.insert(key, (now, found));
         found
     }
 
