@@ -15,7 +15,7 @@ pub use crate::negotiate::{Accepted, Form, Offer};
 use crate::{
     body::Body,
     negotiate::negotiate,
-    recorded::{SentStatus, Shown},
+    recorded::{SentError, SentStatus, Shown},
     request::Request,
 };
 
@@ -30,7 +30,12 @@ const USUAL_HEADERS: usize = 8;
 
 /// Builds a plain-text response in the format of Go's `http.Error` and the health handlers.
 pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
+    let body: Bytes = body.into();
+    let error = code.is_server_error().then(|| SentError(body.clone()));
     let mut response = HttpResponse::new(Body::full(body));
+    if let Some(error) = error {
+        response.extensions_mut().insert(error);
+    }
     *response.status_mut() = code;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));

@@ -91,7 +91,7 @@ def main() -> int:
         check(browser, server, out / "healthy.html", (1180, "dark"), ["No problems found", "example.com"])
         plant_problems(server)
         send_traffic(server, range(60, 90))
-        check(browser, server, out / "status.html", (1180, "light"), ["3 problems", "example.com/cleanup"])
+        check(browser, server, out / "status.html", (1180, "light"), ["4 problems", "example.com/cleanup"])
         hostile = Client("hostile")
         for _ in range(200):
             hostile.request(server.endpoint, "GET", "/%3Cimg%3E", headers={"User-Agent": "<script>"})

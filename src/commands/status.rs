@@ -1,18 +1,18 @@
 //! The `status` subcommand.
 
-use std::{env, path::PathBuf, time::Duration};
+use std::{env, time::Duration};
 
-use ::status::{PATH, Report};
-use anyhow::{Context as _, Result, bail};
+use ::status::{PATH, Report, WINDOW_SECONDS};
+use anyhow::{Context as _, Result, bail, ensure};
 use configuration::flags::{Flag, Parsed, ValueKind};
-use outbound::{Call, ClusterClient};
+use outbound::{Call, ClusterClient, KubeconfigFiles};
 
 use super::{Command, print};
 
 pub(super) const COMMAND: Command = Command {
     name: "status",
     summary: "Show a server's problems, busiest clients and largest resources",
-    description: "Asks the server of the kubeconfig's current context what is wrong, and prints each problem with its \
+    description: "Asks the server of the kubeconfig's context what is wrong, and prints each problem with its \
         next step. Only administrators may ask. Clients, webhook calls, certificates and readiness are those of the \
         replica that answers.\n\n  \
         kube-apiserver status -o html > status.html\n\n\
@@ -24,9 +24,11 @@ pub(super) const COMMAND: Command = Command {
 
 #[rustfmt::skip]
 const OWN: &[Flag] = &[
-    Flag::new("kubeconfig", ValueKind::String, "", "The kubeconfig of an administrator. Unset: the first file in $KUBECONFIG, or ~/.kube/config."),
+    Flag::new("kubeconfig", ValueKind::String, "", "The kubeconfig of an administrator. Unset: the files in $KUBECONFIG, merged, or ~/.kube/config."),
+    Flag::new("context", ValueKind::String, "", "The context of the kubeconfig. Unset: its current context."),
     Flag::new("output", ValueKind::String, "text", "The format of the report: text, json or html. Also -o."),
     Flag::new("stuck-after", ValueKind::Duration, "1m0s", "How long a deletion may outlast its grace period before it is a problem."),
+    Flag::new("window", ValueKind::Duration, "1m0s", "How far back failed requests, webhook calls and logged errors count, from 1s to 5m."),
 ];
 
 const CALL: Call = Call { timeout: Duration::from_secs(60), limit: 64 << 20 };
@@ -57,18 +59,19 @@ fn run(flags: &Parsed) -> Result<()> {
 async fn fetch(flags: &Parsed) -> Result<Report> {
     let stuck_after = flags.duration("stuck-after").nanoseconds.div_euclid(1_000_000_000);
     let stuck_after = u32::try_from(stuck_after).ok().context("--stuck-after is negative or too long")?;
+    let window = flags.duration("window").nanoseconds / 1_000_000_000;
+    ensure!(u64::try_from(window).is_ok_and(|it| WINDOW_SECONDS.contains(&it)), "--window must be from 1s to 5m");
     outbound::read_environment();
-    let client = ClusterClient::from_kubeconfig(&kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?)?;
+    let client = ClusterClient::from_kubeconfigs(kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?)?;
     let client = client.with_user_agent("kube-apiserver-status");
-    let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}"), CALL).await;
+    let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}&windowSeconds={window}"), CALL).await;
     let body = body.context("cannot get the server's status")?;
     let body = body.with_context(|| format!("the server has no {PATH}; it is the Go server or an older release"))?;
     serde_json::from_slice(&body).context("the server's response is not a status report")
 }
 
-fn kubeconfig(flags: &Parsed) -> Option<PathBuf> {
-    let listed = env::var_os("KUBECONFIG").unwrap_or_default();
+fn kubeconfig(flags: &Parsed) -> Option<KubeconfigFiles> {
     let default = env::home_dir().map(|home| home.join(".kube/config")).filter(|path| path.exists());
-    let mut files = [flags.text("kubeconfig").into()].into_iter().chain(env::split_paths(&listed)).chain(default);
-    files.find(|path| !path.as_os_str().is_empty())
+    let files = KubeconfigFiles::of_flag_or_environment(&flags.text("kubeconfig"));
+    Some(files.or(default.as_deref().map(KubeconfigFiles::one))?.with_context(&flags.text("context")))
 }

@@ -161,6 +161,10 @@ impl RemoteConversion for Webhook {
         result.map_err(|Refusal(_, why)| Status::unknown_error(why))
     }
 
+    fn webhook_outcomes(&self) -> Option<&histograms::recent::Outcomes> {
+        Some(&self.hook.outcomes)
+    }
+
     fn webhook_health(&self) -> Option<outbound::WebhookHealth> {
         Some(self.hook.health())
     }

@@ -49,6 +49,9 @@ pub(crate) enum EvaluationStep<'h, W> {
 impl<'h, W> EvaluationStep<'h, W> {
     /// Returns the step for a policy or binding that cannot be evaluated, unless the write has to be retried.
     fn failed(policy: &'h Policy<W>, binding: Option<&'h Binding>, error: ParamError) -> Result<Self, Status> {
+        if let ParamError::Missing(why) = &error {
+            generic_server::logging::recurring_error(&format!("policy {} lacks its parameters: {why}", policy.name));
+        }
         let (why, cause) = match error {
             ParamError::Unavailable(status) => return Err(status),
             ParamError::Misconfigured(why) => (why, RefusalCause::Misconfigured),

@@ -71,12 +71,14 @@ pub struct Followed<C = Vec<u8>> {
     path: PathBuf,
     /// The last content seen.
     content: C,
+    /// Whether that content was refused.
+    is_invalid: bool,
 }
 
 impl<C: Content> Followed<C> {
     /// Tracks a file or directory whose `content` is already in use.
     pub fn new(what: &'static str, path: PathBuf, content: C) -> Self {
-        Followed { what, path, content }
+        Followed { what, path, content, is_invalid: false }
     }
 
     /// Passes new content to `reload` until canceled.
@@ -88,27 +90,29 @@ impl<C: Content> Followed<C> {
         let changed = Arc::new(Notify::new());
         let (path, notify) = (self.path.clone(), changed.clone());
         let _subscription = reload::on_change(move || C::stamp(&path), move || notify.notify_one());
+        let state = reload::ReloadState::register(self.what, vec![self.path.clone()]);
         while cancel.run_until_cancelled(changed.notified()).await.is_some() {
-            self.look(metrics.as_ref(), &reload).await;
+            state.set_failed(!self.look(metrics.as_ref(), &reload).await);
         }
     }
 
-    async fn look<F, Fut>(&mut self, metrics: Option<&ReloadMetrics>, reload: &F)
+    /// Returns whether the content on disk is now in use.
+    async fn look<F, Fut>(&mut self, metrics: Option<&ReloadMetrics>, reload: &F) -> bool
     where
         F: Fn(C) -> Fut,
         Fut: Future<Output = Result<(), ReloadError>>,
     {
         let path = self.path.clone();
         let read = tokio::task::spawn_blocking(move || reload::is_rereadable(&path).then(|| C::read(&path)));
-        let Ok(Some(read)) = read.await else { return };
+        let Ok(Some(read)) = read.await else { return !self.is_invalid };
         let (what, path) = (self.what, self.path.display());
         let content = match read {
-            Ok(content) if content == self.content => return,
+            Ok(content) if content == self.content => return !self.is_invalid,
             Ok(content) => content,
             Err(error) => {
                 tracing::error!(%path, %error, "failed to read the {what}, keeping the previous one; fix the file");
                 metrics.inspect(|metrics| metrics.failed());
-                return;
+                return false;
             }
         };
         match reload(content.clone()).await {
@@ -116,14 +120,16 @@ impl<C: Content> Followed<C> {
                 content.accept(&self.path);
                 tracing::info!(%path, "reloaded the {what}");
                 metrics.inspect(|metrics| metrics.succeeded(&content));
-                self.content = content;
+                (self.content, self.is_invalid) = (content, false);
+                true
             }
             Err(error) => {
                 tracing::error!(%path, %error, "failed to reload the {what}, keeping the previous one; fix the file");
                 metrics.inspect(|metrics| metrics.failed());
                 if matches!(error, ReloadError::Invalid(_)) {
-                    self.content = content;
+                    (self.content, self.is_invalid) = (content, true);
                 }
+                false
             }
         }
     }

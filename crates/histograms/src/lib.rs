@@ -7,6 +7,7 @@
 mod buckets;
 pub mod families;
 pub mod owned;
+pub mod recent;
 pub mod summary;
 
 use std::{

@@ -75,13 +75,18 @@ impl Trust {
         if !is_rereadable(&paths[0]) {
             return Ok(receiver);
         }
-        let reload = move || match self.read() {
-            Ok(bundle) if *published.borrow() == bundle => {}
-            Ok(bundle) => {
-                published.send_replace(bundle.into());
-                tracing::info!("reloaded the root CA bundle for kube-root-ca.crt");
+        let state = reload::ReloadState::register("root CA bundle", paths.clone());
+        let reload = move || {
+            let read = self.read();
+            state.set_failed(read.is_err());
+            match read {
+                Ok(bundle) if *published.borrow() == bundle => {}
+                Ok(bundle) => {
+                    published.send_replace(bundle.into());
+                    tracing::info!("reloaded the root CA bundle for kube-root-ca.crt");
+                }
+                Err(error) => tracing::warn!(%error, "cannot reload the root CA bundle, the old one stays in use"),
             }
-            Err(error) => tracing::warn!(%error, "cannot reload the root CA bundle, the old one stays in use"),
         };
         let subscription = reload::on_change(move || Stamp::of(&paths), reload);
         tokio::spawn(async move {

@@ -2,7 +2,7 @@
 //! swaps and files that are deleted and recreated need no special handling, on any file system.
 //!
 //! [`Watched`] is a value parsed from files. [`on_change`] is the notification that it is built on. [`InUse`]
-//! tells backups which content was loaded last.
+//! tells backups which content was loaded last, and [`ReloadState`] tells `status` which files are unusable.
 //!
 //! ```
 //! let dir = tempfile::tempdir().unwrap();
@@ -16,9 +16,11 @@
 mod hash;
 mod in_use;
 mod poll;
+mod state;
 mod watched;
 
 pub use hash::hash;
 pub use in_use::{InUse, accepted};
 pub use poll::{Stamp, Subscription, on_change};
+pub use state::ReloadState;
 pub use watched::{LoadError, Watched, is_rereadable};

@@ -8,7 +8,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 
-use crate::poll::{Stamp, Subscription, on_change};
+use crate::{
+    poll::{Stamp, Subscription, on_change},
+    state::ReloadState,
+};
 
 /// A value parsed from files, and parsed again when any of them changes. While the files are missing or unusable (such
 /// as a certificate whose key is not yet written), the last good value stays. Clones share the value.
@@ -72,6 +75,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
         let value = Arc::new(ArcSwap::from_pointee(value));
         accept(&paths, &contents);
         let (target, stamped) = (value.clone(), paths.clone());
+        let state = ReloadState::register(what, paths.clone());
         let reload = move || {
             let reloaded = reread(&paths, &contents).and_then(|new| {
                 if new != contents {
@@ -82,6 +86,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 }
                 Ok(())
             });
+            state.set_failed(reloaded.is_err());
             if let Err(error) = reloaded {
                 tracing::warn!(?paths, %error, "failed to reload the {what}, keeping the previous one; fix the file");
             }

@@ -4,8 +4,9 @@
 //! takes a verb of its own on a virtual resource, which no role for reading or monitoring has.
 
 use std::{
+    ops::RangeInclusive,
     sync::{Arc, Mutex, OnceLock, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use admission::WebhookInventory;
@@ -29,7 +30,7 @@ use http::{Method, StatusCode};
 use storage::Store;
 
 use crate::{
-    checks::{clients, definitions, deletions, gauges, resources::Resources, stores, webhooks},
+    checks::{clients, definitions, deletions, gauges, resources::Resources, stores, symptoms, webhooks},
     render::to_json,
     report::{Problem, Report},
 };
@@ -37,6 +38,10 @@ use crate::{
 /// The path of the report.
 pub const PATH: &str = "/debug/status";
 
+/// The windows over which a report can judge failures, in seconds.
+pub const WINDOW_SECONDS: RangeInclusive<u64> = 1..=histograms::recent::RETENTION.as_secs();
+
+const DEFAULT_WINDOW_SECONDS: u64 = 60;
 const DEFAULT_STUCK_AFTER_SECONDS: u32 = 60;
 
 /// The parts of a started server that a report reads.
@@ -92,7 +97,7 @@ impl Sources {
         self.server.get_or_init(|| server);
     }
 
-    async fn report(&self, user: &str, stuck_after: i64) -> Result<Report, Status> {
+    async fn report(&self, user: &str, stuck_after: i64, window: Duration) -> Result<Report, Status> {
         let (Some(server), Some(webhooks)) = (self.server.get(), self.webhooks.get()) else {
             return Err(Status::service_unavailable("the server is starting").with_retry_after(1));
         };
@@ -104,6 +109,7 @@ impl Sources {
             uptime_seconds: server.started.elapsed().as_secs() as i64,
             ..Report::default()
         };
+        symptoms::check(server.metrics.traffic(), window, &mut report);
         let ((), resources, admission) = tokio::join!(
             stores::check(&server.stores, &server.readyz, &mut report),
             Resources::read(&server.tables),
@@ -115,10 +121,10 @@ impl Sources {
                 source().into_iter().for_each(|problem| report.add(problem));
             }
             resources.check(&mut report);
-            webhooks::check(admission, &resources, &mut report);
+            webhooks::check(admission, &resources, window, &mut report);
             definitions::check(&resources, now.seconds(), &mut report);
             deletions::check(&resources, now.seconds(), stuck_after, &mut report);
-            clients::check(server.metrics.traffic(), &mut report);
+            clients::check(server.metrics.traffic(), window, &mut report);
         };
         offload::sized(user, usize::MAX, check).await?;
         Ok(report)
@@ -135,7 +141,11 @@ impl Endpoint for Sources {
         auth::authorize_info(&*request.authorizer, &wanted, &request.user).await?;
         let stuck_after = request.query.get("stuckAfterSeconds").map_or(Ok(DEFAULT_STUCK_AFTER_SECONDS), str::parse);
         let stuck_after = stuck_after.map_err(|error| Status::bad_request(format!("stuckAfterSeconds: {error}")))?;
-        let report = self.report(&request.user.name, stuck_after.into()).await?;
+        let window = request.query.get("windowSeconds").map_or(Ok(DEFAULT_WINDOW_SECONDS), str::parse);
+        let window = window.ok().filter(|seconds| WINDOW_SECONDS.contains(seconds));
+        let window =
+            window.ok_or_else(|| Status::bad_request(format!("windowSeconds must be in {WINDOW_SECONDS:?}")))?;
+        let report = self.report(&request.user.name, stuck_after.into(), Duration::from_secs(window)).await?;
         Ok(response::bytes(StatusCode::OK, "application/json", Body::full(to_json(&report))))
     }
 }

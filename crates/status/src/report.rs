@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use generic_server::metrics::{ClientTraffic, Counts};
 use serde::{Deserialize, Serialize};
 
-/// The number of problems of one kind that are listed.
+use crate::redact::redacted;
+
+/// The number of problems of one kind that are listed, and of further subjects of one problem.
 const MAX_LISTED: usize = 20;
 /// The length at which a problem's texts are cut, in bytes.
 const MAX_TEXT: usize = 1024;
@@ -19,6 +21,9 @@ pub struct Report {
     pub(crate) omitted: BTreeMap<String, u64>,
     /// A sentence for each thing that could not be checked.
     pub(crate) unchecked: Vec<String>,
+    /// What this server can never check, because of the way it is set up.
+    #[serde(default)]
+    pub(crate) not_covered: Vec<String>,
     pub(crate) host: String,
     pub(crate) version: String,
     pub(crate) time: String,
@@ -44,8 +49,11 @@ impl Report {
         self.problems.is_empty() && self.unchecked.is_empty()
     }
 
+    /// Adds a problem, or only its subject if a listed one says the same.
     pub(crate) fn add(&mut self, problem: Problem) {
-        if self.problems.iter().filter(|listed| listed.kind == problem.kind).count() < MAX_LISTED {
+        if let Some(listed) = self.problems.iter_mut().find(|listed| listed.cause() == problem.cause()) {
+            listed.add_subject(problem.subject);
+        } else if self.problems.iter().filter(|listed| listed.kind == problem.kind).count() < MAX_LISTED {
             self.problems.push(problem);
         } else {
             *self.omitted.entry(problem.kind).or_default() += 1;
@@ -59,6 +67,11 @@ impl Report {
 pub struct Problem {
     pub(crate) kind: String,
     pub(crate) subject: String,
+    /// Further subjects with the same cause, and the number of those beyond them.
+    #[serde(default)]
+    pub(crate) other_subjects: Vec<String>,
+    #[serde(default)]
+    pub(crate) omitted_subjects: u64,
     pub(crate) message: String,
     pub(crate) next_step: String,
 }
@@ -73,8 +86,21 @@ impl Problem {
         next_step: impl Into<String>,
     ) -> Self {
         let [kind, subject, message, next_step] =
-            [kind.into(), subject.into(), message.into(), next_step.into()].map(|text| shortened(&text, MAX_TEXT));
-        Problem { kind, subject, message, next_step }
+            [kind.into(), subject.into(), redacted(&message.into()), next_step.into()]
+                .map(|text| shortened(&text, MAX_TEXT));
+        Problem { kind, subject, other_subjects: Vec::new(), omitted_subjects: 0, message, next_step }
+    }
+
+    fn cause(&self) -> [&str; 3] {
+        [&self.kind, &self.message, &self.next_step]
+    }
+
+    fn add_subject(&mut self, subject: String) {
+        if self.other_subjects.len() == MAX_LISTED {
+            self.omitted_subjects += 1;
+        } else if self.subject != subject && !self.other_subjects.contains(&subject) {
+            self.other_subjects.push(subject);
+        }
     }
 }
 
@@ -90,7 +116,7 @@ pub(crate) struct StoreState {
     pub(crate) healthy: bool,
     pub(crate) size_bytes: Option<u64>,
     pub(crate) free_bytes: Option<u64>,
-    /// Whether each etcd member is in use, by address.
+    /// Whether each etcd member is up, by address.
     pub(crate) members: BTreeMap<String, bool>,
 }
 

@@ -4,6 +4,10 @@ pub(crate) fn duration(seconds: i64) -> String {
     registry::printer::human(seconds.max(0))
 }
 
+pub(crate) fn span(time: std::time::Duration) -> String {
+    duration(time.as_secs() as i64)
+}
+
 pub(crate) fn latency(micros: u64) -> String {
     let millis = micros as f64 / 1e3;
     if millis < 1e3 { format!("{millis:.1} ms") } else { format!("{:.1} s", millis / 1e3) }

@@ -1,11 +1,13 @@
 //! Logs are lines of text or JSON, from tracing's events and spans. They go to standard error, unless flags split them.
 
+mod errors;
 mod json;
 mod stream;
 mod text;
 
 use std::{backtrace::BacktraceStatus, collections::BTreeMap, io::IsTerminal as _, sync::OnceLock, time::Duration};
 
+pub use errors::{recent_errors, recurring_error};
 use stream::Streams;
 use text::TextFields;
 pub use text::escaped;
@@ -103,7 +105,7 @@ pub fn start(logging: &Logging) {
     };
     let (filter, handle) = reload::Layer::new(targets(logging));
     // An error means that another subscriber (a test's) is already installed.
-    if tracing_subscriber::registry().with(layer.with_filter(filter)).try_init().is_ok() {
+    if tracing_subscriber::registry().with(layer.and_then(errors::KeepErrors).with_filter(filter)).try_init().is_ok() {
         let _ = CURRENT.set((logging.clone(), handle));
         std::panic::set_hook(Box::new(panicked));
         storage::embedded::silence_handled_panics();

@@ -8,12 +8,20 @@ use std::{
 
 use apimachinery::Str;
 use auth::User;
+use histograms::recent::Outcomes;
 use http::{HeaderValue, StatusCode, header::USER_AGENT};
 
 use super::clients::{ClientTraffic, Clients, Counts, MINUTES, Sample};
-use crate::{request::Request, transport::Peer};
+use crate::{
+    recorded::SentError,
+    request::Request,
+    response::{Response, sent_status},
+    transport::Peer,
+};
 
 const STEPS: u64 = MINUTES as u64 * 60 / Traffic::STEP_SECONDS;
+/// How long a client must have waited for its giving up to count as a failure.
+const UNANSWERED_AFTER: Duration = Duration::from_millis(500);
 
 /// One server's requests of the last five minutes.
 pub struct Traffic {
@@ -21,12 +29,13 @@ pub struct Traffic {
     /// A ring of steps, each with its number.
     steps: Mutex<Vec<(u64, Counts)>>,
     clients: Clients,
+    outcomes: Outcomes,
 }
 
 impl Default for Traffic {
     fn default() -> Self {
         let steps = Mutex::new(vec![(0, Counts::default()); STEPS as usize]);
-        Traffic { started: Instant::now(), steps, clients: Clients::default() }
+        Traffic { started: Instant::now(), steps, clients: Clients::default(), outcomes: Outcomes::default() }
     }
 }
 
@@ -50,6 +59,11 @@ impl Traffic {
         self.clients.list(self.started.elapsed().as_secs() / 60)
     }
 
+    /// Returns the outcomes, without those of health checks. A failure is a 5xx, or a client that gave up waiting.
+    pub fn outcomes(&self) -> &Outcomes {
+        &self.outcomes
+    }
+
     pub(crate) fn start(&self, request: &Request, received: Instant) -> TrafficGuard<'_> {
         let info = &request.info;
         TrafficGuard {
@@ -61,6 +75,7 @@ impl Traffic {
             address: request.extensions.get::<Peer>().map(|peer| peer.remote.ip().to_canonical()),
             user: None,
             is_throttled: false,
+            is_confidential: matches!(&*info.resource, "secrets" | "tokenreviews") || &*info.subresource == "token",
             response: None,
         }
     }
@@ -76,19 +91,52 @@ pub(crate) struct TrafficGuard<'a> {
     pub(crate) address: Option<IpAddr>,
     pub(crate) user: Option<Arc<User>>,
     pub(crate) is_throttled: bool,
+    /// Whether its body has credentials, which a webhook's or a decoder's error may quote.
+    is_confidential: bool,
     /// The response's status, and the time until it began.
-    pub(crate) response: Option<(StatusCode, Duration)>,
+    response: Option<(StatusCode, Duration)>,
 }
 
 impl TrafficGuard<'_> {
     pub(crate) fn agent(&self) -> &[u8] {
         self.agent.as_ref().map_or(&[], HeaderValue::as_bytes)
     }
+
+    /// Records the response, and the time until it began.
+    pub(crate) fn answered(&mut self, response: &Response, elapsed: Duration) {
+        let code = response.status();
+        self.response = Some((code, elapsed));
+        if !code.is_server_error() {
+            return self.record(elapsed, None);
+        }
+        let message = match (sent_status(response), response.extensions().get::<SentError>()) {
+            _ if self.is_confidential => "the message is not shown, because it may quote credentials".into(),
+            (Some(status), _) => status.message.as_str().into(),
+            (None, Some(SentError(text))) => String::from_utf8_lossy(text),
+            (None, None) => "the request was proxied to another server".into(),
+        };
+        self.record(elapsed, Some(&format!("{}: {}", code.as_u16(), message.trim_end())));
+    }
+
+    fn record(&self, elapsed: Duration, error: Option<&str>) {
+        // A health check that says no has done its job.
+        if self.verb.is_empty() && matches!(self.target.split('/').nth(1), Some("readyz" | "livez" | "healthz")) {
+            return;
+        }
+        let (outcomes, now) = (&self.traffic.outcomes, self.received + elapsed);
+        match error {
+            Some(error) => outcomes.failed(now, error, format!("{} {}", self.verb, self.target).trim_start()),
+            None => outcomes.succeeded(now),
+        }
+    }
 }
 
 impl Drop for TrafficGuard<'_> {
     fn drop(&mut self) {
         let elapsed = self.response.map_or_else(|| self.received.elapsed(), |(_, elapsed)| elapsed);
+        if self.response.is_none() && elapsed >= UNANSWERED_AFTER {
+            self.record(elapsed, Some("no response before the client gave up"));
+        }
         let micros = elapsed.as_micros() as u64;
         let counts = Counts {
             requests: 1,

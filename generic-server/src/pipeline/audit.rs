@@ -127,7 +127,7 @@ impl Answered {
             return response;
         }
         let is_shown = self.is_negotiated || response.status().is_success();
-        let status = response.extensions_mut().remove::<SentStatus>().filter(|_| is_shown);
+        let status = response.extensions().get::<SentStatus>().cloned().filter(|_| is_shown);
         let shown = response.extensions_mut().remove::<Shown>();
         if status.is_some() || shown.is_some() {
             self.audit.took(Layer::Serialize, self.made.elapsed());

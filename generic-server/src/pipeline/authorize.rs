@@ -5,7 +5,7 @@ use auth::{Attributes, Authorizer, Decision, escape, refusal_of};
 use http::StatusCode;
 
 use super::{StepRecorder, Stop, deadline};
-use crate::{metrics::PipelineStep, request::Request, response};
+use crate::{metrics::PipelineStep, recorded::SentError, request::Request, response};
 
 /// Authorizes the request within its deadline.
 pub(super) async fn step(
@@ -31,5 +31,8 @@ fn refusal(decision: &Decision, request: &Request) -> Stop {
     tracing::error!(%error, "authorization error, request rejected; check the failing authorizer");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
     let text = escape(&format!("Internal Server Error: {}: {error}\n", quote(target)));
-    Stop::Response(response::text(StatusCode::INTERNAL_SERVER_ERROR, text))
+    let mut response = response::text(StatusCode::INTERNAL_SERVER_ERROR, text);
+    // Without the path, the requests that fail for one cause are counted together.
+    response.extensions_mut().insert(SentError(format!("authorization error: {error}").into()));
+    Stop::Response(response)
 }

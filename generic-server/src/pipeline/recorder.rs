@@ -174,7 +174,7 @@ impl<'a> StepRecorder<'a> {
         let turn = Turn { waited: self.audit.waited(), ended: self.is_terminated, served: self.is_authorized };
         let elapsed = self.received.elapsed();
         self.label.finish(response, elapsed, &turn);
-        self.client.response = Some((response.status(), elapsed));
+        self.client.answered(response, elapsed);
         tracing::debug!(
             status = response.status().as_u16(),
             ?elapsed,

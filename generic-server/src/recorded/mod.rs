@@ -14,6 +14,10 @@ use crate::negotiate::Accepted;
 #[derive(Clone)]
 pub(crate) struct SentStatus(pub(crate) Arc<Status>);
 
+/// A response extension holding the message of a 5xx that is sent as plain text.
+#[derive(Clone)]
+pub(crate) struct SentError(pub(crate) Bytes);
+
 /// A response extension marking the body as an API object.
 #[derive(Clone)]
 pub(crate) enum Shown {

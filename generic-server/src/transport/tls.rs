@@ -174,8 +174,11 @@ impl Tls {
     pub async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
         let paths = pairs(&self.options).flat_map(|pair| [&pair.certificate, &pair.key]);
         let paths: Vec<_> = paths.chain(&self.options.client_ca_files).cloned().collect();
+        let state = reload::ReloadState::register("TLS certificate, key or CA", paths.clone());
         let reload = move || {
-            if let Err(error) = self.reload() {
+            let reloaded = self.reload();
+            state.set_failed(reloaded.is_err());
+            if let Err(error) = reloaded {
                 tracing::warn!(
                     %error,
                     "failed to reload a TLS certificate, key or CA, keeping the previous one; fix the file"

@@ -50,6 +50,7 @@ mod idle_exit;
 mod killed_deletions;
 mod kopf;
 mod kube_rs;
+mod kubeconfig_contexts;
 mod kubectl;
 mod kubectl_apply;
 mod kubectl_operations;

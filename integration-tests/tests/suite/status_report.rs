@@ -1,5 +1,9 @@
 //! `kube-apiserver status`, on real servers with real faults.
 
+mod deletions;
+mod members;
+mod symptoms;
+
 use std::{
     collections::BTreeSet,
     process::{Command, Output},
@@ -22,28 +26,36 @@ fn run(server: &Server, arguments: &[&str]) -> Output {
 }
 
 fn printed(server: &Server, format: &str) -> String {
-    String::from_utf8(run(server, &["-o", format, "--stuck-after=0s"]).stdout).expect("UTF-8")
+    String::from_utf8(run(server, &["-o", format, "--stuck-after=0s", "--window=5m"]).stdout).expect("UTF-8")
 }
 
 fn report(server: &Server) -> Value {
-    let output = run(server, &["-ojson", "--stuck-after=0s"]);
+    let output = run(server, &["-ojson", "--stuck-after=0s", "--window=5m"]);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let is_healthy = report["problems"] == json!([]) && report["unchecked"] == json!([]);
     assert_eq!(output.status.code(), Some(i32::from(!is_healthy)));
     report
 }
 
-/// Waits until the problems are exactly these. Each has its kind, its subject and a part of its message.
+/// Waits until the problems are exactly these. Each has its kind, the start of its subject and a part of its message.
 fn expect(server: &Server, expected: &[[&str; 3]]) {
     server.in_the_end("the expected problems", || {
         let report = report(server);
         let problems = report["problems"].as_array().expect("problems");
         eprintln!("{}", report["problems"]);
+        let mut found = Vec::new();
+        for problem in problems {
+            let subjects = problem["otherSubjects"].as_array().expect("subjects").iter().chain([&problem["subject"]]);
+            let texts = |subject: &Value| {
+                [&problem["kind"], subject, &problem["message"]].map(|it| it.as_str().expect("a text").to_owned())
+            };
+            found.extend(subjects.map(texts));
+            assert_ne!(problem["nextStep"], "");
+        }
         let is_named = |[kind, subject, part]: &[&str; 3]| {
-            let mut named = problems.iter().filter(|it| it["kind"] == *kind && it["subject"] == *subject);
-            named.any(|it| it["message"].as_str().expect("a message").contains(part) && it["nextStep"] != "")
+            found.iter().any(|it| it[0] == *kind && it[1].starts_with(subject) && it[2].contains(part))
         };
-        problems.len() == expected.len() && expected.iter().all(is_named)
+        found.len() == expected.len() && expected.iter().all(is_named)
     });
 }
 
@@ -127,7 +139,13 @@ fn planted_problems_are_named() {
         printed(&server, "text").contains("ThrottledClient")
     });
 
+    // The share of failures must stay high however often the report is asked for.
+    for _ in 0..200 {
+        server.request("GET", "/apis/gone.example.com/v1/things", None);
+    }
+
     let planted = [
+        ["ServerErrors", "requests", "list things, got 503"],
         ["Backup", "--backup-dir", "No backup has succeeded"],
         ["Certificate", "kubelet-ca", "expired"],
         ["AdmissionWebhook", "closed.example.com", "failed to call webhook: Post"],
@@ -146,7 +164,7 @@ fn planted_problems_are_named() {
     expect(&server, &planted);
     for output in ["text", "html"].map(|format| printed(&server, format)) {
         assert!(
-            output.contains("14 problems") && planted.iter().flatten().all(|text| output.contains(text)),
+            output.contains("15 problems") && planted.iter().flatten().all(|text| output.contains(text)),
             "{output}"
         );
     }
@@ -154,7 +172,7 @@ fn planted_problems_are_named() {
     // What is stored is found again before anything has used it. Calls and clients are forgotten.
     server.kill();
     server.run();
-    let forgotten = ["closed.example.com", "open.example.com", "toys.example.com", "bob"];
+    let forgotten = ["closed.example.com", "open.example.com", "toys.example.com", "bob", "requests"];
     expect(&server, &Vec::from_iter(planted.into_iter().filter(|[_, subject, _]| !forgotten.contains(subject))));
     assert_eq!(report(&server)["webhooks"], json!({"working": 0, "failing": 1, "notCalled": 3}));
 }
@@ -181,7 +199,10 @@ fn healthy_server_fits_a_screen() {
 #[test]
 fn long_lists_are_counted() {
     let server = Server::start();
-    (0..23).for_each(|number| delete_held_map(&server, "default", &format!("map-{number}")));
+    for name in (0..23).map(|number| format!("map-{number}")) {
+        server.made(MAPS, json!({"metadata": {"name": name, "finalizers": [format!("example.com/{name}")]}}));
+        change(&server, "DELETE", &format!("{MAPS}/{name}"), None);
+    }
     let text = printed(&server, "text");
     assert!(text.starts_with("23 problems.") && text.contains("And 3 more of the kind StuckDeletion."), "{text}");
     server.in_the_end("no problems", || run(&server, &["--stuck-after=1h"]).status.success());
@@ -205,7 +226,7 @@ fn only_administrators_may_ask() {
     assert_eq!(statuses("/debug/status"), [403, 403, 200]);
     assert_eq!(statuses("/debug/status?stuckAfterSeconds=soon"), [403, 403, 400]);
     assert!(!server.request("GET", "/", None).text().contains("/debug/status"));
-    for mistake in ["--output=yaml", "--data-dir=data", "--stuck-after=-1s"] {
+    for mistake in ["--output=yaml", "--data-dir=data", "--stuck-after=-1s", "--window=6m"] {
         let (output, (flag, _)) = (run(&server, &[mistake]), mistake.split_once('=').expect("a value"));
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(flag), "{output:?}");
     }

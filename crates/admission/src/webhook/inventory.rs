@@ -24,6 +24,8 @@ pub struct WebhookState {
     pub fails_closed: bool,
     /// What is known of it.
     pub health: WebhookHealth,
+    /// Its recent calls.
+    pub outcomes: histograms::recent::Outcomes,
 }
 
 impl WebhookInventory {
@@ -48,6 +50,7 @@ impl WebhookInventory {
                 name: hook.name.clone(),
                 fails_closed: hook.fail,
                 health: hook.client.health(),
+                outcomes: hook.client.outcomes.clone(),
             }));
         }
         Ok(states)

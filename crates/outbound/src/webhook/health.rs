@@ -41,7 +41,8 @@ impl LastCall {
     pub(super) fn health(&self, service_error: impl FnOnce() -> Option<String>) -> WebhookHealth {
         let last = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match last {
-            Some((ended, Some(error))) => WebhookHealth::Failed { age: ended.elapsed(), error },
+            Some((ended, Some(error))) => service_error()
+                .map_or(WebhookHealth::Failed { age: ended.elapsed(), error }, WebhookHealth::Unavailable),
             Some((ended, None)) if ended.elapsed() < RECENT => WebhookHealth::Working,
             Some(_) => service_error().map_or(WebhookHealth::Working, WebhookHealth::Unavailable),
             None => service_error().map_or(WebhookHealth::NotCalled, WebhookHealth::Unavailable),

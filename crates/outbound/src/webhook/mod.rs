@@ -66,6 +66,8 @@ pub struct Webhook {
     client: Mutex<Option<Built>>,
     certificates: ServerCertificates,
     last_call: health::LastCall,
+    /// What was passed to [`Webhook::record`] lately.
+    pub outcomes: histograms::recent::Outcomes,
     pub(crate) user_agent: &'static str,
 }
 
@@ -127,6 +129,7 @@ impl Webhook {
             is_traced: false,
             client: Mutex::default(),
             last_call: health::LastCall::default(),
+            outcomes: Default::default(),
             user_agent: "kube-apiserver-admission",
             certificates: ServerCertificates::new(Asker::Webhooks),
         }
@@ -172,6 +175,7 @@ impl Webhook {
     /// Records the outcome of a call for [`Webhook::health`]. Only the caller knows whether a response was usable.
     pub fn record(&self, error: Option<&str>) {
         self.last_call.set(error);
+        self.outcomes.record(error);
     }
 
     /// Returns what is known of the webhook without calling it.

@@ -74,6 +74,12 @@ pub trait RemoteConversion: Send + Sync {
     fn webhook_health(&self) -> Option<outbound::WebhookHealth> {
         None
     }
+
+    /// Returns the recent calls of its webhook, if it has one.
+    #[doc(hidden)]
+    fn webhook_outcomes(&self) -> Option<&histograms::recent::Outcomes> {
+        None
+    }
 }
 
 /// The converter for a row's objects.

@@ -1,9 +1,10 @@
 //! The busiest and the throttled clients.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, time::Duration};
 
-use generic_server::metrics::Traffic;
+use generic_server::metrics::{Counts, Traffic};
 
+use super::is_failing;
 use crate::{
     report::{Problem, Report},
     units::counted,
@@ -13,11 +14,17 @@ use crate::{
 const BY_REQUESTS: usize = 3;
 const BY_TIME: usize = 2;
 
-pub(crate) fn check(traffic: &Traffic, report: &mut Report) {
+pub(crate) fn check(traffic: &Traffic, window: Duration, report: &mut Report) {
     (report.step_seconds, report.timeline) = (Traffic::STEP_SECONDS, traffic.timeline());
     let mut clients = traffic.clients();
     clients.sort_by_key(|client| Reverse(client.counts.throttled));
-    for client in clients.iter().take_while(|client| client.counts.throttled > 0) {
+    // A client's counts span five minutes, so the timeline says whether the throttling goes on.
+    let (mut recent, steps) = (Counts::default(), window.as_secs().div_ceil(Traffic::STEP_SECONDS) as usize + 1);
+    report.timeline.iter().rev().take(steps).for_each(|step| recent.add(step));
+    for client in clients.iter().take_while(|client| recent.throttled > 0 && client.counts.throttled > 0) {
+        if ![recent, client.counts].iter().any(|counts| is_failing(counts.throttled, counts.requests)) {
+            continue;
+        }
         let message = format!(
             "{} of its {} in the last minutes got 429. It is {:?} at {}, and typically sends: {}",
             client.counts.throttled,

@@ -1,13 +1,20 @@
 //! Deletions that do not finish, and what holds them. Only the objects that the cache has marked are read.
 
-use std::collections::{HashMap, HashSet};
+mod causes;
+mod progress;
 
-use apimachinery::Value;
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
+
+use apimachinery::{Value, json::scan};
 use storage::cache::Object;
 
+use self::{causes::Causes, progress::Progress};
 use super::{
-    definitions::{is_true, member, time},
-    resources::Resources,
+    definitions::{member, time},
+    resources::{Resources, Stored},
 };
 use crate::{
     report::{Problem, Report},
@@ -16,9 +23,13 @@ use crate::{
 
 /// The number of deletions of one resource that are read.
 const MAX_READ: usize = 5000;
+/// How long a backlog may always pause, in seconds.
+const PAUSE: i64 = 5;
+const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
 /// The finalizers that wait for pods to end.
-const WAIT_FOR_PODS: [&str; 2] = ["foregroundDeletion", "kubernetes.io/pvc-protection"];
+const WAIT_FOR_PODS: [&str; 2] = ["foregroundDeletion", CLAIM_PROTECTION];
 const NAMESPACES: &str = "namespaces";
+const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
 struct Deletion<'a> {
     resource: &'a str,
@@ -28,14 +39,29 @@ struct Deletion<'a> {
     /// The seconds since its grace period ended.
     overdue: i64,
     grace: i64,
-    finalizers: Vec<String>,
+    /// Never empty.
+    waits: Vec<Wait>,
+}
+
+/// What a deletion waits for.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Wait {
+    /// The kubelet of this node.
+    Kubelet(String),
+    Finalizer(String),
+    /// The namespace controller, or another request to delete it.
+    Removal,
 }
 
 pub(crate) fn check(resources: &Resources, now: i64, stuck_after: i64, report: &mut Report) {
-    let (mut stuck, pending): (Vec<_>, Vec<_>) =
+    let (mut stuck, mut pending): (Vec<_>, Vec<_>) =
         read(resources, now, report).into_iter().partition(|deletion| deletion.overdue >= stuck_after);
     let total = stuck.len() + pending.len();
-    // A pod that uses a long grace period rightly holds its owner, its claims and its namespace.
+    if !stuck.is_empty() {
+        let progress = Progress::read(resources, now, Duration::from_secs(stuck_after.max(PAUSE).unsigned_abs()));
+        pending.extend(stuck.extract_if(.., |deletion| progress.reaches(deletion)));
+    }
+    // A pod in a long grace period or a moving backlog rightly holds its owner, its claims and its namespace.
     let draining = pending.iter().filter(|deletion| deletion.overdue + deletion.grace >= stuck_after);
     let draining: HashSet<_> = draining.filter_map(|deletion| deletion.object.namespace()).collect();
     stuck.retain(|deletion| !deletion.waits_for_pods_in().is_some_and(|namespace| draining.contains(namespace)));
@@ -46,17 +72,22 @@ pub(crate) fn check(resources: &Resources, now: i64, stuck_after: i64, report: &
     for deletion in stuck.iter().chain(&pending) {
         holders.entry(deletion.object.namespace()).or_insert(deletion);
     }
+    // Deletions with one cause get the message of the oldest, and so share its line.
+    let (mut causes, mut messages) = (Causes::new(resources), HashMap::new());
     for deletion in &stuck {
-        let (cause, step) = match holders.get(&Some(deletion.object.name())) {
+        let (holder, cause, step) = match holders.get(&Some(deletion.object.name())) {
             Some(holder) if deletion.resource == NAMESPACES => {
-                let (cause, _) = holder.explain();
                 let step = "Finish the deletion of that object, and the namespace follows.";
-                (format!("{}, which waits for {cause}", holder.subject), step.to_owned())
+                (format!("{}, which waits for ", holder.subject), causes.explain(holder).0, step.to_owned())
             }
-            _ => deletion.explain(),
+            _ => {
+                let (cause, step) = causes.explain(deletion);
+                (String::new(), cause, step)
+            }
         };
-        let message = format!("It has waited {} for {cause}.", duration(deletion.overdue));
-        report.add(Problem::new("StuckDeletion", &deletion.subject, message, step));
+        let message = format!("It has waited {} for {holder}{cause}.", duration(deletion.overdue));
+        let message = messages.entry((holder.is_empty(), cause)).or_insert(message);
+        report.add(Problem::new("StuckDeletion", &deletion.subject, message.as_str(), step));
     }
 }
 
@@ -64,19 +95,7 @@ fn read<'a>(resources: &'a Resources, now: i64, report: &mut Report) -> Vec<Dele
     let mut deletions = Vec::new();
     for (resource, stored) in &resources.stored {
         let mut marked = stored.objects().filter(|object| object.may_be_terminating());
-        for object in marked.by_ref().take(MAX_READ) {
-            let json = object.json();
-            let Some(deadline) = time(&json, "deletionTimestamp") else { continue };
-            let grace = member(&json, &["metadata", "deletionGracePeriodSeconds"]).as_i64().unwrap_or(0);
-            deletions.push(Deletion {
-                resource,
-                object,
-                subject: format!("{resource} {}", stored.name_of(object.key())),
-                overdue: now - deadline,
-                grace: grace.clamp(0, i32::MAX.into()),
-                finalizers: strings(&member(&json, &["metadata", "finalizers"])),
-            });
-        }
+        deletions.extend(marked.by_ref().take(MAX_READ).filter_map(|it| Deletion::of(resource, stored, it, now)));
         if marked.next().is_some() {
             report.unchecked.push(format!("Only the first {MAX_READ} deletions of {resource} were read."));
         }
@@ -84,53 +103,42 @@ fn read<'a>(resources: &'a Resources, now: i64, report: &mut Report) -> Vec<Dele
     deletions
 }
 
-impl Deletion<'_> {
+impl<'a> Deletion<'a> {
+    /// Returns `None` if the object is not being deleted.
+    fn of(resource: &'a str, stored: &Stored, object: &'a Object, now: i64) -> Option<Self> {
+        let json = object.json();
+        let overdue = now - time(&json, "deletionTimestamp")?;
+        let grace = member(&json, &["metadata", "deletionGracePeriodSeconds"]).as_i64().unwrap_or(0);
+        let mut waits = Vec::new();
+        if resource == "pods" && grace > 0 {
+            waits.extend(scan::text(&json, &["spec", "nodeName"]).map(|node| Wait::Kubelet(node.into_owned())));
+        }
+        waits.extend(strings(&member(&json, &["metadata", "finalizers"])).map(|name| Wait::Finalizer(name.to_owned())));
+        if waits.is_empty() {
+            waits.push(Wait::Removal);
+        }
+        let subject = format!("{resource} {}", stored.name_of(object.key()));
+        Some(Deletion { resource, object, subject, overdue, grace: grace.clamp(0, i32::MAX.into()), waits })
+    }
+
     /// Returns the namespace whose pods may be all that it waits for.
     fn waits_for_pods_in(&self) -> Option<&str> {
         if self.resource == NAMESPACES {
             Some(self.object.name())
-        } else if !self.finalizers.is_empty() && self.finalizers.iter().all(|it| WAIT_FOR_PODS.contains(&it.as_str())) {
+        } else if self.waits.iter().all(|wait| wait.finalizer().is_some_and(|name| WAIT_FOR_PODS.contains(&name))) {
             self.object.namespace()
         } else {
             None
         }
     }
+}
 
-    /// Returns what it waits for, and the next step.
-    fn explain(&self) -> (String, String) {
-        if !self.finalizers.is_empty() {
-            let step = "Check the controller that owns the finalizer. If it is gone for good, remove the finalizer with \
-                        `kubectl edit`, which skips its cleanup.";
-            return (named(&self.finalizers), step.to_owned());
-        }
-        let json = self.object.json();
-        if self.resource == NAMESPACES {
-            let conditions = member(&json, &["status", "conditions"]);
-            let failed = conditions.as_array().unwrap_or_default().iter().find(|condition| is_true(condition));
-            let cause = named(&strings(&member(&json, &["spec", "finalizers"])));
-            return match failed.and_then(|condition| condition.str_at(&["message"])) {
-                Some(why) => (format!("{cause}: {why}"), "Remove that cause, and the namespace follows.".to_owned()),
-                None => (cause, "Check that the namespace controller and the finalizer's owner run.".to_owned()),
-            };
-        }
-        match member(&json, &["spec", "nodeName"]).as_str() {
-            Some(node) if self.resource == "pods" => (
-                format!("the kubelet of {node}"),
-                format!("Check the node {node}. If it is gone for good, delete the pod with --force."),
-            ),
-            _ => ("its removal".to_owned(), "Delete it again.".to_owned()),
-        }
+impl Wait {
+    fn finalizer(&self) -> Option<&str> {
+        if let Wait::Finalizer(name) = self { Some(name) } else { None }
     }
 }
 
-fn strings(list: &Value) -> Vec<String> {
-    list.as_array().unwrap_or_default().iter().filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
-fn named(finalizers: &[String]) -> String {
-    match finalizers {
-        [] => "its removal".to_owned(),
-        [one] => format!("the finalizer {one}"),
-        all => format!("the finalizers {}", all.join(", ")),
-    }
+fn strings(list: &Value) -> impl Iterator<Item = &str> {
+    list.as_array().unwrap_or_default().iter().filter_map(Value::as_str)
 }

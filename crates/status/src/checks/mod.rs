@@ -6,7 +6,30 @@ pub(crate) mod deletions;
 pub(crate) mod gauges;
 pub(crate) mod resources;
 pub(crate) mod stores;
+pub(crate) mod symptoms;
 pub(crate) mod webhooks;
 
 /// How long a report waits for what depends on the store. Its waits run side by side.
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+/// The share of failures above which the alerts `APIServerErrors` and `APIServerThrottling` fire.
+const FAILING_SHARE: f64 = 0.05;
+/// The number of failures that are needed if some calls succeed. On a quiet server, one mishap is a high share.
+const REPEATED: u64 = 3;
+
+fn is_failing(failures: u64, calls: u64) -> bool {
+    failures as f64 > FAILING_SHARE * calls as f64 && failures >= REPEATED.min(calls)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threshold_is_the_alerts() {
+        let alerts = include_str!("../../../../deploy/monitoring/alerts.yaml");
+        let rule = alerts.split("- alert: ").find(|rule| rule.starts_with("APIServerErrors")).unwrap();
+        assert!(rule.contains(&format!("> {FAILING_SHARE}\n")), "{rule}");
+        assert!(is_failing(1, 1) && is_failing(3, 10) && is_failing(51, 1000));
+        assert!(!is_failing(0, 0) && !is_failing(1, 2) && !is_failing(50, 1000));
+    }
+}

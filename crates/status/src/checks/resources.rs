@@ -58,6 +58,16 @@ impl Stored {
         self.snapshot.iter().flat_map(|snapshot| snapshot.range("", None)).filter_map(CacheEntry::object)
     }
 
+    pub(crate) fn objects_in<'a>(&'a self, namespace: &str) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
+        let prefix = self.lister.namespace_prefix(namespace);
+        self.snapshot.iter().flat_map(move |snapshot| snapshot.range(&prefix, None)).filter_map(CacheEntry::object)
+    }
+
+    /// Returns the present state of an object, unless it was removed.
+    pub(crate) fn successor_of(&self, old: &Object) -> Option<&Arc<Object>> {
+        self.snapshot.as_ref()?.get(old.key())?.object().filter(|new| new.create_revision() == old.create_revision())
+    }
+
     /// Returns the name of one of its objects, after the namespace if it has one.
     pub(crate) fn name_of<'a>(&self, key: &'a str) -> &'a str {
         key.strip_prefix(self.lister.prefix()).unwrap_or(key)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use generic_server::health::{Health, Unhealthy};
-use storage::{Store, StoreStatus};
+use storage::{MemberHealth, Store, StoreStatus};
 use tokio::time::timeout;
 
 use super::TIMEOUT;
@@ -16,12 +16,15 @@ use crate::{
 /// The space that should stay free beyond twice the database, of which defragmentation writes a copy.
 const RESERVE: u64 = 256 << 20;
 
+type Unlisted = Result<Option<Vec<(String, MemberHealth)>>, storage::Error>;
+
 /// What a store says of itself.
 struct Probe {
     status: StoreStatus,
     health: Result<(), Unhealthy>,
     size: Result<u64, Unhealthy>,
     alarms: Result<Vec<String>, Unhealthy>,
+    unlisted: Unlisted,
 }
 
 pub(crate) async fn check(stores: &[Arc<dyn Store>], readyz: &Health, report: &mut Report) {
@@ -52,8 +55,9 @@ pub(crate) async fn check(stores: &[Arc<dyn Store>], readyz: &Health, report: &m
 }
 
 async fn probe(store: &Arc<dyn Store>) -> Probe {
-    let (health, size, alarms) = tokio::join!(in_time(store.health()), in_time(store.size()), in_time(store.alarms()));
-    Probe { status: store.status(), health, size, alarms }
+    let (health, size, alarms, unlisted) =
+        tokio::join!(in_time(store.health()), in_time(store.size()), in_time(store.alarms()), store.unlisted_members());
+    Probe { status: store.status(), health, size, alarms, unlisted }
 }
 
 async fn in_time<T>(call: impl Future<Output = Result<T, storage::Error>>) -> Result<T, Unhealthy> {
@@ -61,7 +65,7 @@ async fn in_time<T>(call: impl Future<Output = Result<T, storage::Error>>) -> Re
 }
 
 fn check_store(index: usize, probe: Probe, report: &mut Report) {
-    let StoreStatus { free_bytes, members, disagreement, .. } = probe.status;
+    let StoreStatus { free_bytes, mut members, disagreement, .. } = probe.status;
     let name = match index {
         _ if members.is_empty() => "embedded store".to_owned(),
         0 => "etcd".to_owned(),
@@ -91,6 +95,9 @@ fn check_store(index: usize, probe: Probe, report: &mut Report) {
         let step = "Restart or replace the member, or remove it from the server's flags.";
         report.add(Problem::new("EtcdMember", address, "It failed its last probe.", step));
     }
+    if !members.is_empty() {
+        members.extend(check_unlisted(&name, probe.unlisted, report));
+    }
     if let Some(why) = probe.size.as_ref().err().or(probe.alarms.as_ref().err()) {
         report.unchecked.push(format!("The size or the alarms of {name} are unknown: {why}"));
     }
@@ -108,6 +115,37 @@ fn check_store(index: usize, probe: Probe, report: &mut Report) {
     report.stores.push(StoreState { name, healthy, size_bytes, free_bytes, members: members.into_iter().collect() });
 }
 
+/// Checks the members that the flags do not list. Returns those that are known to be up or down.
+fn check_unlisted(store: &str, unlisted: Unlisted, report: &mut Report) -> Vec<(String, bool)> {
+    match &unlisted {
+        Ok(Some(_)) => {}
+        Ok(None) => report.not_covered.push(format!("further members of {store}, which does not name them")),
+        Err(why) => report.unchecked.push(format!("Further members of {store} are unknown: {why}")),
+    }
+    let mut known = Vec::new();
+    for (address, health) in unlisted.ok().flatten().unwrap_or_default() {
+        match health {
+            MemberHealth::Down(why) => {
+                let step = "Restart or replace the member, or remove it with `etcdctl member remove`.";
+                report.add(Problem::new(
+                    "EtcdMember",
+                    &address,
+                    format!("It is a member of {store}, but {why}."),
+                    step,
+                ));
+                known.push((address, false));
+            }
+            MemberHealth::Unknown(why) => {
+                report
+                    .unchecked
+                    .push(format!("The etcd member {address} is down or out of this server's reach: {why}"));
+            }
+            health => known.push((address, health == MemberHealth::Up)),
+        }
+    }
+    known
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,7 +155,11 @@ mod tests {
         let check = |free_bytes| {
             let (mut status, mut report) = (StoreStatus::default(), Report::default());
             status.free_bytes = free_bytes;
-            check_store(0, Probe { status, health: Ok(()), size: Ok(1 << 30), alarms: Ok(Vec::new()) }, &mut report);
+            check_store(
+                0,
+                Probe { status, health: Ok(()), size: Ok(1 << 30), alarms: Ok(Vec::new()), unlisted: Ok(None) },
+                &mut report,
+            );
             (report.problems.len(), report.unchecked.len())
         };
         assert_eq!([Some(3 << 30), Some(2 << 30), None].map(check), [(0, 0), (1, 0), (0, 1)]);

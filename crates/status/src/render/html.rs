@@ -39,8 +39,9 @@ fn text(raw: &str) -> String {
     generic_server::logging::escaped(raw).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-fn problem(Problem { kind, subject, message, next_step }: &Problem) -> String {
-    let [kind, subject, message, next_step] = [kind, subject, message, next_step].map(|raw| text(raw));
+fn problem(problem @ Problem { kind, message, next_step, .. }: &Problem) -> String {
+    let [kind, subject, message, next_step] =
+        [kind, &summary::subjects(problem), message, next_step].map(|raw| text(raw));
     format!("<li><b>{kind}</b><div><h3>{subject}</h3><p>{message}</p><p class=next>Next: {next_step}</p></div></li>\n")
 }
 

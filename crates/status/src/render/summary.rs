@@ -3,9 +3,12 @@
 use generic_server::metrics::{ClientTraffic, Counts};
 
 use crate::{
-    report::{Backup, Report, ResourceSize, StoreState, shortened},
+    report::{Backup, Problem, Report, ResourceSize, StoreState, shortened},
     units::{counted, duration, latency, size},
 };
+
+/// The number of a problem's further subjects that are named.
+const NAMED: usize = 2;
 
 pub(super) struct Table {
     /// The headings, then the rows.
@@ -19,6 +22,15 @@ pub(super) fn verdict(report: &Report) -> String {
         0 if report.is_healthy() => "No problems found".to_owned(),
         0 => "Not everything could be checked".to_owned(),
         number => counted(number, "problem"),
+    }
+}
+
+pub(super) fn subjects(problem: &Problem) -> String {
+    let (named, rest) = problem.other_subjects.split_at(problem.other_subjects.len().min(NAMED));
+    let names = named.iter().fold(problem.subject.clone(), |names, name| format!("{names}, {name}"));
+    match rest.len() as u64 + problem.omitted_subjects {
+        0 => names,
+        number => format!("{names} and {number} more"),
     }
 }
 
@@ -56,7 +68,10 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     let webhooks = match &report.webhooks {
         Some(it) if it.working + it.failing + it.not_called == 0 => "none".to_owned(),
         Some(it) => {
-            format!("{} working, {} failing, {} not called by this replica", it.working, it.failing, it.not_called)
+            format!(
+                "{} working, {} failing, {} not called lately by this replica",
+                it.working, it.failing, it.not_called
+            )
         }
         None => "unknown".to_owned(),
     };
@@ -68,6 +83,7 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     if report.pending_deletions > 0 {
         facts.push(("Deletions", format!("{} in progress", report.pending_deletions)));
     }
+    facts.extend(report.not_covered.iter().map(|what| ("Not covered", what.clone())));
     facts
 }
 

@@ -8,10 +8,10 @@ use crate::report::{Problem, Report};
 /// Renders a report as text without control characters, with the problems first.
 pub fn to_text(report: &Report) -> String {
     let mut lines = vec![format!("{}.", summary::verdict(report))];
-    for Problem { kind, subject, message, next_step } in &report.problems {
+    for problem @ Problem { kind, message, next_step, .. } in &report.problems {
         lines.extend([
             String::new(),
-            format!("{kind}: {subject}"),
+            format!("{kind}: {}", summary::subjects(problem)),
             format!("  {message}"),
             format!("  Next: {next_step}"),
         ]);

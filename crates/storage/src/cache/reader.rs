@@ -513,6 +513,14 @@ impl Cache {
         (latest.len() as u64, latest.tree().bytes() as u64)
     }
 
+    /// Returns the objects that were replaced or removed in the last `period`, newest first, as far as they are kept.
+    pub fn replaced_within(&self, period: Duration) -> Vec<Arc<Object>> {
+        let all = self.shared.window.backwards(self.shared.window.floor(), Revision::MAX).into_iter().flatten();
+        all.take_while(|it| it.at.elapsed() <= period)
+            .filter_map(|it| it.previous.as_ref()?.object().cloned())
+            .collect()
+    }
+
     /// Returns the number of watchers that a change to this object would reach.
     pub fn watchers_of(&self, key: &str) -> u64 {
         if self.shared.counters.watchers.get() == 0 {

@@ -16,6 +16,7 @@ use apimachinery::{
     },
 };
 use async_trait::async_trait;
+use generic_server::logging::recurring_error;
 use registry::{Reservation, Reserve, options::DeleteOptions};
 
 use super::{dependent_fields, ip_families};
@@ -220,6 +221,9 @@ impl Taken {
         let pool = &self.network.addresses;
         let ip = if self.dry_run { pool.look_next(family).await } else { pool.take_next(&self.owner, family).await };
         let ip = ip.map_err(|error| {
+            if matches!(error, AddressError::Full) {
+                recurring_error("the Service IP range is full; delete Services, or add a ServiceCIDR");
+            }
             error
                 .retry_status()
                 .unwrap_or_else(|| Status::internal_error(format!("failed to allocate a serviceIP: {error}")))
@@ -278,7 +282,12 @@ fn refused(service: &Value, index: usize, port: i64, error: &PortError) -> Statu
 }
 
 fn any_port(ports: &mut PortChange) -> Result<i64, Status> {
-    ports.take_next().map_err(|error| Status::internal_error(format!("failed to allocate a nodePort: {error}")))
+    ports.take_next().map_err(|error| no_free_port("nodePort", &error))
+}
+
+fn no_free_port(what: &str, error: &PortError) -> Status {
+    recurring_error("the node port range is full; delete Services, or widen --service-node-port-range");
+    Status::internal_error(format!("failed to allocate a {what}: {error}"))
 }
 
 fn set_node_port(service: &mut Value, index: usize, port: i64) {
@@ -341,9 +350,7 @@ fn take_health_check_port(service: &mut Value, ports: &mut PortChange) -> Result
             if error == PortError::Taken { status.because(|| RefusalCause::Allocated) } else { status }
         });
     }
-    let port = ports
-        .take_next()
-        .map_err(|error| Status::internal_error(format!("failed to allocate a HealthCheck NodePort 0: {error}")))?;
+    let port = ports.take_next().map_err(|error| no_free_port("HealthCheck NodePort 0", &error))?;
     service.set(&["spec", "healthCheckNodePort"], port);
     Ok(())
 }
