@@ -14,3 +14,4 @@ class Check(Enum):
     STRAY_WRITE = "stray write"
     CONVERGENCE = "convergence"
     AVAILABILITY = "availability"
+    STATUS = "status"

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from testbed.client import Client, until
 from testbed.report import Report
+from testbed.verdicts import Verdicts
 
 from . import objects
 from .checks import Check
@@ -31,6 +32,9 @@ def run(seed: int, deployment: Deployment, report: Report, faults: str) -> None:
     token = objects.install(deployment.servers[0].endpoint)
     deployment.heal()
     context = Context(seed, report, deployment.endpoints)
+    for server in deployment.ours:
+        kubeconfig = deployment.kubeconfig(server.name, server.endpoint.port)
+        context.verdicts[server.endpoint] = Verdicts(Path(server.arguments[0]), kubeconfig)
     registers = [Registers(objects.CONFIG_MAPS), Registers(objects.WIDGETS)]
     informers = {each: _informers(context, each, deployment) for each in registers}
     lifecycles: list[Lifecycle] = [
@@ -58,6 +62,10 @@ def run(seed: int, deployment: Deployment, report: Report, faults: str) -> None:
     Convergence(endpoints, all_informers, [worker.ledger for worker in lifecycles]).check(report, deployment.supervise)
     for each in registers:
         _check_histories(each, informers[each], deployment, report)
+    for endpoint, verdicts in context.verdicts.items():
+        for text in verdicts.finish():
+            report.violation(Check.STATUS, f"{endpoint.name}: {text}")
+        report.count("verdicts of status while clients failed", len(verdicts.judged()))
     if context.failures:
         raise RuntimeError(f"a workload failed: {context.failures[0]}")
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from testbed.client import Client, Endpoint, Json, Response
 from testbed.report import Report
+from testbed.verdicts import Verdicts
 
 from .checks import Check
 
@@ -25,6 +26,7 @@ class Context:
     epoch: int = 0
     finished: threading.Event = field(default_factory=threading.Event)
     failures: list[str] = field(default_factory=list)
+    verdicts: dict[Endpoint, Verdicts] = field(default_factory=dict)
 
 
 class Worker(threading.Thread):
@@ -73,6 +75,8 @@ class Worker(threading.Thread):
         """Sends a request to a random server."""
         response = self.client.request(self.random.choice(self.context.endpoints()), method, path, body)
         self.context.report.count("requests")
+        if (verdicts := self.context.verdicts.get(response.endpoint)) and (response.status or not response.refused):
+            verdicts.saw(has_failed=not 0 < response.status < 500)
         if method != "GET" and response.unknown:
             self.context.report.count("writes with unknown outcome")
         if method != "GET" or not response.ok:
