@@ -55,10 +55,14 @@ def main() -> int:
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     cluster = Cluster(options.binary.resolve(), Path(tempfile.mkdtemp()))
     if options.mistakes:
+        mistakes.fail_requests(cluster)
         mistakes.delete_namespaces(cluster)
         mistakes.explain_mistakes(cluster)
         print(f"{len(mistakes.MISTAKES)} mistakes are explained")
     has_passed = not options.seeds or asyncio.run(run_seeds(cluster, options.seeds, options.max_recovery))
+    wrong = cluster.verdicts.finish()
+    print(f"{len(cluster.verdicts.judged())} verdicts of status while clients failed", *wrong, sep="\n  FAILED: ")
+    has_passed &= not wrong
     if options.rollout:
         responses = rollout.roll_out(cluster, options.rollout.resolve(), options.requests)
         failures = [it for it in responses if not it.ok]

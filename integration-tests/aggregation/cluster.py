@@ -6,6 +6,7 @@ from pathlib import Path
 
 from testbed.client import ADMIN_TOKEN, Client, Endpoint, Json, Response, until
 from testbed.processes import Process, write_kubeconfig
+from testbed.verdicts import Verdicts
 
 PORT = 19000
 # An EndpointSlice may not have a loopback address, so the run's own network namespace gets this one.
@@ -26,6 +27,7 @@ class Cluster:
         self.server.arguments += ["--authorization-mode=RBAC", "--enable-aggregator-routing"]
         self.server.start()
         assert self.server.wait_until(lambda: self.get("/readyz").ok), self.server.log()
+        self.verdicts = Verdicts(binary, self.kubeconfig)
 
     def get(self, path: str) -> Response:
         """Reads a path."""

@@ -7,7 +7,7 @@ import ssl
 import threading
 from dataclasses import dataclass, field
 
-from testbed.client import Json
+from testbed.client import Json, until
 
 from .backend import LISTING
 from .cluster import API_SERVICES, POD_IP, Cluster
@@ -78,6 +78,19 @@ def delete_namespaces(cluster: Cluster) -> None:
         cluster.await_text(f"/api/v1/namespaces/{name}", outcome)
         cluster.change("v1.metrics.test", versionPriority=2)
     cluster.call("DELETE", registration)
+
+
+def fail_requests(cluster: Cluster) -> None:
+    """Fails every request to an API that stays available, until `status` has given a verdict."""
+    _install(cluster, "failing", {"/carts": (500, "")})
+    cluster.await_text(f"{API_SERVICES}/v1.failing.test", "all checks passed")
+
+    def is_judged() -> bool:
+        cluster.verdicts.saw(has_failed=cluster.get("/apis/failing.test/v1/carts").status >= 500)
+        return bool(cluster.verdicts.judged())
+
+    assert until(is_judged, 90)
+    cluster.call("DELETE", f"{API_SERVICES}/v1.failing.test")
 
 
 def _install(cluster: Cluster, name: str, pages: dict[str, tuple[int, str]]) -> int:

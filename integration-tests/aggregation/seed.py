@@ -60,6 +60,8 @@ class Seed:
 
         outcomes = [it for some in await asyncio.gather(*map(call, self._callers)) for it in some]
         self.outcomes += outcomes
+        for it in outcomes:
+            self._cluster.verdicts.saw(has_failed=not it.status or it.status.startswith("5"))
         return outcomes
 
     async def _harmless(self, fault: str) -> None:
