@@ -22,7 +22,8 @@ fn prepare() -> Server {
         (
             "c",
             "",
-            json!({"clusters": [{"name": "c", "cluster": cluster}], "contexts": [context("one", "x"), context("two", "x")]}),
+            json!({"clusters": [{"name": "c", "cluster": cluster}],
+                "contexts": [context("one", "x"), context("two", "x")]}),
         ),
     ];
     for (name, token, config) in files {

@@ -61,7 +61,7 @@ pub(crate) fn check(resources: &Resources, now: i64, stuck_after: i64, report: &
         let progress = Progress::read(resources, now, Duration::from_secs(stuck_after.max(PAUSE).unsigned_abs()));
         pending.extend(stuck.extract_if(.., |deletion| progress.reaches(deletion)));
     }
-    // A pod that uses a long grace period, or waits for its turn, rightly holds its owner, its claims and its namespace.
+    // A pod in a long grace period or a moving backlog rightly holds its owner, its claims and its namespace.
     let draining = pending.iter().filter(|deletion| deletion.overdue + deletion.grace >= stuck_after);
     let draining: HashSet<_> = draining.filter_map(|deletion| deletion.object.namespace()).collect();
     stuck.retain(|deletion| !deletion.waits_for_pods_in().is_some_and(|namespace| draining.contains(namespace)));

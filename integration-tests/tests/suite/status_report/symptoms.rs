@@ -27,7 +27,8 @@ fn file_flag(server: &Server, flag: &str, content: &str) -> String {
 }
 
 fn webhook_flag(server: &Server, flag: &str, webhook: &Webhook) -> String {
-    let cluster = json!({"server": format!("https://localhost:{}", webhook.port()), "certificate-authority-data": webhook.bundle()});
+    let cluster = json!({"server": format!("https://localhost:{}", webhook.port()),
+        "certificate-authority-data": webhook.bundle()});
     let config = json!({"current-context": "a", "clusters": [{"name": "a", "cluster": cluster}],
         "contexts": [{"name": "a", "context": {"cluster": "a"}}]});
     file_flag(server, flag, &config.to_string())
@@ -69,7 +70,8 @@ fn unanswered_requests_are_failures() {
     let (server, webhook) = (Server::start(), Webhook::start(&["localhost"], |_| Answer::Hang));
     add_webhook(&server, "configmaps", client_config(&webhook));
     let script = "import http.client, ssl, sys, time
-all = [http.client.HTTPSConnection('127.0.0.1', sys.argv[1], context=ssl._create_unverified_context()) for _ in range(9)]
+tls = ssl._create_unverified_context()
+all = [http.client.HTTPSConnection('127.0.0.1', sys.argv[1], context=tls) for _ in range(9)]
 for it in all:
     it.request('POST', sys.argv[2], '{}', {'Authorization': 'Bearer admintoken'})
 time.sleep(1)";
