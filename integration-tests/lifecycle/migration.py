@@ -40,7 +40,7 @@ class Migration:
 
     def __init__(self, installation: Installation, workload: Workload) -> None:
         self._site, self._api = installation, installation.api
-        self._random, self._report = workload.random, workload.report
+        self._random, self._report, self._model = workload.random, workload.report, workload.model
         self._kinds = [
             Kind("plains", has_webhook=False, has_default=self._random.random() < 0.8),
             Kind("hookeds", has_webhook=True, has_default=self._random.random() < 0.5),
@@ -51,9 +51,7 @@ class Migration:
 
     def run(self) -> None:
         """Takes the step."""
-        self._site.set_flag("migrate-custom-resources", "true")
-        self._site.stop()
-        self._site.start()
+        self._restart("true")
         with Webhooks(self._site.new_path("webhooks")) as webhooks:
             self._install(webhooks)
             self._migrate(webhooks)
@@ -68,8 +66,16 @@ class Migration:
             self._send("DELETE", _definition(kind))
         is_gone = until(lambda: not any(self._api.request("GET", _definition(k)).ok for k in self._kinds), TIMEOUT)
         require(is_gone, Check.WRITE, "the migrated definitions are not deleted")
-        self._site.set_flag("migrate-custom-resources", None)
+        self._restart(None)
+        # Earlier changes of schemas have given the model's kinds other storage versions too.
+        for key in [key for key in self._model.entries if key.resource.custom]:
+            self._model.note_migration(key, self._api.get(key.path).body)
         self._report.count("objects migrated to a new version", len(self._items))
+
+    def _restart(self, flag: str | None) -> None:
+        self._site.set_flag("migrate-custom-resources", flag)
+        self._site.stop()
+        self._site.start()
 
     def _install(self, webhooks: Webhooks) -> None:
         rule = {"apiGroups": [GROUP], "apiVersions": ["*"], "resources": ["*"], "operations": ["UPDATE"]}

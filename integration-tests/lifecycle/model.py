@@ -144,6 +144,16 @@ class Model:
         self.entries |= marked
         return list(marked)
 
+    def note_migration(self, key: Key, item: Json) -> None:
+        """Notes that a migration may have moved an object's managers and stored its defaults, but erased no field."""
+        entry, schema = self.entries[key], self.schema(key.resource)
+        if entry.version == _version(key, item):
+            return
+        old, new = ({it["manager"] for it in each["metadata"].get("managedFields", [])} for each in (entry.item, item))
+        require(new == old, Check.MIGRATION, f"{key} has the managers {new}, not {old}")
+        defaulted = [served(spec, schema) for spec in entry.stored if not loses_field(spec, served(spec, schema))]
+        self.entries[key] = Entry(_taking(entry.item, item, "managedFields"), None, (*entry.stored, *defaulted))
+
     def save(self) -> dict[Key, Entry]:
         """Returns the state, for `restore`."""
         return dict(self.entries)
