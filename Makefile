@@ -188,19 +188,19 @@ survival-short: deps
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=10,17 --steps=3
 
-# Puts aggregated servers through an operator's mistakes, seeded faults and a rolling restart. The time limit needs a quiet
-# machine. ARGS=--help lists the options.
+# Puts aggregated servers through an operator's mistakes, seeded faults and a rolling restart, and everything that the server
+# calls through the faults of a network, beside the Go server. It needs a quiet machine. ARGS=--help lists the options.
 aggregation: SEEDS = 1-40
 aggregation: deps
 	tools/tuned cargo build --release -p kube-apiserver -p samples
 	$(LIFECYCLE) -m aggregation "$(TARGET)/release/kube-apiserver" --mistakes --seeds=$(SEEDS) --max-recovery=10 \
-		--rollout="$(TARGET)/release/lamp-apiserver" $(ARGS)
+		--rollout="$(TARGET)/release/lamp-apiserver" --network=1-8 --go="$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
-# Runs `make aggregation` on the debug build, with one seed for each HTTP version, and without the time limit.
+# Runs `make aggregation` on the debug build, with one seed for each HTTP version, and without time limits or the Go server.
 aggregation-short: deps
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m aggregation "$(TARGET)/debug/kube-apiserver" --mistakes --seeds=1-2 \
-		--rollout="$(TARGET)/debug/lamp-apiserver" --requests=300
+		--rollout="$(TARGET)/debug/lamp-apiserver" --requests=300 --network=2
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.

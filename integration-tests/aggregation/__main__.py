@@ -1,4 +1,7 @@
-"""Puts aggregated servers through an operator's mistakes, seeded faults and a rolling restart."""
+"""Puts aggregated servers through an operator's mistakes, seeded faults and a rolling restart.
+
+With --network, they share the faults of a network with webhooks and kubelets.
+"""
 
 import argparse
 import asyncio
@@ -11,7 +14,7 @@ from pathlib import Path
 from testbed.isolation import run_isolated
 from testbed.seeds import seed_list
 
-from . import mistakes, rollout
+from . import mistakes, network, rollout
 from .cluster import Cluster
 from .seed import Seed
 
@@ -47,6 +50,8 @@ def main() -> int:
     parser.add_argument("--max-recovery", type=float, default=float("inf"), help="in seconds; needs a quiet machine")
     parser.add_argument("--rollout", type=Path, help=f"the path of {' or '.join(rollout.SAMPLES)}")
     parser.add_argument("--requests", type=int, default=10_000, help="for the rollout")
+    parser.add_argument("--network", type=seed_list, default=[], help="the seeds for delays and dropped packets")
+    parser.add_argument("--go", type=Path, help="the Go server to compare those with; needs a quiet machine")
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if not options.isolated:
@@ -64,6 +69,11 @@ def main() -> int:
         failures = [it for it in responses if not it.ok]
         print(f"rollout: {len(failures)} of {len(responses)} requests failed", *failures[:5], sep="\n  ")
         has_passed &= not failures
+    if options.network:
+        binary, go = options.binary.resolve(), options.go and options.go.resolve()
+        for violation in asyncio.run(network.run(binary, go, options.network, cluster.certificate("*"))):
+            print(f"  FAILED {violation}")
+            has_passed = False
     return int(not has_passed)
 
 

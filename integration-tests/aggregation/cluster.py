@@ -2,12 +2,15 @@
 
 import base64
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.client import ADMIN_TOKEN, Client, Endpoint, Json, Response, until
 from testbed.processes import Process, write_kubeconfig
 
 PORT = 19000
+# Its user has no role.
+USER_TOKEN = "user-token"
 # An EndpointSlice may not have a loopback address, so the run's own network namespace gets this one.
 POD_IP = "10.9.9.9"
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
@@ -17,13 +20,15 @@ SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 class Cluster:
     """A running server."""
 
-    def __init__(self, binary: Path, directory: Path) -> None:
-        subprocess.run(f"PATH=$PATH:/usr/sbin ip address add {POD_IP}/32 dev lo", shell=True, check=True)
-        self.directory, self.endpoint, self._client = directory, Endpoint("server", PORT), Client(timeout=60)
-        (directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n")
-        self.kubeconfig, self.server = write_kubeconfig(directory, "admin", PORT), Process("server", directory)
-        self.server.arguments = [str(binary), f"--secure-port={PORT}", "--token-auth-file=tokens.csv"]
-        self.server.arguments += ["--authorization-mode=RBAC", "--enable-aggregator-routing"]
+    def __init__(
+        self, binary: Path, directory: Path, port: int = PORT, flags: Sequence[str] = ("--authorization-mode=RBAC",)
+    ) -> None:
+        subprocess.run(f"PATH=$PATH:/usr/sbin ip address replace {POD_IP}/32 dev lo", shell=True, check=True)
+        self.directory, self.endpoint, self._client = directory, Endpoint("server", port), Client(timeout=60)
+        (directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n{USER_TOKEN},user,2\n")
+        self.kubeconfig, self.server = write_kubeconfig(directory, "admin", port), Process("server", directory)
+        self.server.arguments = [str(binary), f"--secure-port={port}", "--token-auth-file=tokens.csv"]
+        self.server.arguments += ["--enable-aggregator-routing", *flags]
         self.server.start()
         assert self.server.wait_until(lambda: self.get("/readyz").ok), self.server.log()
 
