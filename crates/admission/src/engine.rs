@@ -1,5 +1,6 @@
 //! Determines what to evaluate for a write: the matching policies with their bindings, parameters and objects.
 
+mod encoding;
 mod versions;
 
 use std::sync::Arc;
@@ -13,7 +14,10 @@ use auth::Authorizer;
 use registry::{Lister, admission::Attributes};
 
 pub(crate) use self::versions::Documents;
-use self::versions::{Converted, Source, is_scale};
+use self::{
+    encoding::LastEncoding,
+    versions::{Converted, Source, is_scale},
+};
 use crate::{
     activation::{Activation, Scene},
     attributes::{Request, WriteAttributes},
@@ -109,6 +113,8 @@ pub(crate) struct MatchedWrite<'a> {
     stored: Option<Documents>,
     /// The objects in the other version that was matched last.
     converted: Option<Converted>,
+    /// The object and the old object, as the last webhook got them.
+    pub(crate) encodings: [LastEncoding; 2],
     /// The namespace, once looked up; null for a cluster-scoped write.
     namespace: Option<Result<Value, Status>>,
     asker: Option<Arc<CachingAuthorizer>>,
@@ -164,7 +170,15 @@ impl Engine {
         let (given, shown) = if object.is_null() { (old, &documents.old) } else { (object, &documents.object) };
         let is_converted = given.get("apiVersion") != shown.get("apiVersion") && !is_scale(a.row, a.subresource);
         let stored = (a.row.built_in && is_converted).then(|| Documents { object: object.clone(), old: old.clone() });
-        Ok(MatchedWrite { subject, documents, stored, converted: None, namespace: None, asker: None })
+        Ok(MatchedWrite {
+            subject,
+            documents,
+            stored,
+            converted: None,
+            encodings: Default::default(),
+            namespace: None,
+            asker: None,
+        })
     }
 
     /// Returns the evaluation steps for `hooks`, in order.

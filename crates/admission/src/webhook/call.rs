@@ -99,7 +99,7 @@ impl Webhooks {
             return Err(Failure::Broken(Box::new(deadline_exceeded())));
         };
         let uid = uuid::Uuid::new_v4().to_string();
-        let document = review::question(version, &uid, &found.subject, target);
+        let document = review::question(version, &uid, found, target);
         let span = span(target, found, mutating, &uid);
         let begun = Instant::now();
         let annotate = |key: String, why: &'static str| a.audit.annotate(key, why);

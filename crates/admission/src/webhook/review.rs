@@ -4,12 +4,11 @@ use apimachinery::{
     Str, Value,
     codec::{base64, json},
     meta::go_text::quote,
-    object,
 };
 use outbound::{KnownKinds, ReviewKind, decode_review, stated_kind};
 
 use super::Target;
-use crate::attributes::{Request, WriteAttributes};
+use crate::{attributes::Request, engine::MatchedWrite};
 
 /// A version of the review.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,16 +49,24 @@ pub(super) struct Answer {
 }
 
 /// Encodes the review request.
-pub(super) fn question(version: Version, uid: &str, subject: &WriteAttributes<'_>, target: &Target<'_>) -> Vec<u8> {
-    let mut request = Request::new(subject, &target.matched.kind, &target.matched.resource).value().clone();
-    request.set(&["uid"], uid);
-    request.set(&["object"], target.documents.object.clone());
-    request.set(&["oldObject"], target.documents.old.clone());
-    json::encode(&object! {
-        "kind" => "AdmissionReview",
-        "apiVersion" => format!("admission.k8s.io/{}", version.name()),
-        "request" => request,
-    })
+pub(super) fn question(version: Version, uid: &str, found: &MatchedWrite<'_>, target: &Target<'_>) -> Vec<u8> {
+    let request = Request::new(&found.subject, &target.matched.kind, &target.matched.resource);
+    let [object, old] = &found.encodings;
+    let head = format!(r#"{{"apiVersion":"admission.k8s.io/{}","kind":"AdmissionReview","request":"#, version.name());
+    let mut out = head.into_bytes();
+    for (index, (name, value)) in request.value().as_object().into_iter().flatten().enumerate() {
+        out.push(if index == 0 { b'{' } else { b',' });
+        json::write_string(&mut out, name);
+        out.push(b':');
+        match name.as_str() {
+            "uid" => json::write_string(&mut out, uid),
+            "object" => object.encode_into(&mut out, &target.documents.object),
+            "oldObject" => old.encode_into(&mut out, &target.documents.old),
+            _ => json::encode_into(&mut out, value),
+        }
+    }
+    out.extend_from_slice(b"}}");
+    out
 }
 
 /// An unusable response, with upstream's message.
