@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod comparison;
 mod growth;
+mod guards;
 mod load;
 mod objects;
 mod operation;
@@ -77,7 +78,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
 
 /// Runs the selected parts of `bench cluster`. A part that fails does not stop the others.
 async fn cluster_parts(options: &Options, report: &Report) -> Result<()> {
-    const PARTS: [&str; 7] = ["operations", "baseline", "backup", "pods", "nodes", "crds", "owners"];
+    const PARTS: [&str; 8] = ["operations", "baseline", "backup", "guards", "pods", "nodes", "crds", "owners"];
     options.check_parts(&PARTS)?;
     options.print_versions()?;
     for part in PARTS.into_iter().filter(|part| options.selects(part)) {
@@ -85,6 +86,7 @@ async fn cluster_parts(options: &Options, report: &Report) -> Result<()> {
             "operations" => comparison::run(options, report).await,
             "baseline" => baseline::compare(options).await,
             "backup" => backup::run(options).await,
+            "guards" => guards::run(options, report).await,
             curve => growth::run(curve, options, report).await,
         };
         report.check(part, result);

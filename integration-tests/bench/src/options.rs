@@ -14,7 +14,7 @@ const USAGE: &str = "\
 bench run [OPERATION...]   Measures operations on one server. By default, all of them:
                              list watch-list lease node-status pod-status pod-get event apply pod-create binding
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
-                             operations baseline backup pods nodes crds owners
+                             operations baseline backup guards pods nodes crds owners
 bench patches [TARGET...]  Patches large pods under ten watchers, at --pod-rate [100] and then at full speed. By default,
                            on all servers: embedded etcd go
 bench versions             Reads --count custom resources [10000] in another version, with and without a webhook

@@ -26,6 +26,13 @@ fn cluster_prints_tables() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn guards_admit_pods() {
+    let markdown = bench("cluster guards --count=2 --rounds=1", tempfile::tempdir().unwrap().path());
+    assert!(markdown.contains("| Three mutating webhooks | "), "{markdown}");
+}
+
+#[test]
 fn patches_reach_all_watchers() {
     let charts = tempfile::tempdir().unwrap();
     let markdown = bench("patches embedded --pods=3 --seconds=0.05 --count=4", charts.path());
