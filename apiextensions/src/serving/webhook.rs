@@ -176,8 +176,8 @@ impl RemoteConversion for Webhook {
         result.map_err(|Refusal(_, why)| Status::unknown_error(why))
     }
 
-    fn webhook_outcomes(&self) -> Option<&histograms::recent::Outcomes> {
-        Some(&self.hook.outcomes)
+    fn webhook_outcomes(&self) -> Option<histograms::recent::Outcomes> {
+        Some(self.client().outcomes.clone())
     }
 
     fn webhook_health(&self) -> Option<outbound::WebhookHealth> {

@@ -77,7 +77,7 @@ pub trait RemoteConversion: Send + Sync {
 
     /// Returns the recent calls of its webhook, if it has one.
     #[doc(hidden)]
-    fn webhook_outcomes(&self) -> Option<&histograms::recent::Outcomes> {
+    fn webhook_outcomes(&self) -> Option<histograms::recent::Outcomes> {
         None
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn check(
     for (name, stored) in &resources.stored {
         if let Some(Converter::Remote(conversion)) = &stored.lister.row.conversion
             && let Some((health, outcomes)) = conversion.webhook_health().zip(conversion.webhook_outcomes())
-            && let Some(failure) = count(&health, outcomes, window, &mut counts)
+            && let Some(failure) = count(&health, &outcomes, window, &mut counts)
         {
             let step = "Check the server, Service and caBundle in the CRD's spec.conversion.";
             report.add(Problem::new("ConversionWebhook", name.as_str(), failure, step));
