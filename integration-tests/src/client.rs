@@ -71,6 +71,8 @@ pub struct Watch {
     reader: Reader,
     /// Received bytes that do not yet form a complete event.
     partial: Vec<u8>,
+    /// The length of an unread body that is not sent in chunks, as that of a watch which expires at once.
+    length: Option<usize>,
 }
 
 impl Watch {
@@ -78,11 +80,8 @@ impl Watch {
     pub fn open(port: u16, path: &str) -> std::io::Result<Watch> {
         let (status, headers, mut reader) = exchange(&format!("127.0.0.1:{port}"), &written("GET", path, "", b""))?;
         if status == 200 {
-            // A watch that expires at once is not sent in chunks.
             let length = headers.iter().find(|(name, _)| name == "content-length");
-            let mut partial = vec![0; length.and_then(|(_, length)| length.parse().ok()).unwrap_or(0)];
-            reader.read_exact(&mut partial)?;
-            return Ok(Watch { reader, partial });
+            return Ok(Watch { reader, partial: Vec::new(), length: length.and_then(|(_, it)| it.parse().ok()) });
         }
         let mut body = Vec::new();
         let _ = reader.read_to_end(&mut body); // best effort, for the error message
@@ -91,6 +90,10 @@ impl Watch {
 
     /// Waits for the next event. Returns `None` once the watch has ended for any reason.
     pub fn next_event(&mut self) -> Option<Value> {
+        if let Some(length) = self.length.take() {
+            self.partial.resize(length, 0);
+            self.reader.read_exact(&mut self.partial).ok()?;
+        }
         loop {
             if let Some(end) = self.partial.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.partial.drain(..=end).collect();
