@@ -35,13 +35,14 @@ def _rename(value: Json) -> None:
 
 def _stash(value: Json) -> None:
     """Moves fields into an annotation, as projects do whose older version has no place for them."""
-    if "metadata" in value and (moved := {it: value["spec"].pop(it) for it in STASHED if it in value["spec"]}):
+    has_metadata = value.get("metadata") is not None
+    if has_metadata and (moved := {it: value["spec"].pop(it) for it in STASHED if it in value["spec"]}):
         annotations = value["metadata"].get("annotations") or {}
         value["metadata"]["annotations"] = annotations | {STASH: json.dumps(moved, sort_keys=True)}
 
 
 def _restore(value: Json) -> None:
-    annotations = value.get("metadata", {}).get("annotations") or {}
+    annotations = (value.get("metadata") or {}).get("annotations") or {}
     if STASH in annotations:
         value["spec"] = json.loads(annotations.pop(STASH)) | value["spec"]
         if not annotations:
