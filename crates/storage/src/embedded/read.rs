@@ -68,16 +68,17 @@ impl Shared {
             let value = found.map(|found| Values::open(&view)?.tolerating(damage).key_value(found)).transpose()?;
             Ok((value, revision))
         })
+        .map_err(of_read)
     }
 
     /// Reads a range.
     pub(crate) fn range(&self, range: &Range) -> Result<RangeResult, Error> {
-        self.serving(|damage| self.range_once(range, None, damage))
+        self.serving(|damage| self.range_once(range, None, damage)).map_err(of_read)
     }
 
     /// Reads a range, up to the value that reaches `max_bytes`.
     pub(crate) fn range_within(&self, range: &Range, max_bytes: usize) -> Result<RangeResult, Error> {
-        self.serving(|damage| self.range_once(range, Some(max_bytes), damage))
+        self.serving(|damage| self.range_once(range, Some(max_bytes), damage)).map_err(of_read)
     }
 
     /// Reads the changes that a watch has missed; see [`changes`]. Fails with [`Error::Compacted`] if they are gone.
@@ -108,6 +109,14 @@ impl Shared {
             None => values.key_values(found)?,
         };
         Ok(RangeResult { remaining: keys - items.len(), items, revision })
+    }
+}
+
+/// A read needs no space. If a full disk keeps the database from being reopened, the read is to be retried.
+fn of_read(error: Error) -> Error {
+    match error {
+        Error::NoSpace(why) => Error::Unavailable(why),
+        error => error,
     }
 }
 
