@@ -128,6 +128,14 @@ impl Engine {
             after.remove_at(&["spec", "replicas"]);
         }
         if after == *before {
+            // Even a patch without effect has given a Job labels of its own.
+            let path = ["metadata", "labels"];
+            if let (Some(Value::Object(new)), Some(Value::Object(old))) = (after.at(&path), before.at(&path))
+                && !new.shares(old)
+                && !is_scale(a.row, a.subresource)
+            {
+                object.set(&path, Value::Object(new.clone()));
+            }
             return Ok(());
         }
         if is_scale(a.row, a.subresource) {
