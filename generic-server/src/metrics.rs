@@ -6,6 +6,7 @@ mod clients;
 mod filter;
 mod in_progress;
 mod labels;
+mod memory;
 mod protobuf;
 mod requests;
 mod resources;
@@ -84,6 +85,7 @@ impl Metrics {
         registry::register_timestamp_comparisons(&registry);
         registry.register(Box::new(steps::StepTimes::new())).expect("each name is registered once");
         registry.register(platform::process_collector()).expect("each name is registered once");
+        registry.register(Box::new(memory::Memory::new())).expect("each name is registered once");
         let labels = ["verb", "group", "version", "resource", "subresource", "scope", "component"];
         let with = |more: &[&'static str]| labels.iter().chain(more).copied().collect::<Vec<_>>();
         let mut families = Vec::new();

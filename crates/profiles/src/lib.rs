@@ -5,12 +5,16 @@
 //! information are needed. CPU profiling costs nothing until requested; the allocator samples one allocation stack
 //! every few MiB.
 
+#[cfg(feature = "jemalloc")]
+mod allocator;
 mod cpu;
 mod heap;
 #[cfg(all(target_os = "linux", any(test, not(feature = "jemalloc"))))]
 mod own_jemalloc;
 mod symbols;
 
+#[cfg(feature = "jemalloc")]
+pub use allocator::allocator_memory;
 pub use cpu::cpu;
 pub use heap::heap;
 

@@ -33,6 +33,10 @@ impl Budget {
         Budget { limit, used: AtomicUsize::new(0), large: AtomicUsize::new(0) }
     }
 
+    pub(super) fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
     pub(super) fn share(&'static self, bytes: usize) -> Share {
         let mut share = Share { budget: self, bytes: 0 };
         share.add(bytes);

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{converted::Conversions, object::Object, reader::Cache, sync::Mutex};
+use super::{converted::Conversions, memory::ENCODINGS, object::Object, reader::Cache, sync::Mutex};
 
 /// An encoding identifier. The server assigns one to each combination of version, media type, and transformation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -25,15 +25,34 @@ pub(super) struct Forms(OnceLock<Box<Made>>);
 
 #[derive(Default)]
 struct Made {
-    forms: Mutex<Vec<(FormId, Bytes)>>,
+    forms: Mutex<Vec<Form>>,
     /// The JSON that [`Object::bytes`] has lent. Few objects have it.
     lent: OnceLock<Box<Bytes>>,
     conversions: OnceLock<Box<Conversions>>,
 }
 
+/// A form that is kept whole.
+struct Form {
+    id: FormId,
+    bytes: Bytes,
+}
+
+impl Form {
+    fn new(id: FormId, bytes: Bytes) -> Self {
+        ENCODINGS.add(bytes.len());
+        Form { id, bytes }
+    }
+}
+
+impl Drop for Form {
+    fn drop(&mut self) {
+        ENCODINGS.release(self.bytes.len());
+    }
+}
+
 impl Forms {
     pub(super) fn get(&self, id: FormId) -> Option<Bytes> {
-        self.0.get()?.forms.lock().iter().find(|(i, _)| *i == id).map(|(_, b)| b.clone())
+        self.0.get()?.forms.lock().iter().find(|form| form.id == id).map(|form| form.bytes.clone())
     }
 
     /// Returns the JSON, and keeps it for the object's lifetime.
@@ -52,17 +71,17 @@ impl Forms {
     /// Caches `bytes`. If another caller won the race, returns its bytes so that all share one copy.
     fn keep(&self, id: FormId, bytes: Bytes) -> Result<Bytes, Bytes> {
         let mut forms = self.0.get_or_init(Default::default).forms.lock();
-        if let Some((_, theirs)) = forms.iter().find(|(i, _)| *i == id) {
-            return Err(theirs.clone());
+        if let Some(theirs) = forms.iter().find(|form| form.id == id) {
+            return Err(theirs.bytes.clone());
         }
-        forms.push((id, bytes.clone()));
+        forms.push(Form::new(id, bytes.clone()));
         Ok(bytes)
     }
 
     fn forget(&self, id: FormId) {
         if let Some(made) = self.0.get() {
             let mut forms = made.forms.lock();
-            forms.retain(|(i, _)| *i != id);
+            forms.retain(|form| form.id != id);
             forms.shrink_to_fit();
         }
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 
-use super::{delta, encodings::FormId};
+use super::{delta, encodings::FormId, memory::BASES};
 
 /// The number of objects that must share a base before it is worth another form.
 const MIN_SHARERS: usize = 4;
@@ -17,6 +17,27 @@ pub(super) struct Base {
     pub(super) json: Bytes,
     /// Another form of any one of its objects, for the deltas of that form.
     form: OnceLock<(FormId, Box<[u8]>)>,
+}
+
+impl Base {
+    fn new(json: Bytes) -> Self {
+        BASES.add(json.len());
+        Base { json, form: OnceLock::new() }
+    }
+
+    /// Returns the other form, which is this one if there was none.
+    fn form_or(&self, id: FormId, form: &[u8]) -> &(FormId, Box<[u8]>) {
+        self.form.get_or_init(|| {
+            BASES.add(form.len());
+            (id, form.into())
+        })
+    }
+}
+
+impl Drop for Base {
+    fn drop(&mut self) {
+        BASES.release(self.json.len() + self.form.get().map_or(0, |(_, form)| form.len()));
+    }
 }
 
 /// An object's JSON as a delta.
@@ -119,7 +140,7 @@ impl Text {
 
     /// Makes this text, which is `json`, a base for others.
     pub(super) fn make_base(&self, json: Bytes) -> Arc<Base> {
-        let base = Arc::new(Base { json, form: OnceLock::new() });
+        let base = Arc::new(Base::new(json));
         *self.lock() = State::Compressed(Compressed { base: base.clone(), json: None, form: None });
         base
     }
@@ -143,7 +164,7 @@ impl Text {
             State::Compressed(own) if own.accepts_form() => (own.base.clone(), (len * 2 / 3).saturating_sub(own.len())),
             _ => return,
         };
-        let shared = (form.len() <= len).then(|| base.form.get_or_init(|| (id, form.into())));
+        let shared = (form.len() <= len).then(|| base.form_or(id, form));
         let delta = shared.filter(|(held, _)| *held == id).and_then(|(_, shared)| delta::encode(shared, form, room));
         if let State::Compressed(own) = &mut *self.lock()
             && Arc::ptr_eq(&own.base, &base)

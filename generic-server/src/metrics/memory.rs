@@ -1,0 +1,51 @@
+//! What the process's memory is used for.
+
+use histograms::families;
+use prometheus::{
+    core::{Collector, Desc},
+    proto::{MetricFamily, MetricType},
+};
+
+/// Returns bytes by the value of a label.
+type Reading = fn() -> Vec<(&'static str, usize)>;
+
+/// The name, description, label and reading of each family.
+const FAMILIES: &[(&str, &str, &str, Reading)] = &[
+    ("apiserver_watch_cache_memory_bytes", "Bytes that the watch caches hold besides their objects.", "part", || {
+        storage::cache::memory_by_part().collect()
+    }),
+    #[cfg(all(feature = "profiling", feature = "jemalloc"))]
+    ("jemalloc_memory_bytes", "Bytes that the allocator holds.", "state", || {
+        profiles::allocator_memory().into_iter().flatten().collect()
+    }),
+];
+
+pub(super) struct Memory(Vec<(Desc, Reading)>);
+
+impl Memory {
+    pub(super) fn new() -> Self {
+        Memory(
+            FAMILIES
+                .iter()
+                .map(|(name, help, label, read)| (families::describe(name, help, &[label]), *read))
+                .collect(),
+        )
+    }
+}
+
+impl Collector for Memory {
+    fn desc(&self) -> Vec<&Desc> {
+        self.0.iter().map(|(desc, _)| desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let family = |(desc, read): &(Desc, Reading)| {
+            let series = read().into_iter().map(|(value, bytes)| {
+                let labels = families::labels([(desc.variable_labels[0].as_str(), value)]);
+                families::number(labels, MetricType::GAUGE, bytes as f64)
+            });
+            families::family(desc, MetricType::GAUGE, series.collect())
+        };
+        self.0.iter().filter_map(family).collect()
+    }
+}
