@@ -12,7 +12,10 @@ use crate::{
     client::{Client, Refused, Request},
     cluster::{Cluster, service_account},
     load::Limit,
-    objects::custom::{DEFINITIONS, definition_with},
+    objects::{
+        custom::{DEFINITIONS, definition_with},
+        pod::Variety,
+    },
     operation::Operation,
     options::Options,
     report::{Report, count, figure, table},
@@ -138,7 +141,7 @@ async fn patterns(server: &Server, size: usize, limit: Limit) -> Result<f64> {
 
 async fn encodings(target: &Target, size: usize, limit: Limit) -> Result<f64> {
     // With this much noise, no pod is compressed.
-    let cluster = Cluster::with_noise(target, 1, size, 5000).await?;
+    let cluster = Cluster::with_variety(target, 1, size, Variety { noise: 5000, ..Variety::default() }).await?;
     Ok(Operation::List.measure(&cluster, limit).await?.cpu_micros)
 }
 

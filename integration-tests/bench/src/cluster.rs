@@ -16,7 +16,7 @@ use crate::{
     load::Limit,
     objects::{
         self, encode, node,
-        pod::{Pod, Template},
+        pod::{Pod, Template, Variety},
         uid_of,
     },
     server::{Server, Target},
@@ -46,8 +46,7 @@ pub struct Cluster {
     pub(crate) kubelets: Vec<Kubelet>,
     /// The running pods. A pod is locked while it is written, as a kubelet has one worker for each.
     pub(crate) pods: Vec<Mutex<Pod>>,
-    /// The bytes of each running pod that no other has.
-    pub(crate) pod_noise: usize,
+    pub(crate) variety: Variety,
     /// The controller's watches, and the writes that they should have seen.
     pub(crate) controller: Option<Watches>,
     writes: AtomicUsize,
@@ -93,11 +92,11 @@ pub(crate) async fn service_account(
 impl Cluster {
     /// Starts a server, and fills it with nodes and with running pods, which are spread evenly over the nodes.
     pub async fn start(target: &Target, nodes: usize, pods: usize) -> Result<Self> {
-        Self::with_noise(target, nodes, pods, 0).await
+        Self::with_variety(target, nodes, pods, Variety::default()).await
     }
 
-    /// Like [`Cluster::start`], with this many more bytes in each pod that no other has.
-    pub(crate) async fn with_noise(target: &Target, nodes: usize, pods: usize, pod_noise: usize) -> Result<Self> {
+    /// Like [`Cluster::start`], with pods that differ more. Each workload has its own nodes.
+    pub(crate) async fn with_variety(target: &Target, nodes: usize, pods: usize, variety: Variety) -> Result<Self> {
         let server = Server::start(target).await?;
         let mut cluster = Cluster {
             admin: server.admin()?,
@@ -107,7 +106,7 @@ impl Cluster {
             scheduler: server.client("kube-scheduler", "system:kube-scheduler", &[])?,
             kubelets: Vec::new(),
             pods: Vec::new(),
-            pod_noise,
+            variety,
             controller: None,
             writes: AtomicUsize::new(0),
             ticks: AtomicUsize::new(1),
@@ -133,9 +132,10 @@ impl Cluster {
         Limit::count(nodes - old).in_flight(FILLING).drive(|i| this.register(old + i)).await?;
 
         let hosts = if nodes > old { old..nodes } else { 0..nodes };
-        let (template, added) = (Template::resident(true, self.pod_noise)?, Mutex::new(Vec::<Pod>::new()));
+        let (templates, added) = (Template::resident(true, self.variety)?, Mutex::new(Vec::<Pod>::new()));
         let add = |i: usize| {
-            let (template, added, node) = (&template, &added, hosts.start + i % hosts.len());
+            let (added, node) = (&added, hosts.start + i % hosts.len());
+            let template = &templates[node * templates.len() / nodes];
             async move {
                 let pod = this.create_pod(template, node).await?;
                 this.patch_pod(&pod, &pod.started()).await?;
@@ -228,7 +228,7 @@ impl Cluster {
         let (number, namespace) = (self.tick(), namespace_of(node));
         let request = Request::create(format!("/api/v1/namespaces/{namespace}/pods"), template.fill(number, node));
         let uid = uid_of(&self.write(&self.replica_sets, &request).await?)?;
-        Ok(Pod { number, namespace, node, uid, ready: true })
+        Ok(Pod { number, workload: template.workload, namespace, node, uid, ready: true })
     }
 
     pub(crate) async fn bind(&self, pod: &Pod) -> Result<()> {

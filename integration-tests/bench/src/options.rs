@@ -7,6 +7,7 @@ use lexopt::{Arg, ValueExt as _};
 
 use crate::{
     load::Limit,
+    objects::pod::Variety,
     server::{Target, reports_progress, version_of},
 };
 
@@ -44,6 +45,7 @@ bench in-process           Compares control planes in one process with server pr
   --pods N             [1000; patches: 10000; serial, scale: 150000]
   --pod-noise BYTES    For `run` and `scale`: adds text to each pod that no other has. From 5000, pods share too little
                        to be compressed [0]
+  --workloads N        For `run` and `scale`: the pods have this many owners and templates, at most one for a node [1]
   --seconds S          The length of a measurement [1.5; serial: 5; patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
@@ -61,6 +63,8 @@ scale (and --node-watches for the `nodes` curve):
   --services N         [10000]
   --lease-rate N       Lease renewals per second [500]
   --pod-rate N         Pod writes per second [200]
+  --turnovers N        Instead of --seconds: replaces every pod this often, waits for the history to expire, and
+                       compares the memory with that of a restarted server
   --relist-seconds S   [60]
   --churn-seconds S    A new client comes this often, with a CRD and watches, and the last one goes [never]
   --renewals N         Lease renewals before the load, as fast as possible, to give a short run a history [0]
@@ -81,7 +85,7 @@ pub(crate) struct Options {
     flags: Vec<String>,
     pub(crate) nodes: usize,
     pub(crate) pods: usize,
-    pub(crate) pod_noise: usize,
+    pub(crate) variety: Variety,
     pub(crate) time: Duration,
     pub(crate) count: Option<usize>,
     pub(crate) in_flight: usize,
@@ -95,6 +99,7 @@ pub(crate) struct Options {
     pub(crate) services: usize,
     pub(crate) lease_rate: u32,
     pub(crate) pod_rate: u32,
+    pub(crate) turnovers: Option<u32>,
     pub(crate) relist: Duration,
     pub(crate) churn: Option<u32>,
     pub(crate) renewals: usize,
@@ -152,6 +157,7 @@ impl Options {
         }
         ensure!(!options.command.is_empty(), "missing command\n\n{USAGE}");
         ensure!(options.nodes > 0 && options.pods >= options.nodes, "there must be a node, and a pod for each node");
+        ensure!(options.variety.workloads <= options.nodes, "there must be a node for each workload");
         Ok(options)
     }
 
@@ -167,7 +173,9 @@ impl Options {
             "flag" => self.flags.push(value),
             "nodes" => self.nodes = value.parse()?,
             "pods" => self.pods = value.parse()?,
-            "pod-noise" => self.pod_noise = value.parse()?,
+            "pod-noise" => self.variety.noise = value.parse()?,
+            "workloads" => self.variety.workloads = positive()? as usize,
+            "turnovers" => self.turnovers = Some(positive()?),
             "seconds" => self.time = seconds()?,
             "count" => self.count = Some(positive()? as usize),
             "in-flight" => self.in_flight = positive()? as usize,

@@ -16,7 +16,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         let mut names = Operation::ALL.map(Operation::name).into_iter().chain(WITH_WEBHOOKS.map(|(name, _)| name));
         ensure!(names.any(|known| known == name), "unknown operation {name:?}; see --help");
     }
-    let mut cluster = Cluster::with_noise(&options.target()?, options.nodes, options.pods, options.pod_noise).await?;
+    let mut cluster = Cluster::with_variety(&options.target()?, options.nodes, options.pods, options.variety).await?;
     cluster.start_controller().await?;
     println!("{}", cluster.sizes().await?);
     for operation in Operation::ALL.into_iter().filter(|operation| options.selects(operation.name())) {

@@ -1,5 +1,7 @@
 //! `bench scale`: a full-size cluster under a steady load, with relists, a backup and a restart.
 
+mod turnover;
+
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -46,11 +48,12 @@ impl Results {
 pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     let (target, start) = (options.target()?, Instant::now());
     let [nodes, pods, services] = [options.nodes, options.pods, options.services].map(count);
-    println!("{}: {nodes} nodes, {pods} pods and {services} services, for {:?}.\n", target.title, options.time);
+    let length = options.turnovers.map_or(format!("{:?}", options.time), |turnovers| format!("{turnovers} turnovers"));
+    println!("{}: {nodes} nodes, {pods} pods and {services} services, for {length}.\n", target.title);
     if target.etcd.is_some() {
         options.print_versions()?;
     }
-    let mut cluster = Cluster::with_noise(&target, options.nodes, options.nodes, options.pod_noise).await?;
+    let mut cluster = Cluster::with_variety(&target, options.nodes, options.nodes, options.variety).await?;
     for tenth in 1..=10 {
         cluster.grow(options.nodes, options.nodes.max(options.pods * tenth / 10)).await?;
         eprintln!(
@@ -70,6 +73,11 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     cluster.disconnect().await;
     let kubelets = connect(&cluster, "All nodes connecting at once", options, report, &mut results).await;
     report.check("controller", cluster.start_controller().await);
+    if let Some(turnovers) = options.turnovers {
+        turnover::run(cluster, kubelets, turnovers, options, report, &mut results).await?;
+        table(&["Measurement", "Result"], results.0);
+        return Ok(());
+    }
     steady_load(&cluster, &kubelets, options, report, &mut results).await?;
 
     drop(kubelets);
@@ -168,18 +176,26 @@ impl Load<'_> {
         result.inspect_err(|error| self.errors.record(kind, error)).ok()
     }
 
+    /// Renews the nodes' leases, this many a second, and reports their statuses.
+    async fn heartbeats(&self, lease_rate: u32) {
+        let (cluster, nodes) = (self.cluster, self.cluster.kubelets.len());
+        let renew = |i, at| self.timed("Lease renewal", at, cluster.renew_lease(i % nodes));
+        let report = |i, at| self.timed("Node status patch", at, cluster.report_node_status(i % nodes));
+        tokio::join!(self.schedule(lease_rate.into(), renew), self.schedule(nodes as f64 / NODE_STATUS_PERIOD, report));
+    }
+
     /// Replaces a pod as a rollout does, so that the number of pods stays the same.
-    async fn replace_pod(&self, template: &Template, i: usize, at: Instant) -> Option<()> {
+    async fn replace_pod(&self, templates: &[Template], i: usize, at: Instant, step: Duration) -> Option<()> {
         let cluster = self.cluster;
         let mut pod = cluster.pods[i % cluster.pods.len()].lock().await;
         let old = pod.clone();
-        *pod = self.timed("Pod create", at, cluster.create_pod(template, old.node)).await?;
-        self.timed("Binding", at + STEP, cluster.bind(&pod)).await?;
-        self.timed("Pod status patch", at + 2 * STEP, cluster.patch_pod(&pod, &pod.started())).await?;
+        *pod = self.timed("Pod create", at, cluster.create_pod(&templates[old.workload], old.node)).await?;
+        self.timed("Binding", at + step, cluster.bind(&pod)).await?;
+        self.timed("Pod status patch", at + 2 * step, cluster.patch_pod(&pod, &pod.started())).await?;
         let graceful = Request::delete(old.path(), &json!({}));
-        self.timed("Pod delete", at + 3 * STEP, cluster.write(&cluster.replica_sets, &graceful)).await?;
+        self.timed("Pod delete", at + 3 * step, cluster.write(&cluster.replica_sets, &graceful)).await?;
         let last = Request::delete(old.path(), &json!({"gracePeriodSeconds": 0, "preconditions": {"uid": old.uid}}));
-        self.timed("Pod delete", at + 4 * STEP, cluster.write(&cluster.kubelets[old.node].client, &last))
+        self.timed("Pod delete", at + 4 * step, cluster.write(&cluster.kubelets[old.node].client, &last))
             .await
             .map(drop)
     }
@@ -243,8 +259,7 @@ async fn steady_load(
     report: &Report,
     results: &mut Results,
 ) -> Result<()> {
-    let (template, nodes, start) =
-        (Template::resident(false, cluster.pod_noise)?, cluster.kubelets.len(), Instant::now());
+    let (templates, start) = (Template::resident(false, cluster.variety)?, Instant::now());
     let (latencies, recent, errors) = Default::default();
     let load = Load { cluster, start, end: start + options.time, latencies, recent, errors };
     let all_watches = || cluster.controller.iter().chain([kubelets]).map(|watches| &watches.counts);
@@ -258,15 +273,8 @@ async fn steady_load(
     };
     let pod_rate = f64::from(options.pod_rate) / f64::from(WRITES_PER_POD);
     let (.., lists, rss, backup) = tokio::join!(
-        load.schedule(options.lease_rate.into(), |i, at| load.timed(
-            "Lease renewal",
-            at,
-            cluster.renew_lease(i % nodes)
-        )),
-        load.schedule(nodes as f64 / NODE_STATUS_PERIOD, |i, at| {
-            load.timed("Node status patch", at, cluster.report_node_status(i % nodes))
-        }),
-        load.schedule(pod_rate, |i, at| load.replace_pod(&template, i, at)),
+        load.heartbeats(options.lease_rate),
+        load.schedule(pod_rate, |i, at| load.replace_pod(&templates, i, at, STEP)),
         load.churn(options.churn),
         load.relist(options.relist, kubelets),
         load.observe(ended),
@@ -313,6 +321,10 @@ fn print_memory(samples: Vec<(f64, f64)>, server: &'static str, report: &Report,
         values.chunks(values.len().div_ceil(3).max(1)).map(|third| figure(median(third.to_vec()))).collect();
     results.add("RSS, the median of each third of the run", format!("{} MiB", thirds.join(" → ")));
     results.add("RSS, the highest sample", format!("{} MiB", figure(values.into_iter().reduce(f64::max))));
+    draw_memory(samples, server, report);
+}
+
+fn draw_memory(samples: Vec<(f64, f64)>, server: &'static str, report: &Report) {
     let (title, lines) = ("Resident memory under load".to_owned(), vec![(server.trim_end_matches(" + etcd"), samples)]);
     report.draw("scale-memory", &Chart { title, x_label: "Minutes", y_label: "MiB", scale: Scale::Linear, lines });
 }

@@ -14,10 +14,26 @@ const NUMBER: &str = "########";
 const NODE: &str = "node-########";
 const NOISE: &str = "noise-";
 
+/// How the running pods of a cluster differ.
+#[derive(Clone, Copy)]
+pub(crate) struct Variety {
+    /// The number of their owners, each of which has its own template.
+    pub(crate) workloads: usize,
+    /// The bytes of an annotation that no other pod has.
+    pub(crate) noise: usize,
+}
+
+impl Default for Variety {
+    fn default() -> Self {
+        Variety { workloads: 1, noise: 0 }
+    }
+}
+
 /// A pod that exists.
 #[derive(Clone)]
 pub(crate) struct Pod {
     pub(crate) number: usize,
+    pub(crate) workload: usize,
     pub(crate) namespace: String,
     pub(crate) node: usize,
     pub(crate) uid: String,
@@ -26,6 +42,7 @@ pub(crate) struct Pod {
 
 /// An encoded pod, in which only the numbers of the pod and its node are left to fill in.
 pub(crate) struct Template {
+    pub(crate) workload: usize,
     bytes: Vec<u8>,
     /// The offsets of those numbers, in that order.
     holes: Vec<usize>,
@@ -46,14 +63,16 @@ impl Template {
         Template::new(pod, 0)
     }
 
-    /// A pod that is 5 kB of JSON once it runs. If it is `placed`, it names its node. An annotation adds `noise` bytes
-    /// that no other pod has.
-    pub(crate) fn resident(placed: bool, noise: usize) -> Result<Self> {
-        let mut pod = minimal();
-        if placed {
-            pod["spec"]["nodeName"] = NODE.into();
-        }
-        Template::new(pod, noise)
+    /// A pod for each workload. The first is 5 kB of JSON once it runs. If they are `placed`, they name their node.
+    pub(crate) fn resident(placed: bool, variety: Variety) -> Result<Vec<Self>> {
+        let template = |workload| {
+            let mut pod = of_workload(workload);
+            if placed {
+                pod["spec"]["nodeName"] = NODE.into();
+            }
+            Ok(Template { workload, ..Template::new(pod, variety.noise)? })
+        };
+        (0..variety.workloads).map(template).collect()
     }
 
     /// A pod with two init containers and a sidecar, which is about 9 kB of protobuf once it is created.
@@ -87,7 +106,7 @@ impl Template {
         let bytes = encode(&pod)?;
         let start = memchr::memmem::find(&bytes, filler.as_bytes()).map_or(0, |at| at + NOISE.len());
         let holes = memchr::memmem::find_iter(&bytes, NUMBER).collect();
-        Ok(Template { bytes, holes, noise: start..start + noise })
+        Ok(Template { workload: 0, bytes, holes, noise: start..start + noise })
     }
 
     pub(crate) fn fill(&self, number: usize, node: usize) -> Vec<u8> {
@@ -113,9 +132,40 @@ fn minimal() -> Value {
             "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}}}]}})
 }
 
+/// Returns the name of a workload's ReplicaSet.
+fn owner_of(workload: usize) -> String {
+    match workload {
+        0 => "web-5d4f8c7b9d".to_owned(),
+        _ => format!("app{workload}-{}", &digest(workload)[..10]),
+    }
+}
+
+/// Each workload after the first has its own owner, labels, image and requests, and 2 to 17 variables of its own.
+fn of_workload(workload: usize) -> Value {
+    let mut pod = minimal();
+    if workload == 0 {
+        return pod;
+    }
+    let (owner, hash, metadata) = (owner_of(workload), digest(workload), &mut pod["metadata"]);
+    metadata["name"] = format!("{owner}-{NUMBER}").into();
+    metadata["generateName"] = format!("{owner}-").into();
+    metadata["labels"] = json!({"app": format!("app{workload}"), "pod-template-hash": hash[..10]});
+    metadata["ownerReferences"][0]["name"] = owner.into();
+    metadata["ownerReferences"][0]["uid"] = hash[10..46].into();
+    let variable = |i: usize| {
+        let text = digest((workload << 16) + i);
+        json!({"name": format!("V_{}", &text[..12]), "value": text[24..]})
+    };
+    let container = &mut pod["spec"]["containers"][0];
+    container["image"] = format!("registry.example.com/app{workload}@sha256:{hash}").into();
+    container["resources"]["requests"]["cpu"] = format!("{}m", 10 + workload % 900).into();
+    container["env"] = (0..2 + workload % 16).map(variable).collect();
+    pod
+}
+
 impl Pod {
     fn name(&self) -> String {
-        format!("web-5d4f8c7b9d-{:08}", self.number)
+        format!("{}-{:08}", owner_of(self.workload), self.number)
     }
 
     pub(crate) fn path(&self) -> String {

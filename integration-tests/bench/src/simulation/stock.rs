@@ -89,7 +89,7 @@ fn started(pod: &Value, number: usize) -> Result<Request> {
     let (namespace, name) = (text("/metadata/namespace")?, text("/metadata/name")?);
     let node = text("/spec/nodeName")?.trim_start_matches("node-").parse()?;
     let uid = text("/metadata/uid")?.to_owned();
-    let mut patch = Pod { number, namespace: namespace.to_owned(), node, uid, ready: true }.started();
+    let mut patch = Pod { number, workload: 0, namespace: namespace.to_owned(), node, uid, ready: true }.started();
     patch["status"]["containerStatuses"][0]["name"] = text("/spec/containers/0/name")?.into();
     Ok(Request::patch(format!("/api/v1/namespaces/{namespace}/pods/{name}/status"), &patch))
 }
