@@ -26,7 +26,7 @@ END
 
 # scan SOURCE BILL...: fails unless syft finds exactly the bills' crates, once for each bill that has them.
 scan() {
-    SYFT_CHECK_FOR_APP_UPDATE=false "$syft" scan --quiet --output=syft-json=scan.json "$1"
+    SYFT_CHECK_FOR_APP_UPDATE=false "$syft" scan --output=syft-json=scan.json "$1" 2>log || { cat log >&2; return 1; }
     jq -r '.artifacts[] | select(.type == "rust-crate").purl' scan.json | sort >scanned
     jq -r '(.metadata.component, .components[]).purl | split("?")[0]' "${@:2}" | sort >billed
     diff -U0 billed scanned || { echo "$1 differs from its bill of materials" >&2; return 1; }
