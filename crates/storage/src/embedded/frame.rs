@@ -98,6 +98,8 @@ pub(crate) fn store_of(bytes: &[u8]) -> Option<u64> {
 /// Decodes the frame at the start of `bytes`. Returns `None` unless it is an intact frame of this store.
 pub(crate) fn decode(store: u64, bytes: &Bytes) -> Option<Frame> {
     let (head, count, len) = parse_head(store, bytes)?;
+    // Readers count one past the revision that follows the frame.
+    head.first.checked_add(count as u64 + 1)?;
     let mut at = HEAD;
     let mut entries = Vec::with_capacity(count.min(len / HEAD));
     let take = |at: &mut usize, size: usize| {
@@ -173,6 +175,16 @@ pub(crate) mod tests {
             assert!(decode(11, &Bytes::from(bytes.clone())).is_none(), "bit {bit}");
             bytes[bit / 8] ^= 1 << (bit % 8);
         }
+    }
+
+    #[test]
+    fn revisions_cannot_overflow() {
+        let (head, mut bytes) = (Head { store: 1, segment: 1, first: 0, durable: 0, floor: 1 }, Vec::new());
+        encode(&head, [entry("/a", None), entry("/b", None)].iter(), &mut bytes);
+        // A record has the same checksum at this revision as at 0.
+        bytes[32..40].fill(0xff);
+        seal(&mut bytes);
+        assert!(decode(1, &Bytes::from(bytes)).is_none());
     }
 
     #[test]

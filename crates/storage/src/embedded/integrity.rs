@@ -32,11 +32,12 @@ pub(crate) fn was_left_open(files: &dyn FileSystem, path: &Path) -> bool {
 }
 
 fn first_damage(pages: &Pages) -> io::Result<Option<String>> {
-    let header = pages.header()?;
-    if !header.is_trusted() {
-        return Ok(None);
-    }
-    let Some(catalogs) = header.catalogs() else { return Ok(Some("its header is damaged".into())) };
+    if pages.header()?.is_trusted() { damage_in_commit(pages) } else { Ok(None) }
+}
+
+/// Describes the first damaged page of the current commit.
+pub(crate) fn damage_in_commit(pages: &Pages) -> io::Result<Option<String>> {
+    let Some(catalogs) = pages.header()?.catalogs() else { return Ok(Some("its header is damaged".into())) };
     for catalog in catalogs {
         let Some(tables) = pages.tables(catalog)? else {
             return Ok(Some("its list of tables is damaged or cut off".into()));

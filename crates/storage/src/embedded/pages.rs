@@ -133,7 +133,8 @@ impl Page {
         let (last, keys) = (self.count().checked_sub(1)?, self.branch_keys());
         match self.bytes[0] {
             LEAF => Some(self.spans(last)?.1.end),
-            BRANCH => Some(self.span(self.widths.0, (keys, keys), last)?.end),
+            // A checksum that left out the links would not rule out a cycle.
+            BRANCH => Some(self.span(self.widths.0, (keys, keys), last)?.end).filter(|end| *end >= keys),
             _ => None,
         }
     }
@@ -269,4 +270,21 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<usize> {
 
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    #[test]
+    fn branch_cannot_link_to_itself() {
+        // Its key ends at byte 0, so the checksum would be that of no bytes.
+        let (file, link) = (InMemoryBackend::new(), Link { number: 0, sum: XxHash3_128::oneshot(&[]) });
+        file.set_len(2 * PAGE as u64).unwrap();
+        file.write(link.offset(), &[&[BRANCH, 0, 1, 0, 0, 0, 0, 0][..], &link.sum.to_le_bytes()].concat()).unwrap();
+        let catalog = Tree { root: Some(link), widths: Widths::CATALOG, len: 0 };
+        assert!(Pages::of(Box::new(file)).unwrap().tables(catalog).unwrap().is_none());
+    }
 }

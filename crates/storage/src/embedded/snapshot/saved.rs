@@ -25,7 +25,8 @@ use crate::{
         files,
         format::{STATE_FLOOR, STATE_OLDEST},
         index::Index,
-        legacy_snapshot,
+        integrity, legacy_snapshot,
+        pages::Pages,
     },
 };
 
@@ -91,7 +92,7 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
-    /// Opens a snapshot or the snapshot in a backup, and verifies its checksum.
+    /// Opens a snapshot or the snapshot in a backup, and verifies its checksum, or those of its pages.
     pub(crate) fn verified(path: &Path) -> Result<Saved, Error> {
         let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
         let file: Arc<dyn StorageBackend> = files::open_to_read(path).map_err(tell)?.into();
@@ -101,7 +102,12 @@ impl Saved {
         let saved = Saved::at(Part::new(file, range), path)?;
         match saved.end {
             None => legacy_snapshot::verify(Box::new(saved.part.clone()), path)?,
-            Some((Trailer { form: Form::Database, .. }, UNSUMMED)) => {}
+            Some((Trailer { form: Form::Database, .. }, UNSUMMED)) => {
+                let pages = Pages::of(Box::new(saved.part.clone())).map_err(tell)?;
+                if let Some(damage) = integrity::damage_in_commit(&pages).map_err(tell)? {
+                    return Err(Error::Corrupt(damage));
+                }
+            }
             Some((Trailer { body, .. }, expected)) => {
                 let mut sum = Context::new(&SHA256);
                 let update = |_, piece: &[u8]| {
@@ -143,12 +149,24 @@ impl Saved {
         Decoder::new(Sequential(self.part.clone()).take(body), body, uncompressed, revision).map(Some)
     }
 
+    /// Fails if a fork has opened at an earlier commit. No checksum covers the bit that selects the commit.
+    pub(super) fn check_commit(&self, loaded: &Index) -> Result<(), Error> {
+        match self.end {
+            Some((Trailer { revision, .. }, UNSUMMED)) if loaded.revision < revision => {
+                Err(Error::Corrupt(format!("it is damaged: it ends before its revision {revision}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Reads and verifies every record.
     pub(crate) fn content(self) -> Result<Content, Error> {
         let Some((rows, state)) = self.stream()? else {
             let database =
                 Unmodified::open(Box::new(self.part.clone()), self.body(), &self.path.display().to_string())?;
-            return Ok(Content { index: load(database.database())?.index, source: Source::Database(database) });
+            let index = load(database.database())?.index;
+            self.check_commit(&index)?;
+            return Ok(Content { index, source: Source::Database(database) });
         };
         // Only the current keys are of interest, so the index drops all history as it goes.
         let mut index = Index::new(0, Revision::MAX);

@@ -71,6 +71,7 @@ impl Folder {
         let (saved, copy) = (Saved::verified(snapshot)?, &self.dir.join(COPY));
         let database = self.unpack(&saved, copy, cache)?;
         let mut loaded = load(&database)?;
+        saved.check_commit(&loaded.index)?;
         check_prefix(&loaded.index, prefix)?;
         let gap = now.map(|now| gaps::after(loaded.index.revision, now));
         loaded.index.revision = gap.as_ref().map_or(loaded.index.revision, |gap| gap.end);

@@ -17,7 +17,11 @@ use std::io::{self, BufReader, Read, Write as _};
 use super::{tables::Row, trailer::BLOCK};
 use crate::{
     Error, Revision,
-    embedded::{disk::io_failed, format::Record},
+    embedded::{
+        data_dir::{FIRST, check_version},
+        disk::io_failed,
+        format::{Record, STATE_APPLIED, STATE_FLOOR, STATE_FORMAT, STATE_GAP, STATE_JOURNAL, STATE_OLDEST},
+    },
 };
 
 /// The first bytes. The `restore` of earlier releases reads the trailer only of a file that begins with `redb`, and
@@ -31,6 +35,8 @@ const WINDOW_LOG: u32 = 21;
 /// A file may expand to `SMALL` bytes plus `RATIO` times its size. A string longer than `SMALL` needs a file as large.
 const SMALL: u64 = 16 << 20;
 const RATIO: u64 = 128;
+/// Clients read revisions as signed numbers, and a restored store needs room to go on.
+const MAX_REVISION: Revision = (1 << 63) - (1 << 40);
 
 /// The entries of a state table.
 pub(super) type State = Vec<(String, u64)>;
@@ -139,7 +145,26 @@ impl<R: Read> Decoder<R> {
             let text = text.filter(|text| state.last().is_none_or(|(last, _)| last.as_str() < *text));
             state.push((text.ok_or_else(|| invalid("its state is wrong"))?.to_owned(), decoder.number()?));
         }
+        decoder.check_state(&state)?;
         Ok((decoder, state))
+    }
+
+    /// Refuses a state from which no store could start, and limits the rows to those that it has applied.
+    fn check_state(&mut self, state: &State) -> Result<(), Error> {
+        let get = |wanted: &str| state.iter().find(|(name, _)| name == wanted).map(|(_, value)| *value);
+        check_version(get(STATE_FORMAT).ok_or_else(|| invalid("its state does not name a format"))?)?;
+        let revisions = [STATE_APPLIED, STATE_FLOOR, STATE_OLDEST].into_iter().filter_map(get);
+        if revisions.fold(self.newest, Revision::max) > MAX_REVISION {
+            return Err(invalid("its revision is too high"));
+        }
+        let mut gaps = state.iter().filter_map(|(name, _)| name.strip_prefix(STATE_GAP));
+        if gaps.any(|start| start.parse::<Revision>().is_err()) {
+            return Err(invalid("a gap in its revisions is malformed"));
+        }
+        if get(STATE_JOURNAL).is_some() {
+            self.newest = self.newest.min(get(STATE_APPLIED).unwrap_or(FIRST));
+        }
+        Ok(())
     }
 
     /// Passes each row to `visit` while that returns `true`.
@@ -206,7 +231,12 @@ mod tests {
 
     /// Returns a body with these values at revisions from 2, and its size before compression.
     fn encode(values: &[Option<&[u8]>]) -> (Vec<u8>, u64) {
-        let mut encoder = Encoder::new(&vec![("oldest".into(), 1)]).unwrap();
+        encode_with(&[("format", 3)], values)
+    }
+
+    fn encode_with(state: &[(&str, u64)], values: &[Option<&[u8]>]) -> (Vec<u8>, u64) {
+        let state: State = state.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
+        let mut encoder = Encoder::new(&state).unwrap();
         for (revision, value) in (2..).zip(values.iter().copied()) {
             let (key, create_revision) = ("/key", 2);
             let record =
@@ -254,6 +284,28 @@ mod tests {
             let refused = decode(&body[..body.len() - 2 * BLOCK], uncompressed).map(drop).unwrap_err().to_string();
             assert!(refused.contains(why), "{refused}");
         }
+    }
+
+    #[test]
+    fn unusable_state_is_refused() {
+        let read = |state: &[(&str, u64)]| {
+            let (body, uncompressed) = encode_with(state, &[None]);
+            decode(&body, uncompressed)
+        };
+        read(&[("applied", 2), ("format", 3), ("gap 3", 9), ("journal", u64::MAX)]).unwrap();
+        assert!(matches!(read(&[("format", 99)]), Err(Error::NewerFormat { found: 99, .. })));
+        for state in [
+            &[("oldest", 1)][..],
+            &[("applied", 1), ("format", 3), ("journal", 7)],
+            &[("applied", 1 << 63), ("format", 3)],
+            &[("floor", u64::MAX), ("format", 3)],
+            &[("format", 3), ("oldest", u64::MAX)],
+            &[("format", 3), ("gap x", 9)],
+        ] {
+            assert!(matches!(read(state), Err(Error::Corrupt(_))), "{state:?}");
+        }
+        let (body, uncompressed) = encode(&[]);
+        assert!(Decoder::new(&body[..], body.len() as u64, uncompressed, Revision::MAX).is_err());
     }
 
     #[test]

@@ -231,6 +231,36 @@ async fn zeroed_page_costs_only_its_values() {
     store.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_fork_is_refused() {
+    let folder = scratch::folder();
+    let (store, fork) = (open(&folder.path().join("data"), None, None), folder.path().join("fork"));
+    for key in ["/first-key", "/second-key"] {
+        create(&*store, key, "value").await;
+    }
+    assert!(store.fork(fork.clone()).await.unwrap().shared);
+    let (intact, expect) = (fs::read(&fork).unwrap(), keys(&store));
+    let (mut hidden_record, mut other_commit) = (intact.clone(), intact.clone());
+    for at in memchr::memmem::find_iter(&intact, "/second-key") {
+        // The page's number of entries.
+        hidden_record[at / 4096 * 4096 + 2] = 1;
+    }
+    fs::write(&fork, hidden_record).unwrap();
+    assert!(matches!(verify(&fork), Err(Error::Corrupt(_))));
+
+    // The previous commit has the same keys only if a checkpoint came just before the fork.
+    other_commit[9] ^= 1;
+    fs::write(&fork, other_commit).unwrap();
+    assert!(matches!(restore_into(&store, fork.clone()).await, Ok(_) | Err(Error::Corrupt(_))));
+    assert_eq!(keys(&store), expect);
+    let options = EmbeddedOptions { from_snapshot: Some(fork), ..EmbeddedOptions::default() };
+    match Embedded::open(&folder.path().join("new"), options) {
+        Ok(started) => assert_eq!(keys(&started), expect),
+        Err(error) => assert!(matches!(error, Error::Corrupt(_)), "{error}"),
+    }
+    store.close().await;
+}
+
 /// Returns whether a snapshot holds a text, compressed or not.
 fn has(file: &Path, text: &str) -> bool {
     let mut bytes = fs::read(file).unwrap();
