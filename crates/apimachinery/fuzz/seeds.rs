@@ -1,7 +1,9 @@
 //! Writes the fuzzers' seeds: `fuzz-seeds FOLDER` creates a directory per target. All seeds derive from a few objects
 //! and strings, so no corpus has to be stored.
 
+mod network_seeds;
 mod protocol_seeds;
+mod storage_seeds;
 
 use std::path::PathBuf;
 
@@ -11,6 +13,8 @@ use apimachinery::{
     object,
     schema::{apply_defaults, builtin},
 };
+// It has the functions that instrumented code calls.
+use libfuzzer_sys as _;
 
 fn objects() -> Vec<Value> {
     let pod = json::decode(include_bytes!("../tests/pod.json")).expect("a pod");
@@ -90,6 +94,13 @@ const PARAMETERS: &[&str] = &[
     "2026-11-27T23:08:00Z",
     "2026-11-27T23:08:00.000123+01:00",
     "apps/v1",
+    "https://user:secret@[fe80::1%25en0]:443/a%2Fb/../c?d=e#f",
+    "/apis/apps/v1/namespaces/a/deployments/b/scale?watch=1&fieldSelector=metadata.name%3Db",
+    ".e.f",
+    r#".a[?(@.c=="\x64")]['b']"#,
+    "..a[0:-1:2, 1].*",
+    "shardRange(object.metadata.uid, '0x0000000000000000', '0x10000000000000000')",
+    "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01",
     "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$",
     "labelSelector=a%3Db&limit=5&continue=x+y&dryRun=All&pretty",
     "application/json;as=Table;v=v1;g=meta.k8s.io;q=0.5,application/vnd.kubernetes.protobuf,*/*",
@@ -100,6 +111,8 @@ const PARAMETERS: &[&str] = &[
 fn main() -> std::io::Result<()> {
     let folder = PathBuf::from(std::env::args_os().nth(1).expect("usage: fuzz-seeds FOLDER"));
     let mut seeds = protocol_seeds::seeds();
+    seeds.extend(network_seeds::seeds());
+    seeds.extend(storage_seeds::seeds());
     for object in &objects() {
         let text = json::encode(object);
         let mut message = Vec::new();

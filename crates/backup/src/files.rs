@@ -4,6 +4,8 @@
 //! [`Sources`] from its start, and they remember the contents in use. For a stopped server they are new, and read the
 //! disk.
 
+mod name;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -17,6 +19,7 @@ use configuration::record::{ENCRYPTION, Record};
 use serde::{Deserialize, Serialize};
 use x509::pem::Pem;
 
+pub(super) use self::name::is_safe_name;
 use super::{
     MIGRATED, PKI, cannot,
     inventory::Inventory,
@@ -393,15 +396,6 @@ pub(super) fn read_root_keys(data_dir: &Path) -> BTreeMap<String, Vec<u8>> {
 fn is_pair(certificate: Option<&Vec<u8>>, key: Option<&Vec<u8>>) -> bool {
     let leaf = certificate.and_then(|pem| Pem::parse(pem).chain().ok());
     leaf.zip(key).is_some_and(|((_, leaf), key)| Pem::parse(key).key_for(&leaf, &x509::provider()).is_ok())
-}
-
-/// Returns whether a name stays below the directory of keys or of flag files, and fits a tar header and a line of sums.
-pub(super) fn is_safe_name(name: &str) -> bool {
-    let is_plain = |part: &str| {
-        !["", ".", ".."].contains(&part) && part.len() <= 99 && !part.chars().any(|c| c.is_control() || c == '\\')
-    };
-    let Some((top, rest)) = name.split_once('/') else { return false };
-    [PKI, FLAG_FILES].contains(&top) && name.len() <= 150 && rest.split('/').all(is_plain)
 }
 
 #[cfg(test)]

@@ -1,19 +1,21 @@
-//! Parses an arbitrary string as a selector, quantity, duration, time, pattern, query, Accept header, Content-Type or
-//! continue token. Accepted input must format to an equivalent string. The request parsers are included as source
+//! Parses an arbitrary string as a selector, quantity, duration, time, pattern, URL, JSONPath, request target, header
+//! or continue token. Accepted input must format to an equivalent string. The request parsers are included as source
 //! files, which do not depend on the rest of the server.
 #![no_main]
 
 #[path = "../../../../generic-server/src/handlers/continue_token.rs"]
-#[allow(dead_code)] // this and the next: what the server alone calls
+#[allow(dead_code)] // here and below: what the server alone calls
 mod continue_token;
 #[path = "../../../../generic-server/src/negotiate.rs"]
 #[allow(dead_code)]
 mod negotiate;
+#[path = "../../../../generic-server/src/handlers/shard.rs"]
+#[allow(dead_code)]
+mod shard;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use continue_token::ContinueToken;
-use libfuzzer_sys::fuzz_target;
+use std::sync::LazyLock;
+
+use apimachinery::codec::Media;
 use apimachinery::meta::FieldSelector;
 use apimachinery::meta::GoDuration;
 use apimachinery::meta::GroupVersion;
@@ -23,7 +25,16 @@ use apimachinery::meta::TimeForm;
 use apimachinery::meta::Timestamp;
 use apimachinery::request::Query;
 use apimachinery::schema::Pattern;
-use apimachinery::codec::Media;
+use apimachinery::{
+    Value,
+    codec::json,
+    jsonpath::JsonPath,
+    meta::go_url::{GoUrl, escape_path, unescape},
+};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use continue_token::ContinueToken;
+use libfuzzer_sys::fuzz_target;
 use negotiate::{Form, Offer, negotiate};
 
 fuzz_target!(|bytes: &[u8]| {
@@ -50,11 +61,48 @@ fuzz_target!(|bytes: &[u8]| {
         }
     }
     let _ = GroupVersion::parse(text);
+    if text.starts_with("shard")
+        && let Ok(shard) = shard::Shard::parse(text)
+    {
+        assert_eq!(shard::Shard::parse(&shard.text()), Ok(shard));
+    }
+    if let Some(context) = traces::Context::parse(text) {
+        assert_eq!(traces::Context::parse(&context.to_string()), Some(context));
+    }
+    url(text);
+    json_path(text);
     request(text);
     if text.len() < 200 && text.starts_with('^') {
         let _ = Pattern::new(text.into()).regex().map(|regex| regex.find_all(text, 8));
     }
 });
+
+fn url(text: &str) {
+    assert_eq!(unescape(&escape_path(text.as_bytes())), text.as_bytes());
+    let base = GoUrl::parse("https://base/a/b?c").expect("a URL");
+    for url in [GoUrl::parse(text), GoUrl::parse_request_uri(text)].into_iter().flatten() {
+        assert!(url.host.contains(url.hostname()) && url.port().bytes().all(|byte| byte.is_ascii_digit()));
+        assert!(url.is_opaque || unescape(&url.escaped_path()) == unescape(url.path));
+        assert!(base.join(&url).starts_with("https://base/") || !url.scheme.is_empty() || !url.host.is_empty());
+    }
+    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    let info = apimachinery::request::resolve("GET", path, &Query::parse(query));
+    for part in [&info.group, &info.namespace, &info.resource, &info.subresource] {
+        assert!(part.is_empty() || path.split('/').any(|segment| segment == part.as_str()));
+    }
+}
+
+fn json_path(text: &str) {
+    static OBJECT: LazyLock<Value> = LazyLock::new(|| {
+        json::decode(br#"{"a":[{"b":1,"c":"d"},{"b":2},[1.5,true,null]],"e":{"f":""}}"#).expect("JSON")
+    });
+    let Ok(path) = JsonPath::parse(text) else { return };
+    let found = path.first(&OBJECT);
+    let names: Vec<_> = text.strip_prefix('.').unwrap_or_default().split('.').collect();
+    if names.iter().all(|name| !name.is_empty() && name.chars().all(char::is_alphanumeric)) {
+        assert_eq!(found, names.iter().try_fold(&*OBJECT, |value, name| value.get(name)));
+    }
+}
 
 /// Fuzzes the parts of a request other than its body.
 fn request(text: &str) {
