@@ -30,6 +30,7 @@ pub mod memory;
 mod read_only;
 mod restores;
 pub mod tally;
+mod usage;
 mod watchers;
 
 pub use api::*;

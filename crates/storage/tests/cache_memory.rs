@@ -10,8 +10,10 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use storage::{
     Expect, Memory, Revision, Store,
     cache::{
-        Cache, CacheOptions, Decode, DecodeError, Decoded, Everything, ReadAt, Scope, Start, WatchOptions, WindowLimits,
+        Cache, CacheEntry, CacheOptions, Decode, DecodeError, Decoded, Everything, FormId, ReadAt, Scope, Start,
+        WatchOptions, WindowLimits, memory_by_part,
     },
+    embedded::{Embedded, EmbeddedOptions},
 };
 
 #[global_allocator]
@@ -183,4 +185,45 @@ async fn weigh_empty_caches() {
     let each = (in_use() - before) / count;
     println!("{each} bytes for an empty cache");
     assert!(each <= 8 << 10, "{each} bytes for an empty cache");
+}
+
+#[test]
+fn accounted_memory_is_released() {
+    let parts =
+        || memory_by_part().into_iter().filter(|(_, bytes)| *bytes > 0).map(|(name, _)| name).collect::<Vec<_>>();
+    alone(async {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Embedded::open(dir.path(), EmbeddedOptions::default()).expect("a new store");
+        let revision = store.put("/a", "1".into(), Expect::Absent, None).await.expect("a new key");
+        store.put("/a", "2".into(), Expect::Revision(revision), None).await.expect("its revision");
+        assert_eq!(parts(), ["store_history"]);
+        store.close().await;
+    });
+    alone(async {
+        let store = Memory::new();
+        for name in 0..8 {
+            let (key, value) = (format!("{PREFIX}default/{name}"), vec![b'x'; 1 << 20]);
+            store.put(&key, value.into(), Expect::Absent, None).await.expect("a new key");
+        }
+        let cache = Cache::start(store, PREFIX.into(), Arc::new(Compressible), CacheOptions::default());
+        cache.ready().await.expect("the store answers");
+        for object in cache.latest().range("", None).filter_map(CacheEntry::object) {
+            cache.form(object, FormId(1), |object| Ok::<_, ()>(object.json())).expect("it cannot fail");
+            object.offer_form(FormId(2), &object.json());
+        }
+        assert_eq!(parts(), ["encodings", "bases"]);
+    });
+    alone(async { assert_eq!(parts(), [""; 0]) });
+}
+
+struct Compressible;
+
+impl Decode for Compressible {
+    fn decode(&self, _: &str, value: &Bytes, _: Revision) -> Result<Decoded, DecodeError> {
+        Ok(Decoded { bytes: value.clone(), ..Decoded::default() })
+    }
+
+    fn may_compress(&self) -> bool {
+        true
+    }
 }

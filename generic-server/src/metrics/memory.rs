@@ -11,9 +11,12 @@ type Reading = fn() -> Vec<(&'static str, usize)>;
 
 /// The name, description, label and reading of each family.
 const FAMILIES: &[(&str, &str, &str, Reading)] = &[
-    ("apiserver_watch_cache_memory_bytes", "Bytes that the watch caches hold besides their objects.", "part", || {
-        storage::cache::memory_by_part().collect()
-    }),
+    (
+        "apiserver_storage_memory_bytes",
+        "Bytes that the caches and the store hold besides current objects.",
+        "part",
+        storage::cache::memory_by_part,
+    ),
     #[cfg(all(feature = "profiling", feature = "jemalloc"))]
     ("jemalloc_memory_bytes", "Bytes that the allocator holds.", "state", || {
         profiles::allocator_memory().into_iter().flatten().collect()

@@ -2,6 +2,7 @@
 //! `make metrics` compares their values with the Go server's.
 
 mod allocators;
+mod memory;
 mod requests;
 
 use integration_tests::{Answer, Server, Watch, Webhook, raw};

@@ -9,6 +9,8 @@ use std::sync::{
 
 use platform::capacity;
 
+use crate::usage;
+
 /// For the replaced objects in all windows.
 pub(super) static WINDOWS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(256 << 20)));
 /// For all chunks of the store's history, kept or being read.
@@ -20,6 +22,18 @@ const LIST_BYTES: usize = 64 << 20;
 pub(super) static SNAPSHOTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(64 << 20)));
 /// What a share may always hold, in bytes, so that its watchers make progress.
 const GUARANTEED: usize = 256 << 10;
+
+/// Returns what the process's caches and stores hold besides their current objects: each part's name, and its
+/// estimated bytes. Old objects count as if they were not compressed.
+pub fn memory_by_part() -> Vec<(&'static str, usize)> {
+    vec![
+        ("watch_history", WINDOWS.used() + HISTORY.used()),
+        ("store_history", usage::STORE_HISTORY.get()),
+        ("lists", LISTS.used() + SNAPSHOTS.used()),
+        ("encodings", usage::ENCODINGS.get()),
+        ("bases", usage::BASES.get()),
+    ]
+}
 
 pub(super) struct Budget {
     limit: usize,
@@ -33,7 +47,7 @@ impl Budget {
         Budget { limit, used: AtomicUsize::new(0), large: AtomicUsize::new(0) }
     }
 
-    pub(super) fn used(&self) -> usize {
+    fn used(&self) -> usize {
         self.used.load(Relaxed)
     }
 

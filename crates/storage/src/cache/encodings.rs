@@ -8,7 +8,8 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{converted::Conversions, memory::ENCODINGS, object::Object, reader::Cache, sync::Mutex};
+use super::{converted::Conversions, object::Object, reader::Cache, sync::Mutex};
+use crate::usage::ENCODINGS;
 
 /// An encoding identifier. The server assigns one to each combination of version, media type, and transformation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

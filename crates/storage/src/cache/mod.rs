@@ -22,7 +22,6 @@ mod follow;
 mod history;
 mod index;
 mod listing;
-mod memory;
 mod metrics;
 mod object;
 mod packed_strings;
@@ -46,13 +45,13 @@ mod tests;
 
 use std::time::Duration;
 
+pub use budget::memory_by_part;
 pub use change::{Change, EventType, Everything, Filter, WatchEvent};
 pub use converted::Converted;
 pub use encodings::FormId;
 pub use follow::{Followed, Follower};
 pub use index::Term;
 pub use listing::Listing;
-pub use memory::memory_by_part;
 pub use metrics::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
 pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object};
 pub use packed_strings::{Fields, Labels};

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 
-use super::{delta, encodings::FormId, memory::BASES};
+use super::{delta, encodings::FormId};
+use crate::usage::BASES;
 
 /// The number of objects that must share a base before it is worth another form.
 const MIN_SHARERS: usize = 4;

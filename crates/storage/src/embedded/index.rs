@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::format::Record;
-use crate::{Error, Revision, api::beyond};
+use crate::{Error, Revision, api::beyond, usage::STORE_HISTORY};
 
 /// The location of a key's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +42,22 @@ struct Garbage {
     due: Revision,
     revision: Revision,
     key: Arc<str>,
+}
+
+impl Garbage {
+    /// The memory of an old revision, with its part of the deleted keys and of spare capacity, as measured with pods.
+    const BYTES: usize = 96;
+
+    fn new(due: Revision, revision: Revision, key: Arc<str>) -> Self {
+        STORE_HISTORY.add(Self::BYTES);
+        Garbage { due, revision, key }
+    }
+}
+
+impl Drop for Garbage {
+    fn drop(&mut self) {
+        STORE_HISTORY.release(Self::BYTES);
+    }
 }
 
 /// The in-memory key index; see the module documentation.
@@ -87,7 +103,7 @@ impl Index {
                 // Most keys have one earlier version at a time, and a vector would make room for four.
                 versions.older.reserve_exact(usize::from(versions.older.is_empty()));
                 versions.older.push(before);
-                self.garbage.push_back(Garbage { due: revision, revision: before.revision, key: key.clone() });
+                self.garbage.push_back(Garbage::new(revision, before.revision, key.clone()));
             }
             None => {
                 self.keys.insert(key.clone(), Versions { last, older: Vec::new() });
@@ -95,7 +111,7 @@ impl Index {
         }
         if record.delete {
             // The tombstone itself is garbage once its revision can no longer be watched.
-            self.garbage.push_back(Garbage { due: revision + 1, revision, key });
+            self.garbage.push_back(Garbage::new(revision + 1, revision, key));
         }
     }
 

@@ -24,18 +24,19 @@ use crate::{
 const IN_FLIGHT: usize = 64;
 /// The time after which the turnovers count as failed.
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
-/// The caches keep a change for 180 seconds, and look for older ones every 90.
-const HISTORY: Duration = Duration::from_secs(275);
+/// The store keeps a revision for 300 seconds, and looks for older ones every 150. The caches keep less.
+const HISTORY: Duration = Duration::from_secs(480);
 /// The time that the allocator gets to return what is free.
 const SETTLING: Duration = Duration::from_secs(10);
 const SAMPLE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The columns after the RSS, and their series.
-const PARTS: [(&str, &str); 6] = [
+const PARTS: [(&str, &str); 7] = [
     ("Allocated", r#"jemalloc_memory_bytes{state="allocated"}"#),
-    ("Of it: history", r#"apiserver_watch_cache_memory_bytes{part="history"}"#),
-    ("Encodings", r#"apiserver_watch_cache_memory_bytes{part="encodings"}"#),
-    ("Bases", r#"apiserver_watch_cache_memory_bytes{part="bases"}"#),
+    ("Watch history", r#"apiserver_storage_memory_bytes{part="watch_history"}"#),
+    ("Store history", r#"apiserver_storage_memory_bytes{part="store_history"}"#),
+    ("Encodings", r#"apiserver_storage_memory_bytes{part="encodings"}"#),
+    ("Bases", r#"apiserver_storage_memory_bytes{part="bases"}"#),
     ("Fragmented", r#"jemalloc_memory_bytes{state="fragmented"}"#),
     ("Allocator's overhead", r#"jemalloc_memory_bytes{state="overhead"}"#),
 ];
