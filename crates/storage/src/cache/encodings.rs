@@ -2,7 +2,7 @@
 //! budget.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, OnceLock, Weak},
 };
 
@@ -100,7 +100,7 @@ pub(super) struct FormBudget {
     limit: usize,
     kept: Mutex<Kept>,
     /// The forms that are needed only for a moment. They would otherwise fill the budget, and evict the others.
-    recent: Mutex<Kept>,
+    recent: Mutex<Recent>,
 }
 
 /// The size of the recent forms, as a fraction of the budget.
@@ -124,9 +124,20 @@ struct Kept {
     oldest_first: VecDeque<(Weak<Object>, FormId, usize)>,
 }
 
+/// Forms by their object's serial. In [`Forms`], they would leave an allocation with every object that was written.
+#[derive(Default)]
+struct Recent {
+    bytes: usize,
+    oldest_first: BTreeMap<(u64, FormId), Form>,
+}
+
 impl FormBudget {
     pub(super) fn new(limit: usize) -> Self {
         FormBudget { limit, kept: Mutex::default(), recent: Mutex::default() }
+    }
+
+    fn find(&self, object: &Object, id: FormId) -> Option<Bytes> {
+        object.form(id).or_else(|| Some(self.recent.lock().oldest_first.get(&(object.serial(), id))?.bytes.clone()))
     }
 
     /// Returns form `id` of `object`, calling `make` on a cache miss. Errors are not cached.
@@ -136,7 +147,21 @@ impl FormBudget {
         id: FormId,
         make: impl FnOnce(&Object) -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        Self::form_in(&self.kept, self.limit, object, id, make)
+        if let Some(bytes) = self.find(object, id) {
+            return Ok(bytes);
+        }
+        let bytes = make(object)?;
+        // A single form must not evict all the others.
+        if bytes.len() > self.limit / 4 {
+            return Ok(bytes);
+        }
+        match object.forms.keep(id, bytes) {
+            Ok(bytes) => {
+                self.count(object, id, bytes.len());
+                Ok(bytes)
+            }
+            Err(theirs) => Ok(theirs),
+        }
     }
 
     fn recent_form<E>(
@@ -145,40 +170,31 @@ impl FormBudget {
         id: FormId,
         make: impl FnOnce(&Object) -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        Self::form_in(&self.recent, self.limit / RECENT_SHARE, object, id, make)
-    }
-
-    fn form_in<E>(
-        kept: &Mutex<Kept>,
-        limit: usize,
-        object: &Arc<Object>,
-        id: FormId,
-        make: impl FnOnce(&Object) -> Result<Bytes, E>,
-    ) -> Result<Bytes, E> {
-        if let Some(bytes) = object.form(id) {
+        let (key, limit) = ((object.serial(), id), self.limit / RECENT_SHARE);
+        if let Some(bytes) = self.find(object, id) {
             return Ok(bytes);
         }
         let bytes = make(object)?;
-        // A single form must not evict all the others.
-        if bytes.len() > limit / 4 {
-            return Ok(bytes);
-        }
-        match object.forms.keep(id, bytes) {
-            Ok(bytes) => {
-                Self::count(kept, limit, object, id, bytes.len());
-                Ok(bytes)
+        if bytes.len() <= limit / 4 {
+            let mut recent = self.recent.lock();
+            let replaced = recent.oldest_first.insert(key, Form::new(id, bytes.clone()));
+            recent.bytes = recent.bytes + bytes.len() - replaced.map_or(0, |form| form.bytes.len());
+            while recent.bytes > limit
+                && let Some((_, oldest)) = recent.oldest_first.pop_first()
+            {
+                recent.bytes -= oldest.bytes.len();
             }
-            Err(theirs) => Ok(theirs),
         }
+        Ok(bytes)
     }
 
-    fn count(kept: &Mutex<Kept>, limit: usize, object: &Arc<Object>, id: FormId, size: usize) {
+    fn count(&self, object: &Arc<Object>, id: FormId, size: usize) {
         let mut dropped = Vec::new();
         {
-            let mut kept = kept.lock();
+            let mut kept = self.kept.lock();
             kept.bytes += size;
             kept.oldest_first.push_back((Arc::downgrade(object), id, size));
-            while kept.bytes > limit {
+            while kept.bytes > self.limit {
                 let Some((object, id, size)) = kept.oldest_first.pop_front() else { break };
                 kept.bytes -= size;
                 dropped.push((object, id));
@@ -248,7 +264,8 @@ mod tests {
         }
         form(&budget, &read, 1, 200, &mut made);
         assert_eq!((made, budget.bytes()), (1, 1200));
-        assert_eq!(written[0].forms.get(FormId(1)), None);
+        assert_eq!(budget.find(&written[0], FormId(1)), None);
+        assert!(written.iter().all(|object| object.forms.0.get().is_none()), "they leave nothing with their objects");
     }
 
     #[test]
