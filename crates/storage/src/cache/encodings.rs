@@ -90,7 +90,7 @@ impl Forms {
 
 impl Object {
     /// Returns a form that is cached, whole or as a delta.
-    pub(super) fn form(&self, id: FormId) -> Option<Bytes> {
+    fn form(&self, id: FormId) -> Option<Bytes> {
         self.forms.get(id).or_else(|| self.text.form(id))
     }
 }
@@ -136,7 +136,8 @@ impl FormBudget {
         FormBudget { limit, kept: Mutex::default(), recent: Mutex::default() }
     }
 
-    fn find(&self, object: &Object, id: FormId) -> Option<Bytes> {
+    /// Returns a form that is cached in any way.
+    pub(super) fn find(&self, object: &Object, id: FormId) -> Option<Bytes> {
         object.form(id).or_else(|| Some(self.recent.lock().oldest_first.get(&(object.serial(), id))?.bytes.clone()))
     }
 

@@ -519,7 +519,7 @@ impl Cache {
 
     /// Returns an alternate form of an object if it is cached.
     pub fn kept_form(&self, object: &Object, id: FormId) -> Option<Bytes> {
-        object.form(id)
+        self.shared.forms.find(object, id)
     }
 
     /// Returns an alternate form of an object, such as protobuf. It is built once by `make` and
