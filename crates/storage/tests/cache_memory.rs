@@ -207,7 +207,7 @@ fn accounted_memory_is_released() {
         }
         let cache = Cache::start(store, PREFIX.into(), Arc::new(Compressible), CacheOptions::default());
         cache.ready().await.expect("the store answers");
-        for object in cache.latest().range("", None).filter_map(CacheEntry::object) {
+        for object in cache.synced().expect("it is ready").range("", None).filter_map(CacheEntry::object) {
             cache.form(object, FormId(1), |object| Ok::<_, ()>(object.json())).expect("it cannot fail");
             object.offer_form(FormId(2), &object.json());
         }
