@@ -137,7 +137,7 @@ impl Options {
 
     pub(crate) fn parse() -> Result<Self> {
         let mut parser = lexopt::Parser::from_env();
-        let mut options = Options::default();
+        let (mut options, mut has_seconds) = (Options::default(), false);
         while let Some(argument) = parser.next()? {
             match argument {
                 Arg::Value(command) if options.command.is_empty() => options = Options::defaults(command.string()?),
@@ -148,6 +148,7 @@ impl Options {
                 }
                 Arg::Long(name) if !options.command.is_empty() => {
                     let name = name.to_owned();
+                    has_seconds |= name == "seconds";
                     options
                         .set(&name, parser.value()?.string()?)
                         .map_err(|error| error.context(format!("--{name}")))?;
@@ -158,6 +159,7 @@ impl Options {
         ensure!(!options.command.is_empty(), "missing command\n\n{USAGE}");
         ensure!(options.nodes > 0 && options.pods >= options.nodes, "there must be a node, and a pod for each node");
         ensure!(options.variety.workloads <= options.nodes, "there must be a node for each workload");
+        ensure!(!has_seconds || options.turnovers.is_none(), "give either --seconds or --turnovers");
         Ok(options)
     }
 

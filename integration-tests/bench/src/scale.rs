@@ -321,12 +321,12 @@ fn print_memory(samples: Vec<(f64, f64)>, server: &'static str, report: &Report,
         values.chunks(values.len().div_ceil(3).max(1)).map(|third| figure(median(third.to_vec()))).collect();
     results.add("RSS, the median of each third of the run", format!("{} MiB", thirds.join(" → ")));
     results.add("RSS, the highest sample", format!("{} MiB", figure(values.into_iter().reduce(f64::max))));
-    draw_memory(samples, server, report);
+    draw_memory("scale-memory", samples, server, report);
 }
 
-fn draw_memory(samples: Vec<(f64, f64)>, server: &'static str, report: &Report) {
+fn draw_memory(name: &str, samples: Vec<(f64, f64)>, server: &'static str, report: &Report) {
     let (title, lines) = ("Resident memory under load".to_owned(), vec![(server.trim_end_matches(" + etcd"), samples)]);
-    report.draw("scale-memory", &Chart { title, x_label: "Minutes", y_label: "MiB", scale: Scale::Linear, lines });
+    report.draw(name, &Chart { title, x_label: "Minutes", y_label: "MiB", scale: Scale::Linear, lines });
 }
 
 fn print_latencies(mut latencies: BTreeMap<&'static str, Vec<f64>>, results: &mut Results) {

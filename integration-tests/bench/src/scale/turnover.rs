@@ -137,7 +137,7 @@ pub(super) async fn run(
     }
 
     let points = samples.take().into_iter().map(|sample| ((sample.at - start).as_secs_f64() / 60.0, sample.rss));
-    draw_memory(points.collect(), options.target()?.title, report);
+    draw_memory("turnover-memory", points.collect(), options.target()?.title, report);
     table(&[&["MiB", "RSS"][..], &PARTS.map(|(title, _)| title)].concat(), phases.0);
     Ok(())
 }
