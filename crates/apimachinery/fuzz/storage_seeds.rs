@@ -93,8 +93,15 @@ fn store() -> Vec<Vec<u8>> {
     vec![[vec![0], head, entries].concat(), vec![1], vec![1, 1, 2, 0, 1], pages.concat(), padded(&[b"\x03x00ff"], 40)]
 }
 
+fn arguments() -> Vec<Vec<u8>> {
+    let line = r#"--a --b=0x1_0 --c=1e-3 --d=1m7.5s --e=::1 --f="a,""b",https://u:p@h --g=5+5 --h=a=b,c --i=a=b,c
+        --j="a=b,c",d=e --k=kube:A=true --l=1,2 --m=64Ki --n=a=1 --o=v1.2.3 -v2 --file=[a,b] --cert-dir=/a
+        --tls_cert_file=a --tls-sni-cert-key=a,b:c,d"#;
+    line.split_whitespace().map(|word| format!("{word}\0/a\0/b").into()).collect()
+}
+
 /// Returns each seed with the name of its target.
 pub(crate) fn seeds() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
-    let all = [("backup", backup()), ("snapshot", snapshot()), ("store", store())];
+    let all = [("backup", backup()), ("snapshot", snapshot()), ("store", store()), ("arguments", arguments())];
     all.into_iter().flat_map(|(target, seeds)| seeds.into_iter().map(move |seed| (target, seed)))
 }
