@@ -29,6 +29,10 @@ pub struct WebhookState {
     hook: Arc<Hook>,
 }
 
+// Released without the client, whose trait objects would take these away.
+impl std::panic::UnwindSafe for WebhookState {}
+impl std::panic::RefUnwindSafe for WebhookState {}
+
 impl WebhookState {
     /// Returns the client that calls it.
     pub fn client(&self) -> &outbound::Webhook {
