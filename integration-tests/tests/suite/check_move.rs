@@ -46,7 +46,7 @@ fn version_change_is_reported() {
 }
 
 /// Stores the same pod templates, about 1 MB in protobuf, through a server with these flags.
-fn fill(flags: &[&str]) {
+fn fill(etcd: &Etcd, flags: &[&str]) {
     let mut server = Server::prepare();
     server.set_arguments(flags);
     server.run();
@@ -55,6 +55,8 @@ fn fill(flags: &[&str]) {
     for n in 0..20 {
         let object = json!({"metadata": {"name": format!("t{n}")}, "template": {"spec": {"containers": [container]}}});
         server.made("/api/v1/namespaces/default/podtemplates", object);
+        // This commits the write, and leaves no free pages, which would count against the quota.
+        etcd.call("/v3/maintenance/defragment", &json!({})).expect("an answer");
     }
 }
 
@@ -66,12 +68,8 @@ fn projected_size_matches_json_store() {
     let servers = format!("--etcd-servers={}", main.url());
     let [to_small, to_oracle] =
         [&small, &oracle].map(|etcd| format!("--etcd-servers-overrides=/podtemplates#{}", etcd.url()));
-    fill(&[&servers, &to_small, PROTOBUF]);
-    fill(&[&servers, &to_oracle]);
-    // This commits the last writes, and leaves no free pages.
-    for etcd in [&small, &oracle] {
-        etcd.call("/v3/maintenance/defragment", &json!({})).expect("an answer");
-    }
+    fill(&small, &[&servers, &to_small, PROTOBUF]);
+    fill(&oracle, &[&servers, &to_oracle]);
 
     let output = check(main.dir(), &[&servers, &to_small]);
     let error = output.lines().find(|line| line.starts_with("error: etcd for podtemplates takes")).expect(&output);
