@@ -142,6 +142,6 @@ swap() {
     retry mirror_hash
     previous=$(mirror_hash)
     from_manual 'mv new.yaml'
+    runs 0 "$1" >/dev/null || { echo "the script ended before the new pod was ready" >&2; return 1; }
     retry has_new_mirror_pod "$previous"
-    retry runs 0 "$1"
 }
