@@ -421,3 +421,38 @@ fn gated_fields_are_dropped_where_an_older_version_is_stored() {
     let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "a.b/gpu"}});
     assert_eq!(server.made("/apis/resource.k8s.io/v1/deviceclasses", class)["spec"], json!({}));
 }
+
+#[test]
+fn pod_security_follows_emulated_version() {
+    let root = json!({"runAsUser": 0, "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"}});
+    // The level, a member of the container, and the releases that admit it.
+    let cases = [
+        ("restricted", "securityContext", root, 35..=36),
+        ("baseline", "securityContext", json!({"procMount": "Unmasked"}), 35..=36),
+        ("baseline", "livenessProbe", json!({"tcpSocket": {"host": "a.test", "port": 80}}), 33..=33),
+    ];
+    for minor in 33..=35 {
+        let mut server = Server::prepare();
+        server.set_arguments(&[&format!("--emulated-version=1.{minor}"), "--disable-admission-plugins=ServiceAccount"]);
+        server.run();
+        for (n, (level, member, value, admitting)) in cases.iter().enumerate() {
+            for (mode, version) in [("enforce", "latest"), ("enforce", "v1.36"), ("warn", "latest")] {
+                let name = format!("{mode}-{version}-{n}").replace('.', "-");
+                let label = format!("pod-security.kubernetes.io/{mode}");
+                let labels = json!({format!("{label}-version"): version, label: level});
+                server.made("/api/v1/namespaces", json!({"metadata": {"name": name, "labels": labels}}));
+                let spec = json!({"hostUsers": false, "containers": [{"name": "c", "image": "i", *member: value}]});
+                let pod = json!({"metadata": {"name": "p"}, "spec": spec});
+                let reply = server.request("POST", &format!("/api/v1/namespaces/{name}/pods"), Some(&pod));
+                let expected = match mode {
+                    _ if admitting.contains(&minor) => (201, false),
+                    "warn" => (201, true),
+                    _ => (403, false),
+                };
+                let is_warned = reply.headers.iter().any(|(name, _)| name == "warning");
+                assert_eq!((reply.status, is_warned), expected, "1.{minor} {name}");
+            }
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! The table of Pod Security checks, and the reporting of violations.
 
-use apimachinery::{Map, Value, compatibility::release, meta::Meta};
+use apimachinery::{Map, Value, meta::Meta};
 
 use super::{
     baseline as b,
@@ -113,13 +113,13 @@ impl Check {
     }
 }
 
-/// Returns a pod's violations of the given level and version.
-pub(super) fn findings(demand: Demand, pod: &Pod<'_>) -> Vec<Finding> {
+/// Returns a pod's violations of the given level and version, on a server that emulates a minor version.
+pub(super) fn findings(demand: Demand, emulated: u32, pod: &Pod<'_>) -> Vec<Finding> {
     if demand.level == Level::Privileged {
         return Vec::new();
     }
     // A release does not know the standards of later ones.
-    let demand = Demand { version: demand.version.min(Version::Minor(release())), ..demand };
+    let demand = Demand { version: demand.version.min(Version::Minor(emulated)), ..demand };
     let made = |check: &&Check| check.level <= demand.level && check.at(demand.version).is_some();
     let is_replaced = |check: &Check| CHECKS.iter().filter(made).any(|stricter| stricter.replaces == check.name);
     let checks = CHECKS.iter().filter(made).filter(|check| !is_replaced(check));
@@ -173,7 +173,7 @@ mod tests {
     #[track_caller]
     fn check(level: Level, version: Version, pod: &str, expect: &str) {
         let pod = json::decode(pod.as_bytes()).expect("valid JSON");
-        assert_eq!(told(&findings(Demand { level, version }, &Pod::of(&pod))), expect);
+        assert_eq!(told(&findings(Demand { level, version }, 36, &Pod::of(&pod))), expect);
     }
 
     #[test]

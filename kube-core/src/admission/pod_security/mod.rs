@@ -24,7 +24,7 @@ use apimachinery::{
     },
 };
 use async_trait::async_trait;
-use checks::{Finding, Pod, findings, reasons, told};
+use checks::{Finding, Pod, reasons, told};
 use generic_server::audit;
 pub use policy::PodSecuritySettings;
 use policy::{Demand, Labels, Level, MODES, Policy};
@@ -120,15 +120,15 @@ impl PodSecurity {
         }
         note_errors(a, &errors);
         note(a, ENFORCED, policy.enforce.to_string());
-        let found = findings(policy.enforce, &pod_seen);
+        let found = self.findings(policy.enforce, &pod_seen);
         metrics::evaluated(a, "enforce", policy.enforce, found.is_empty());
-        note_violations(a, policy.audit, &pod_seen);
+        self.note_violations(a, policy.audit, &pod_seen);
         if !found.is_empty() {
             let demand = policy.enforce.to_string();
             let status = a.forbidden(pod, format!("violates PodSecurity {demand:?}: {}", told(&found)));
             return Err(status.because(|| cause(policy.enforce, &found)));
         }
-        warn(a, policy.warn, &pod_seen, warnings);
+        self.warn(a, policy.warn, &pod_seen, warnings);
         Ok(())
     }
 
@@ -160,9 +160,29 @@ impl PodSecurity {
             return Ok(());
         }
         note_errors(a, &errors);
-        note_violations(a, policy.audit, &pod);
-        warn(a, policy.warn, &pod, warnings);
+        self.note_violations(a, policy.audit, &pod);
+        self.warn(a, policy.warn, &pod, warnings);
         Ok(())
+    }
+
+    fn findings(&self, demand: Demand, pod: &Pod<'_>) -> Vec<Finding> {
+        checks::findings(demand, self.pods.settings().versions.emulated, pod)
+    }
+
+    fn note_violations(&self, a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>) {
+        if let Some(text) = violations(demand, &self.findings(demand, pod)) {
+            metrics::evaluated(a, "audit", demand, false);
+            note(a, VIOLATIONS, text);
+        }
+    }
+
+    fn warn(&self, a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>, warnings: &mut Vec<String>) {
+        let found = self.findings(demand, pod);
+        if let Some(text) = violations(demand, &found) {
+            metrics::evaluated(a, "warn", demand, false);
+            refusal::record(&text, || cause(demand, &found));
+            warnings.push(text);
+        }
     }
 
     /// Returns whether the namespace or user is exempt.
@@ -226,7 +246,7 @@ impl PodSecurity {
             looked_at += 1;
             let pod = self.pods.decode(&object.json())?;
             let seen = Pod::of(&pod);
-            let wrong = if self.settings.spares_class(seen.spec) { Vec::new() } else { findings(demand, &seen) };
+            let wrong = if self.settings.spares_class(seen.spec) { Vec::new() } else { self.findings(demand, &seen) };
             if !wrong.is_empty() {
                 let name = Str::from(object.name());
                 let (first, count) = found.entry(reasons(&wrong)).or_insert_with(|| (name.clone(), 0));
@@ -290,28 +310,12 @@ fn note_errors(a: &Attributes<'_>, errors: &[FieldError]) {
     }
 }
 
-fn note_violations(a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>) {
-    if let Some(text) = violations(demand, pod) {
-        metrics::evaluated(a, "audit", demand, false);
-        note(a, VIOLATIONS, text);
-    }
-}
-
-fn warn(a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>, warnings: &mut Vec<String>) {
-    if let Some(text) = violations(demand, pod) {
-        metrics::evaluated(a, "warn", demand, false);
-        refusal::record(&text, || cause(demand, &findings(demand, pod)));
-        warnings.push(text);
-    }
-}
-
 fn cause(demand: Demand, found: &[Finding]) -> RefusalCause {
     RefusalCause::PodSecurity { standard: demand.to_string(), is_unset: found.iter().all(|finding| finding.is_unset) }
 }
 
-fn violations(demand: Demand, pod: &Pod<'_>) -> Option<String> {
-    let found = findings(demand, pod);
-    (!found.is_empty()).then(|| format!("would violate PodSecurity \"{demand}\": {}", told(&found)))
+fn violations(demand: Demand, found: &[Finding]) -> Option<String> {
+    (!found.is_empty()).then(|| format!("would violate PodSecurity \"{demand}\": {}", told(found)))
 }
 
 /// Returns the warning for a namespace whose labels are ignored.
