@@ -1,14 +1,15 @@
 //! What exists only for programs that were written against a release.
 #![allow(deprecated, reason = "these items use each other")]
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
+use apimachinery::{Value, schema::Schema};
 use arc_swap::ArcSwap;
 use generic_server::table::ResourceTable;
 use outbound::Resolver;
 use registry::{Backing, admission::Admission};
 
-use crate::{ApiExtensions, ExtensionsBuilder, Safeguards};
+use crate::{ApiExtensions, ExtensionsBuilder, Safeguards, impact::lost_on_round_trip};
 
 /// The inputs for building the apiextensions server.
 #[deprecated(note = "use `ExtensionsBuilder`")]
@@ -37,4 +38,11 @@ pub fn build_guarded(options: ExtensionsOptions<'_>, safeguards: Safeguards) -> 
 
 fn builder(options: ExtensionsOptions<'_>) -> ExtensionsBuilder<'_> {
     ExtensionsBuilder::new(options.backing, options.admission, options.services, options.table)
+}
+
+/// Returns the fields of `before` that are gone or mean something else in `after`, with `[*]` for the items of a list.
+/// `bare` is the result of the same round trip without pruning and defaults. All are in the version of `schema`.
+#[deprecated(note = "use `impact::round_trip`")]
+pub fn lost_by_webhook(schema: &Schema, before: &Value, bare: &Value, after: &Value) -> BTreeSet<String> {
+    lost_on_round_trip(schema, before, bare, after, &BTreeSet::new())
 }

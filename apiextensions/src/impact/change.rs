@@ -1,6 +1,6 @@
 //! Finds what a change of a CRD does to one object, by reading and writing it under both definitions.
 
-mod round_trip;
+mod webhook;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

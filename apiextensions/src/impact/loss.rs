@@ -17,22 +17,30 @@ const MAX_FIELDS: usize = 100;
 
 /// The states of a value on its way to the storage version and back.
 #[derive(Clone, Copy)]
-struct RoundTrip<'a> {
+struct States<'a> {
     before: &'a Value,
     /// What the webhook alone makes of it.
     bare: Option<&'a Value>,
-    /// What it is with defaults.
+    /// What it is with pruning and defaults.
     after: Option<&'a Value>,
     schema: Option<&'a Schema>,
     /// Whether it is a struct's field. No type omits the values of a map or the items of a list.
     is_field: bool,
+    /// The fields that the other version's schema removed from the webhook's result.
+    pruned: &'a BTreeSet<String>,
 }
 
 /// Returns the fields of `before` that are gone or mean something else in `after`, with `[*]` for the items of a list.
-/// `bare` is the result of the same round trip without defaults. All are in the version of `schema`.
-pub fn lost_by_webhook(schema: &Schema, before: &Value, bare: &Value, after: &Value) -> BTreeSet<String> {
+/// `bare` is the result of the same round trip without pruning and defaults. All are in the version of `schema`.
+pub(crate) fn lost_on_round_trip(
+    schema: &Schema,
+    before: &Value,
+    bare: &Value,
+    after: &Value,
+    pruned: &BTreeSet<String>,
+) -> BTreeSet<String> {
     let mut lost = BTreeSet::new();
-    RoundTrip { before, bare: Some(bare), after: Some(after), schema: Some(schema), is_field: false }
+    States { before, bare: Some(bare), after: Some(after), schema: Some(schema), is_field: false, pruned }
         .compare(&Path::ROOT, &mut lost);
     // Webhooks keep data of their own here, so a value may change.
     for member in ["labels", "annotations"] {
@@ -43,18 +51,25 @@ pub fn lost_by_webhook(schema: &Schema, before: &Value, bare: &Value, after: &Va
     lost
 }
 
-impl RoundTrip<'_> {
+impl States<'_> {
+    fn is_omitted(self) -> bool {
+        self.bare.is_none_or(|bare| bare.is_null() && !self.before.is_null())
+    }
+
     fn compare(self, at: &Path<'_>, lost: &mut BTreeSet<String>) {
         let is_kept = match (self.before, self.after) {
             (before, Some(after)) if before == after => true,
-            (before, after) if self.bare.is_none_or(Value::is_null) && is_zero(before, self.schema) => {
-                after.map_or(self.is_field, |after| is_zero(after, self.schema))
+            (before, after) if self.is_omitted() => {
+                is_zero(before, self.schema)
+                    && after.map_or(self.is_field, |after| is_zero(after, self.schema))
+                    && !self.pruned.contains(&at.to_string())
             }
             (Value::Object(before), Some(Value::Object(after))) => {
                 for (name, before) in before.iter().filter(|(name, _)| !at.is_root() || name.as_str() != "metadata") {
                     let (schema, is_field) = member(self.schema, name);
                     let bare = self.bare.and_then(|bare| bare.get(name));
-                    RoundTrip { before, bare, after: after.get(name), schema, is_field }.compare(&at.field(name), lost);
+                    States { before, bare, after: after.get(name), schema, is_field, ..self }
+                        .compare(&at.field(name), lost);
                 }
                 true
             }
@@ -65,7 +80,7 @@ impl RoundTrip<'_> {
                 };
                 let bare = self.bare.and_then(Value::as_array).unwrap_or_default();
                 for (i, before) in before.iter().enumerate() {
-                    RoundTrip { before, bare: bare.get(i), after: after.get(i), schema, is_field: false }
+                    States { before, bare: bare.get(i), after: after.get(i), schema, is_field: false, ..self }
                         .compare(&at.key("*"), lost);
                 }
                 true
@@ -90,6 +105,7 @@ fn member<'a>(parent: Option<&'a Schema>, name: &str) -> (Option<&'a Schema>, bo
     }
 }
 
+/// A struct is never a zero: that `selfSigned: {}` is present has a meaning. Without a schema, any object may be one.
 fn is_zero(value: &Value, schema: Option<&Schema>) -> bool {
     match value {
         Value::Null => true,
@@ -98,10 +114,9 @@ fn is_zero(value: &Value, schema: Option<&Schema>) -> bool {
         Value::Float(number) => *number == 0.0,
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
-        Value::Object(members) => members.iter().all(|(name, value)| {
-            let (schema, is_field) = member(schema, name);
-            is_field && is_zero(value, schema)
-        }),
+        Value::Object(members) => {
+            members.is_empty() && schema.is_some_and(|schema| matches!(schema.shape, Shape::Map(_)))
+        }
     }
 }
 
@@ -144,13 +159,17 @@ mod tests {
         let schema = structural::parse(&json::decode(SCHEMA.as_bytes()).unwrap());
         let [one, two, three] =
             [before, bare, after].map(|text| json::decode(format!("{{{text}}}").as_bytes()).unwrap());
-        assert_eq!(Vec::from_iter(lost_by_webhook(&schema, &one, &two, &three)).join(" "), expected, "{before}");
+        assert_eq!(
+            Vec::from_iter(lost_on_round_trip(&schema, &one, &two, &three, &BTreeSet::new())).join(" "),
+            expected,
+            "{before}"
+        );
     }
 
     #[test]
     fn respelling_is_no_loss() {
         for (before, after) in [
-            (r#""a":false,"b":0,"c":"","d":[],"e":{"f":0},"g":null,"map":{}"#, ""),
+            (r#""a":false,"b":0,"c":"","d":[],"e":{"f":0},"g":null,"map":{}"#, r#""e":{}"#),
             (r#""a":[{"b":"90s","c":false}]"#, r#""a":[{"b":"1m30s","new":1}]"#),
             (r#""a":"1024Mi","b":"0.5","c":2,"amount":"1.0""#, r#""a":"1Gi","b":"500m","c":"2","amount":"1""#),
             (r#""a":"2026-01-01T01:00:00.000+01:00","b":2.0"#, r#""a":"2026-01-01T00:00:00Z","b":2"#),
@@ -164,6 +183,7 @@ mod tests {
     fn other_value_is_lost() {
         for (before, after, lost) in [
             (r#""a":true,"b":{"c":1},"d":[0],"map":{"k":""}"#, "", "a b d map"),
+            (r#""a":{},"b":{"c":false},"d":{}"#, r#""d":null"#, "a b d"),
             (r#""a":[0,1],"map":{"k":""}"#, r#""a":[1],"map":{}"#, "a map.k"),
             (r#""a":[{"b":"90s"}],"c":"1G""#, r#""a":[{"b":"1m"}],"c":"1Gi""#, "a[*].b c"),
             (r#""a":"1.10","b":"007","c":"2","d":false"#, r#""a":"1.1","b":"7","c":2,"d":true"#, "a b c d"),

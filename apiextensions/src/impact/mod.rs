@@ -8,12 +8,17 @@ mod change;
 mod difference;
 mod loss;
 mod pages;
+mod round_trip;
 mod summary;
 #[cfg(test)]
 mod tests;
 
 pub use change::{CrdChange, Effect, EffectKind};
 pub use difference::lost_fields;
-pub use loss::lost_by_webhook;
+pub(crate) use loss::lost_on_round_trip;
 pub use pages::{StoredPages, decode_stored};
+pub use round_trip::{RoundTrip, round_trip};
 pub use summary::Impact;
+
+#[allow(deprecated, reason = "released")]
+pub use crate::compat::lost_by_webhook;

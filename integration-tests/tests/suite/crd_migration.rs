@@ -34,13 +34,17 @@ fn start(fields: &Value) -> Server {
 }
 
 fn store_in_v2(server: &Server, old: &Value, new: &Value, webhook: Option<&Webhook>) {
+    let reply = try_store_in_v2(server, old, new, webhook);
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
+fn try_store_in_v2(server: &Server, old: &Value, new: &Value, webhook: Option<&Webhook>) -> Reply {
     let conversion = webhook.map(|webhook| {
         let config = json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
         json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": config}})
     });
     let spec = json!({"versions": [version("v1", false, old), version("v2", true, new)], "conversion": conversion});
-    let reply = server.request("PATCH", CRD, Some(&json!({"spec": spec})));
-    assert_eq!(reply.status, 200, "{}", reply.text());
+    server.request("PATCH", CRD, Some(&json!({"spec": spec})))
 }
 
 /// Starts a webhook that converts each spec, to v2 if it is given `true`. It fails on objects named `bad`.
@@ -215,4 +219,66 @@ fn undeclared_result_spares_appliers() {
     store_in_v2(&server, &old, &new, Some(&webhook));
     assert!(wait_for(&server, "MigrationFailed").contains("returns spec.colour, which v2 does not declare"));
     assert_eq!(apply(&server, "v1", "a", "git", json!({"colour": "red"})).status, 200);
+}
+
+/// Stores one object for each kind of zero in `spec.v.KIND`, and changes the CRD to the versions that `versions` makes of
+/// that schema. Protection and the migration must both find that exactly the objects `lost` lose a field.
+fn check_zeros(versions: fn(Value) -> [Value; 2], convert: fn(&Value, bool) -> Value, lost: &[&str]) {
+    let text = json!({"type": "string"});
+    let zeros = [
+        ("bool", json!({"type": "boolean"}), json!(false)),
+        ("int", json!({"type": "integer"}), json!(0)),
+        ("list", json!({"type": "array", "items": text}), json!([])),
+        ("map", json!({"type": "object", "additionalProperties": text}), json!({})),
+        ("struct", json!({"type": "object", "properties": {"note": text}}), json!({})),
+        ("text", text, json!("")),
+    ];
+    let fields: Value = zeros.iter().map(|(name, schema, _)| (*name, schema.clone())).collect();
+    let fields = json!({"v": {"type": "object", "properties": fields}});
+    let server = start(&fields);
+    for (name, _, zero) in zeros {
+        assert_eq!(apply(&server, "v1", name, "git", json!({"v": {name: zero}})).status, 201);
+    }
+    let protect = |value: &str| {
+        let patch = json!({"metadata": {"annotations": {"kube-apiserver/protect-objects": value}}});
+        assert_eq!(server.request("PATCH", CRD, Some(&patch)).status, 200);
+    };
+    let webhook = converting(convert);
+    let [old, new] = versions(fields);
+    protect("true");
+    let refusal = try_store_in_v2(&server, &old, &new, Some(&webhook));
+    assert_eq!(refusal.status, 403, "{}", refusal.text());
+    for name in ZEROS {
+        assert_eq!(refusal.text().contains(&format!("spec.v.{name}")), lost.contains(&name), "{}", refusal.text());
+    }
+    protect("false");
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    let message = wait_for(&server, "FieldsWouldBeLost");
+    assert!(message.contains(&format!("Left alone: default/{}.", lost.join(", default/"))), "{message}");
+}
+
+const ZEROS: [&str; 6] = ["bool", "int", "list", "map", "struct", "text"];
+
+#[test]
+fn pruned_zero_is_lost() {
+    let without = |old| [old, json!({"v": {"type": "object"}})];
+    check_zeros(without, |spec, _| spec.clone(), &ZEROS);
+    // It is no excuse that the webhook would have omitted it on the way back.
+    check_zeros(without, |spec, is_up| if is_up { spec.clone() } else { json!({"v": {}}) }, &ZEROS);
+}
+
+#[test]
+fn renamed_and_pruned_zero_is_lost() {
+    let rename = |spec: &Value, is_up| if is_up { json!({"w": spec["v"]}) } else { json!({"v": spec["w"]}) };
+    check_zeros(|old| [old, json!({"w": {"type": "object"}})], rename, &ZEROS);
+}
+
+#[test]
+fn hidden_zero_is_lost() {
+    check_zeros(|new| [json!({"v": {"type": "object"}}), new], |spec, _| spec.clone(), &ZEROS);
+}
+
+#[test]
+fn omitted_struct_is_lost() {
+    check_zeros(|both| [both.clone(), both], |_, _| json!({"v": {}}), &["struct"]);
 }

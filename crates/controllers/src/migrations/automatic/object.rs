@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use apiextensions::impact::{decode_stored, lost_by_webhook, lost_fields};
+use apiextensions::impact::{RoundTrip, decode_stored, lost_fields, round_trip};
 use apimachinery::{
     Value,
     meta::{GvrRef, Meta, kind_of, status::Status},
@@ -93,8 +93,7 @@ fn read(kind: &StoredKind, value: &KeyValue) -> Result<Value, Status> {
     })
 }
 
-/// Returns an object in the storage version, with its defaults, and the fields that it loses there. Only the way back
-/// can tell whether a webhook has moved a field or dropped it.
+/// Returns an object in the storage version, with its defaults, and the fields that it loses there.
 async fn convert(
     kind: &StoredKind,
     stored: &Value,
@@ -103,23 +102,18 @@ async fn convert(
 ) -> Result<(Value, BTreeSet<String>), Status> {
     let (lister, storage) = (&kind.lister, &kind.lister.row);
     let own = managers::row_of(lister, read.str_at(&["apiVersion"]).unwrap_or_default())?;
-    let mut bare = lister.value_of_request(storage, read.clone()).await?;
-    let undeclared = offload::once(size, || {
-        let undeclared = schema::prune(&storage.schema, &mut bare);
-        schema::prune_converted(&storage.schema, &mut bare);
-        undeclared
-    });
-    let object = offload::once(size, || defaulted(storage, &bare))?;
-    let back = lister.value_as(own, object.clone()).await?;
-    if !matches!(own.conversion, Some(Converter::Remote(_))) {
+    let Some(Converter::Remote(webhook)) = &own.conversion else {
+        let mut object = lister.value_of_request(storage, read.clone()).await?;
+        offload::once(size, || {
+            schema::prune_converted(&storage.schema, &mut object);
+            schema::try_apply_defaults(&storage.schema, &mut object).map_err(Status::request_entity_too_large)
+        })?;
+        let back = lister.value_as(own, object.clone()).await?;
         return Ok((object, offload::once(size, || lost_fields(stored, &back))));
-    }
-    let bare = if bare == object { back.clone() } else { lister.value_as(own, bare).await? };
-    let lost = offload::once(size, || {
-        // The next write through the old version adds that version's defaults.
-        let on_write = lost_by_webhook(&own.schema, read, &bare, &defaulted(own, &back)?);
-        Ok::<_, Status>(&lost_by_webhook(&own.schema, stored, &bare, &back) | &on_write)
-    })?;
+    };
+    let mut trips = round_trip(&**webhook, &[(stored.clone(), read.clone())], own, storage, size).await?;
+    let RoundTrip { converted, undeclared, mut lost, .. } = trips.pop().expect("each object has a result");
+    lost.extend(offload::once(size, || lost_fields(stored, read)));
     // An apply converts the object to the version of each manager, and does not prune it.
     if let Some(field) = undeclared.first()
         && lost.is_empty()
@@ -131,13 +125,7 @@ async fn convert(
             own.version, storage.version
         )));
     }
-    Ok((object, lost))
-}
-
-fn defaulted(row: &Resource, object: &Value) -> Result<Value, Status> {
-    let mut object = object.clone();
-    schema::try_apply_defaults(&row.schema, &mut object).map_err(Status::request_entity_too_large)?;
-    Ok(object)
+    Ok((converted, lost))
 }
 
 fn has_applier(object: &Value, row: &Resource) -> bool {

@@ -1,19 +1,16 @@
 //! Finds what objects lose in the versions that only a conversion webhook reaches.
-//!
-//! Only the way there and back can tell whether a field was moved or dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use apimachinery::{
     Str, Value,
     meta::{kind_of, status::Status},
-    schema,
 };
 use generic_server::offload;
 use registry::resource::{RemoteConversion, Resource};
 
 use super::{CrdChange, Effect, EffectKind, conformed};
-use crate::impact::{loss::lost_by_webhook, lost_fields};
+use crate::impact::{lost_fields, round_trip};
 
 /// The lost fields of each object in a batch.
 type Losses = Vec<BTreeSet<String>>;
@@ -54,14 +51,14 @@ impl CrdChange {
         other: &Str,
     ) -> Result<Losses, Status> {
         let own = &self.new.rows[own];
-        let lost = round_trip(webhook, stored, own, &self.new.rows[other]).await?;
+        let lost = lost_in(webhook, stored, own, &self.new.rows[other]).await?;
         let Some(old) = &self.old else { return Ok(lost) };
         let had_role = *other == old.storage || *other != self.new.storage && old.served.contains(other);
         if !had_role || lost.iter().all(BTreeSet::is_empty) {
             return Ok(lost);
         }
         let earlier = if old.has_webhook {
-            round_trip(webhook, stored, own, &old.rows[other]).await?
+            lost_in(webhook, stored, own, &old.rows[other]).await?
         } else {
             each(stored, |stored| lost_fields(stored, &old.converted(stored, other)))
         };
@@ -69,28 +66,15 @@ impl CrdChange {
     }
 }
 
-/// Converts objects from their own version to another and back.
-async fn round_trip(
+/// Returns what objects lose in another version than their own.
+async fn lost_in(
     webhook: &dyn RemoteConversion,
     stored: &[Value],
     own: &Resource,
     other: &Resource,
 ) -> Result<Losses, Status> {
-    let read = each(stored, |object| conformed(own, object.clone()));
-    let bare = each(&webhook.convert_unpruned(read, &other.api_version()).await?, |object| pruned(other, object));
-    let defaulted = each(&bare, |object| conformed(other, object.clone()));
-    let has_defaults = bare != defaulted;
-    let back = webhook.convert(defaulted, &own.api_version()).await?;
-    let bare_back = if has_defaults { webhook.convert(bare, &own.api_version()).await? } else { back.clone() };
-    Ok(each(stored.iter().zip(bare_back).zip(back), |((stored, bare), back)| {
-        lost_by_webhook(&own.schema, &pruned(own, stored), &bare, &conformed(own, back))
-    }))
-}
-
-fn pruned(row: &Resource, object: &Value) -> Value {
-    let mut object = object.clone();
-    schema::prune_converted(&row.schema, &mut object);
-    object
+    let objects = each(stored, |object| (object.clone(), conformed(own, object.clone())));
+    Ok(round_trip(webhook, &objects, own, other, usize::MAX).await?.into_iter().map(|trip| trip.lost).collect())
 }
 
 /// Maps a batch off the reactor.

@@ -1,0 +1,73 @@
+//! Converts objects to another version and back through a webhook, for protection and for the migration.
+//!
+//! Only the way back can tell whether a field was moved or dropped.
+
+use std::collections::BTreeSet;
+
+use apimachinery::{Value, meta::status::Status, schema};
+use generic_server::offload;
+use registry::resource::{RemoteConversion, Resource};
+
+use super::{loss::lost_on_round_trip, lost_fields};
+
+/// What becomes of an object in another version.
+#[non_exhaustive]
+pub struct RoundTrip {
+    /// The object in that version, pruned and defaulted.
+    pub converted: Value,
+    /// The fields that the webhook returned, and that version does not declare.
+    pub undeclared: Vec<String>,
+    /// The fields that do not come back, with `[*]` for the items of a list.
+    pub lost: BTreeSet<String>,
+}
+
+/// Converts objects from their own version to another and back. Each is given as it is stored and as it is read, and
+/// `size` is their length in bytes. Fields that their own version hides already are not reported.
+///
+/// # Errors
+/// The webhook fails, or the defaults make an object too large.
+#[boxed::future]
+pub async fn round_trip(
+    webhook: &dyn RemoteConversion,
+    objects: &[(Value, Value)],
+    own: &Resource,
+    other: &Resource,
+    size: usize,
+) -> Result<Vec<RoundTrip>, Status> {
+    let read = objects.iter().map(|(_, read)| read.clone()).collect();
+    let returned = webhook.convert_unpruned(read, &other.api_version()).await?;
+    let converted = offload::once(size, || {
+        returned.iter().map(|object| defaulted(other, pruned(other, object))).collect::<Result<Vec<_>, _>>()
+    })?;
+    let back = webhook.convert_unpruned(converted.clone(), &own.api_version()).await?;
+    // A second trip, on which no schema acts, shows what the webhook itself omits.
+    let bare = if converted == returned {
+        back.clone()
+    } else {
+        webhook.convert_unpruned(returned.clone(), &own.api_version()).await?
+    };
+    let judge = |(i, converted): (usize, Value)| {
+        let (stored, read) = &objects[i];
+        let mut declared = returned[i].clone();
+        let undeclared = schema::prune(&other.schema, &mut declared);
+        let removed = lost_fields(&returned[i], &declared);
+        let lost = |before: &Value, after: &Value| lost_on_round_trip(&own.schema, before, &bare[i], after, &removed);
+        let back = pruned(own, &back[i]);
+        let on_read = lost(&pruned(own, stored), &back);
+        // The next write through the object's own version adds that version's defaults.
+        let on_write = lost(read, &defaulted(own, back)?);
+        Ok(RoundTrip { converted, undeclared, lost: &on_read | &on_write })
+    };
+    offload::once(size, || converted.into_iter().enumerate().map(judge).collect())
+}
+
+fn pruned(row: &Resource, object: &Value) -> Value {
+    let mut object = object.clone();
+    schema::prune_converted(&row.schema, &mut object);
+    object
+}
+
+fn defaulted(row: &Resource, mut object: Value) -> Result<Value, Status> {
+    schema::try_apply_defaults(&row.schema, &mut object).map_err(Status::request_entity_too_large)?;
+    Ok(object)
+}
