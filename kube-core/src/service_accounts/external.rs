@@ -94,6 +94,8 @@ pub(super) struct ExternalKeys {
     pub(super) keys: Vec<(VerifyingKey, bool)>,
     /// Time of the next refresh.
     pub(super) refresh_at: Instant,
+    /// The number of fetches so far that have removed or replaced a key.
+    generation: u64,
 }
 
 /// An error that makes an external signer unusable. Messages match upstream's.
@@ -162,6 +164,10 @@ impl ExternalSigner {
         self.keys.load_full()
     }
 
+    pub(super) fn generation(&self) -> u64 {
+        self.keys.load().generation
+    }
+
     /// Checks that one of the signer's keys signed a token. An unknown key triggers a fetch.
     pub(super) async fn check_signature(self: &Arc<Self>, token: &Token<'_>) -> Result<(), &'static str> {
         let keys = self.keys_of(token.key_id()).await;
@@ -194,8 +200,8 @@ impl ExternalSigner {
             }
             let signer = self.clone();
             Ok(async move {
-                let fetched = fetch(&signer.client, &signer.metrics).await;
-                signer.keys.store(Arc::new(fetched.map_err(|(why, _)| why)?));
+                let fetched = fetch(&signer.client, &signer.metrics).await.map_err(|(why, _)| why)?;
+                signer.keys.store(Arc::new(fetched.succeeding(&signer.current())));
                 Ok(())
             })
         };
@@ -254,6 +260,13 @@ fn read_header(header: &str) -> Result<String, String> {
 }
 
 impl ExternalKeys {
+    /// Continues the previous keys' generation, unless one of them is gone. A signer may reuse an ID for another key.
+    fn succeeding(self, previous: &ExternalKeys) -> Self {
+        let is_kept = |old: &VerifyingKey| self.of(&old.id).any(|(new, _)| new.jwk() == old.jwk());
+        let is_any_withdrawn = !previous.keys.iter().all(|(old, _)| is_kept(old));
+        ExternalKeys { generation: previous.generation + u64::from(is_any_withdrawn), ..self }
+    }
+
     /// Returns the key with this ID, or all keys if the ID is empty.
     fn of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a (VerifyingKey, bool)> {
         self.keys.iter().filter(move |(key, _)| id.is_empty() || key.id == id)
@@ -327,7 +340,7 @@ fn read_keys(answer: FetchKeysResponse) -> Result<ExternalKeys, String> {
     }
     // A year is effectively never.
     let refresh_at = Instant::now() + Duration::from_secs(hint.min(365 * 24 * 3600));
-    Ok(ExternalKeys { keys, refresh_at })
+    Ok(ExternalKeys { keys, refresh_at, generation: 0 })
 }
 
 /// Calls the signer.

@@ -35,6 +35,14 @@ pub(super) struct Published {
 }
 
 impl KeySource {
+    /// Returns a number that changes whenever a key is withdrawn. A signature that was checked earlier then proves nothing.
+    pub(super) fn generation(&self) -> u64 {
+        match self {
+            KeySource::Files(_) => 0,
+            KeySource::External(signer) => signer.generation(),
+        }
+    }
+
     /// Checks that one of the keys signed a token.
     ///
     /// # Errors

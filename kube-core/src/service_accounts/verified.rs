@@ -10,6 +10,8 @@ use super::{claims::Validity, legacy::Legacy, lookup::Bound, notes::Noted};
 
 /// A token whose signature has been verified. Its validity must still be checked on each use.
 pub(super) struct Verified {
+    /// The generation of the keys just before the signature was checked.
+    pub(super) key_generation: u64,
     pub(super) user: Arc<User>,
     /// The token's audiences.
     pub(super) audiences: Vec<Str>,

@@ -36,7 +36,8 @@ impl TokenAuthenticator for Verifier {
         let now = Timestamp::now().seconds();
         let fingerprint = fingerprint(token);
         let mut notes = TokenNotes::default();
-        let verified = match self.verified.get(&fingerprint) {
+        let cached = self.verified.get(&fingerprint);
+        let verified = match cached.filter(|cached| cached.key_generation == self.settings.keys.generation()) {
             Some(verified) => {
                 verified.noted.signed(&mut notes, &self.uses);
                 verified
@@ -120,6 +121,7 @@ impl Verifier {
 
     /// Checks the signature and reads the claims.
     async fn verify(&self, token: &Token<'_>, notes: &mut TokenNotes) -> Result<Verified, TokenError> {
+        let key_generation = self.settings.keys.generation();
         self.settings.keys.check_signature(token).await?;
         if let Some(claim) = token.doubled.first() {
             let claim = claim.split('"').nth(1).unwrap_or_default();
@@ -138,6 +140,7 @@ impl Verifier {
         }
         let own = self.settings.audiences.iter().filter(|own| audiences.contains(own)).cloned().collect();
         let verified = |user: User, bound, legacy| Verified {
+            key_generation,
             user: Arc::new(user.authenticated()),
             audiences,
             own_audiences: own,

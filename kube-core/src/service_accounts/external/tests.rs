@@ -160,6 +160,23 @@ async fn a_token_is_signed_by_the_signer_and_checked_by_its_keys() {
 }
 
 #[tokio::test]
+async fn only_withdrawals_change_the_generation() {
+    let (_dir, path) = socket();
+    let state = serve(&path);
+    let signer = connect(&path).await.expect("it is there");
+    let after = async |change: fn(&mut State)| {
+        change(&mut lock(&state));
+        signer.sync().await.expect("fetched");
+        signer.generation()
+    };
+    assert_eq!(after(|_| {}).await, 0);
+    assert_eq!(after(|state| state.keys.insert(0, key("new", false))).await, 0);
+    assert_eq!(after(|state| state.keys[1].2 = true).await, 0, "only excluded from discovery");
+    assert_eq!(after(|state| state.keys.truncate(1)).await, 1);
+    assert_eq!(after(|state| state.keys[0] = key("new", false)).await, 2, "the ID is reused");
+}
+
+#[tokio::test]
 async fn what_the_signer_must_not_say_makes_no_token() {
     let (_dir, path) = socket();
     let state = serve(&path);
