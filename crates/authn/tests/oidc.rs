@@ -65,6 +65,26 @@ async fn keys_are_fetched_ahead_and_again_for_a_token_that_none_of_them_signed()
 }
 
 #[tokio::test]
+async fn withdrawn_key_is_noticed_unprompted() {
+    let (provider, key) = (FakeProvider::start().await, SigningKey::new("k"));
+    provider.describe(&provider.url());
+    provider.publish(&[&key]);
+    let (issuers, _) = issuers(provider.config(SUB));
+    let token = key.sign(&provider.claims());
+    assert_eq!(judge(&issuers, &token).await, Ok(Some("ann".to_owned())));
+    provider.publish(&[&SigningKey::new("other")]);
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(59)).await;
+    tokio::time::resume();
+    let refused = async {
+        while judge(&issuers, &token).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(50), refused).await.expect("the keys are fetched each minute");
+}
+
+#[tokio::test]
 async fn tokens_that_are_not_for_this_server_are_nobodys() {
     let provider = FakeProvider::start().await;
     let key = SigningKey::new("k");

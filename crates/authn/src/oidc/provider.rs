@@ -17,6 +17,9 @@ use super::{
 /// The delay before retrying a provider after its first failure, and the longest that it doubles to.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between two fetches of the keys. Differs: upstream fetches them only for a token that they do not verify, so
+/// it may trust a withdrawn key forever.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A provider.
 pub(super) struct Provider {
@@ -41,7 +44,7 @@ pub struct UnhealthyIssuer {
 }
 
 impl Provider {
-    /// Creates a provider and retries discovery until it succeeds or `cancel` fires.
+    /// Creates a provider that retries discovery, and then follows the keys, until `cancel` fires.
     pub(super) fn start(
         issuer: Str,
         discovery_url: Str,
@@ -91,15 +94,7 @@ impl Provider {
             match self.discover().await {
                 Ok(url) => {
                     let keys = RemoteKeys::new(url, self.client.clone(), self.metrics.clone());
-                    let keys = self.keys.get_or_init(|| keys);
-                    if let Err(error) = keys.prefetch().await {
-                        tracing::warn!(
-                            issuer = self.issuer.as_str(),
-                            error,
-                            "failed to fetch the OIDC provider's signing keys (JWKS); check its jwks_uri"
-                        );
-                    }
-                    return;
+                    return self.refresh(self.keys.get_or_init(|| keys)).await;
                 }
                 Err(error) => {
                     tracing::error!(
@@ -112,6 +107,20 @@ impl Provider {
             }
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_INTERVAL);
+        }
+    }
+
+    /// Fetches the keys again and again. After a failure, the previous ones stay in use.
+    async fn refresh(&self, keys: &Arc<RemoteKeys>) {
+        loop {
+            if let Err(error) = keys.prefetch().await {
+                tracing::warn!(
+                    issuer = self.issuer.as_str(),
+                    error,
+                    "failed to fetch the OIDC provider's signing keys (JWKS); check its jwks_uri"
+                );
+            }
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     }
 
