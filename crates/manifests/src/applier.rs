@@ -119,11 +119,23 @@ async fn attempt<'a>(
     let object = &manifest.document.value;
     loop {
         let start = Instant::now();
-        let result = client.apply_as_owner(object).await;
+        let result = apply(client, manifest).await;
         let is_transient = result.as_ref().is_err_and(|status| client.is_transient(object, status));
         if !is_transient || *deadline.get_or_init(|| Instant::now() + TRANSIENT_TIMEOUT) <= Instant::now() {
             return (manifest, result, start.elapsed());
         }
         sleep(TRANSIENT_PAUSE).await;
     }
+}
+
+async fn apply(client: &Client, manifest: &Manifest) -> Result<Vec<String>, Status> {
+    let object = &manifest.document.value;
+    // Only the server knows the scope of a custom or an aggregated kind.
+    if manifest.lacks_namespace() && client.is_namespaced(object).await? {
+        return Err(Status::bad_request(
+            "it is withheld, because it has no namespace, and the kustomization that sets one does not list it; set \
+             metadata.namespace, or remove the manifest",
+        ));
+    }
+    client.apply_as_owner(object).await
 }

@@ -34,6 +34,13 @@ pub(crate) struct Manifest {
     pub(crate) rank: Rank,
 }
 
+impl Manifest {
+    /// Returns whether it names no namespace, and must not get the default one.
+    pub(crate) fn lacks_namespace(&self) -> bool {
+        self.key.1.is_empty()
+    }
+}
+
 pub(crate) struct Contents {
     /// The files' state before they were read.
     pub(crate) stamp: Stamp,
@@ -79,7 +86,7 @@ impl Contents {
         // The rest of such a file may be as unfinished as the part that shows it.
         let broken: HashSet<&str> = errors.iter().map(|error| error.file.as_str()).collect();
         documents.retain(|document| !broken.contains(reader.file_of(document.origin)));
-        let (manifests, repeated) = in_order(documents, &reader);
+        let (manifests, repeated) = in_order(documents, &reader, &withheld);
         warnings.extend(reader.remarks(repeated));
         Contents { stamp, reader, manifests, errors, warnings, withheld }
     }
@@ -87,12 +94,13 @@ impl Contents {
 
 /// Sorts the documents, and keeps the last one for each object, since two would undo each other at every start. Also
 /// returns the warnings about that.
-fn in_order(documents: Vec<Document>, reader: &Reader) -> (Vec<Manifest>, Vec<Outcome>) {
+fn in_order(documents: Vec<Document>, reader: &Reader, withheld: &Withheld) -> (Vec<Manifest>, Vec<Outcome>) {
     let ranks = ranks(&documents.iter().map(|document| &document.value).collect::<Vec<_>>());
     let (mut by_key, mut repeated) = (HashMap::new(), Vec::new());
     for (document, rank) in documents.into_iter().zip(ranks) {
         let (object, file) = (&document.value, reader.file_of(document.origin));
-        let key = (kind_of(object).group_kind(), namespace_of(object).to_owned(), Meta::of(object).name().to_owned());
+        let namespace = if withheld.sets_namespace { Meta::of(object).namespace() } else { namespace_of(object) };
+        let key = (kind_of(object).group_kind(), namespace.to_owned(), Meta::of(object).name().to_owned());
         let hash = reload::hash(&json::encode(object));
         if let Some(earlier) = by_key.insert(key.clone(), Manifest { document, key, hash: hash.clone(), rank })
             && earlier.hash != hash

@@ -46,6 +46,9 @@ pub(crate) struct Withheld {
     pub(crate) remarks: Vec<Remark>,
     /// Whether one of them could not be opened.
     pub(crate) is_incomplete: bool,
+    /// Whether the one at the top sets a namespace. Any other file may be a resource that it has commented out, and that
+    /// was never meant for `default`.
+    pub(crate) sets_namespace: bool,
 }
 
 impl Withheld {
@@ -59,6 +62,8 @@ impl Withheld {
             let directory = file.with_file_name("");
             match kustomization {
                 Ok(Some(Kustomization { changes, inputs })) if is_any_unknown || !changes.is_empty() => {
+                    withheld.sets_namespace |=
+                        directory == top && changes.iter().any(|field| field.eq_ignore_ascii_case("namespace"));
                     if !changes.is_empty() {
                         let message = format!(
                             "none of this kustomization's resources is applied, because it would change them ({}); \

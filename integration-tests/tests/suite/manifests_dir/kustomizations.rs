@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink};
 
-use super::{becomes, directory, map, prepare, problems, value, write};
+use super::{WIDGETS_CRD, becomes, directory, get, map, prepare, problems, value, write};
 
 /// The oracle is kubectl's kustomize: a resource is applied if a field leaves its rendered form as it is.
 #[test]
@@ -75,4 +75,23 @@ fn mounted_kustomization_spares_other_files() {
     assert!(value(&server, "listed").is_null() && value(&server, "plain") == "a");
     fs::remove_file(mounted.join("Kustomization")).expect("removed");
     becomes(&server, "listed", "patched");
+}
+
+#[test]
+fn unlisted_objects_get_no_default_namespace() {
+    let mut server = prepare(&[]);
+    write(&server, "kustomization.yaml", "Namespace: team\nresources:\n# - b.yaml\n# - more/c.yaml\n");
+    write(&server, "a.yaml", &map("explicit, namespace: default", "a"));
+    write(&server, "b.yaml", &(map("bare", "a") + &map("explicit", "shadow") + WIDGETS_CRD));
+    write(&server, "more/c.yaml", &map("nested, namespace: ''", "a"));
+    write(&server, "widget.yaml", include_str!("../../../../deploy/examples/widget.yaml"));
+    server.run();
+    assert_eq!(["explicit", "bare", "nested"].map(|name| value(&server, name) == "a"), [true, false, false]);
+    assert_eq!(get(&server, "/apis/example.com/v1/widgets")["items"].as_array().map(Vec::len), Some(0));
+    let reported = problems(&server);
+    assert!(["b.yaml:", "more/c.yaml:", "widget.yaml:"].iter().all(|file| reported.contains(file)), "{reported}");
+
+    fs::remove_file(directory(&server).join("kustomization.yaml")).expect("removed");
+    becomes(&server, "bare", "a");
+    server.in_the_end("no problems", || problems(&server).is_empty());
 }
