@@ -1,5 +1,7 @@
 //! A test CA and the certificates it issues.
 
+use std::time::SystemTime;
+
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
@@ -41,6 +43,18 @@ impl Authority {
         for (of_type, organization) in types.into_iter().zip(organizations) {
             params.distinguished_name.push(of_type, *organization);
         }
+        self.sign(&params)
+    }
+
+    /// Issues a client certificate that expires at the given time.
+    pub fn issue_until(&self, common_name: &str, expiry: SystemTime) -> Issued {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, common_name);
+        params.not_after = expiry.into();
+        self.sign(&params)
+    }
+
+    fn sign(&self, params: &CertificateParams) -> Issued {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.0).expect("a certificate");
         Issued { certificate: certificate.pem(), key: key.serialize_pem() }

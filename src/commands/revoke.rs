@@ -3,6 +3,7 @@
 mod copies;
 pub(super) mod listing;
 mod lockouts;
+mod origins;
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -23,8 +24,8 @@ pub(super) const COMMAND: Command = Command {
     summary: "Revoke a user's client certificates, or a single one",
     description: "Adds to the list of revoked certificates in --data-dir, and in etcd if the server uses it. The server \
         may be running or not. Within five seconds, a revoked certificate gets 401, and its watches and streams end. \
-        This cannot be undone, but a new certificate for the same user works. If the certificate in admin.kubeconfig is \
-        revoked, the server replaces it.\n\n\
+        Only a later --except undoes this, and only for a certificate that --user revoked. A new certificate for the \
+        same user works. If the certificate in admin.kubeconfig is revoked, the server replaces it.\n\n\
         If --kubeconfig comes with another target, or --except leaves out a certificate that the previous revocation \
         spared, the command warns of whom that locks out. On a terminal, it then asks before it revokes anything.\n\n\
         Tokens and role bindings are not affected. The Go server and earlier releases ignore the list.",
@@ -101,6 +102,8 @@ struct Plan {
     targets: Vec<String>,
     /// The certificates on record that `--user` takes away.
     affected: Vec<ClientCertificate>,
+    /// The revoked certificates that `--except` makes valid again.
+    revived: Vec<ClientCertificate>,
     revoked_admin: Option<ClientCertificate>,
     warnings: Vec<String>,
     /// The warnings that need a confirmation.
@@ -112,6 +115,9 @@ impl Plan {
         self.targets.iter().for_each(|target| say(&format!("Would revoke {target}.")));
         for certificate in &self.affected {
             say(&format!("That includes the certificate {} of {:?}.", certificate.id, certificate.user));
+        }
+        for ClientCertificate { id, user, .. } in &self.revived {
+            say(&format!("Would make the revoked certificate {id} of {user:?} valid again."));
         }
         if self.revoked_admin.is_some() {
             say("The server would replace admin.kubeconfig, and copies of it would stop working.");
@@ -125,6 +131,9 @@ impl Plan {
         self.copies.save()?;
         sleep(SETTLE);
         self.targets.iter().for_each(|target| say(&format!("Revoked {target}.")));
+        for ClientCertificate { id, user, .. } in &self.revived {
+            say(&format!("Made the revoked certificate {id} of {user:?} valid again."));
+        }
         if let Some(admin) = self.revoked_admin {
             await_replacement(&kubeconfig, &admin);
         }
@@ -149,6 +158,9 @@ fn plan(flags: &Parsed) -> Result<Plan> {
         targets.push(format!("the certificate {} of {:?}", certificate.id, certificate.user));
     }
     targets.extend(revoke_users(flags, &mut copies, &known, &mut warnings)?);
+    warnings.extend(origins::warnings(flags, &copies.data_dir)?);
+    let mut revived = certificates(flags, "except")?;
+    revived.retain(|certificate| before.covers(certificate));
 
     let revoked_admin = admin.filter(|admin| copies.list.covers(admin));
     if revoked_admin.is_some() {
@@ -157,7 +169,7 @@ fn plan(flags: &Parsed) -> Result<Plan> {
     }
     let (users, lockouts) = (flags.list("user"), lockouts::find(flags, &before, &copies.list)?);
     known.retain(|it| users.contains(&it.user) && copies.list.covers(it) && !before.covers(it));
-    Ok(Plan { copies, targets, affected: known, revoked_admin, warnings, lockouts })
+    Ok(Plan { copies, targets, affected: known, revived, revoked_admin, warnings, lockouts })
 }
 
 /// Applies `--user` and `--except`, and returns what is revoked of each user.
@@ -218,11 +230,18 @@ fn certificates(flags: &Parsed, flag: &str) -> Result<Vec<ClientCertificate>> {
     flags.list(flag).iter().map(read).collect()
 }
 
+/// Returns the certificates of a PEM file or a kubeconfig.
+fn read_pem(path: &Path) -> Result<Vec<u8>> {
+    let content = fs::read(path).map_err(|error| anyhow!("{}", plain_io_error(&error)))?;
+    if ClientCertificate::from_pem(&content).is_some() {
+        return Ok(content);
+    }
+    Ok(current_certificate(path, &content).unwrap_or_default())
+}
+
 /// Reads a PEM file or a kubeconfig.
 fn read_certificate(path: &Path) -> Result<ClientCertificate> {
-    let content = fs::read(path).map_err(|error| anyhow!("{}", plain_io_error(&error)))?;
-    let found = ClientCertificate::from_pem(&content);
-    let Some(certificate) = found.or_else(|| ClientCertificate::from_pem(&current_certificate(path, &content)?)) else {
+    let Some(certificate) = ClientCertificate::from_pem(&read_pem(path)?) else {
         bail!("it is neither a PEM certificate nor a kubeconfig whose current context has a readable one");
     };
     ensure!(

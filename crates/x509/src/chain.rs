@@ -162,6 +162,23 @@ impl Roots {
         }
     }
 
+    /// Returns whether a root has signed the first certificate, directly or through the following ones in their order.
+    /// This only tells where it comes from. Unlike [`Self::verify`], it ignores times, usages and constraints.
+    pub fn is_origin_of(&self, chain: &[Certificate]) -> bool {
+        // As deep as real chains are. A stranger's may be far longer.
+        const DEPTH: usize = 5;
+        for (index, child) in chain.iter().enumerate().take(DEPTH) {
+            let has_signed = |parent: &Certificate| may_have_signed(parent, child).is_ok();
+            if self.issuers(&child.raw_issuer).any(|root| root.der == child.der || has_signed(root)) {
+                return true;
+            }
+            if !chain.get(index + 1).is_some_and(has_signed) {
+                break;
+            }
+        }
+        false
+    }
+
     fn issuers(&self, subject: &[u8]) -> impl Iterator<Item = &Certificate> {
         self.by_subject.get(subject).into_iter().flatten().map(|at| &self.all[*at])
     }

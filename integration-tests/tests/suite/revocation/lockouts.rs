@@ -1,8 +1,8 @@
-//! Calls of `revoke` that take away more than their author may expect.
+//! Calls of `revoke` that take away more or less than their author may expect.
 
-use std::process::Command;
+use std::{fs, process::Command, time::UNIX_EPOCH};
 
-use integration_tests::{Server, binary};
+use integration_tests::{Authority, Server, binary};
 
 use super::{comes_to, credentials, path, read, run, status};
 
@@ -50,11 +50,34 @@ fn second_except_warns_and_revokes() {
     let [first, second] = ["first", "second"].map(|name| kubeconfig(&server, "jane", name));
     let revoke = |rest: &[&str]| run(&server, &[&["revoke", "--user=jane", "--except"], rest].concat());
     assert!(!revoke(&[&first]).contains("locks out"));
-    assert!(!revoke(&[&first, "--except", &second, "--dry-run"]).contains("locks out"));
+    let preview = revoke(&[&first, "--except", &second, "--dry-run"]);
+    assert!(!preview.contains("locks out") && preview.matches("valid again").count() == 1, "{preview}");
     let said = revoke(&[&second]);
+    assert!(said.contains("valid again"), "{said}");
     let listed = run(&server, &["kubeconfig", "--list"]);
     let id = listed.lines().find(|line| line.ends_with("revoked")).and_then(|line| line.split(' ').next());
     assert!(said.contains(&format!("locks out the certificate {}", id.expect("an ID"))), "{said}");
     comes_to(&server, &credentials(&read(first.as_ref())), 401);
     assert_eq!(status(&server, &credentials(&read(second.as_ref()))), 200);
+}
+
+#[test]
+fn other_clusters_certificate_is_named() {
+    let mut server = Server::prepare();
+    // Clusters usually give their CAs the same name.
+    let [own, other] = ["kubernetes"; 2].map(Authority::new);
+    let [bundle, file] = ["ca.crt", "jane.crt"].map(|name| path(&server, name));
+    fs::write(&bundle, own.pem()).expect("written");
+    server.set_arguments(&["--client-ca-file", &bundle]);
+    server.run();
+    let preview = |authority: &Authority, flag: &str| {
+        fs::write(&file, authority.issue_until("jane", UNIX_EPOCH).certificate).expect("written");
+        run(&server, &["revoke", "--dry-run", "--user=jane", flag, &file])
+    };
+    for flag in ["--certificate", "--except"] {
+        assert!(!preview(&own, flag).contains("this cluster"));
+        assert!(preview(&other, flag).contains("no CA of this cluster"));
+    }
+    fs::remove_file(&bundle).expect("removed");
+    assert!(preview(&own, "--certificate").contains("cannot check"));
 }
