@@ -113,6 +113,7 @@ mod validate;
 mod watches;
 mod webhook_requests;
 mod webhooks;
+mod withdrawal;
 mod workloads;
 mod workspace;
 mod writes;
