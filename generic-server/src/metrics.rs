@@ -1,6 +1,7 @@
 //! Metrics, under upstream's names.
 
 mod access;
+mod apis;
 mod census;
 mod clients;
 mod filter;
@@ -19,6 +20,8 @@ use std::sync::Arc;
 
 pub(crate) use access::AccessMetrics;
 use apimachinery::meta::status::Status;
+#[doc(hidden)]
+pub use apis::ApiOperation;
 use async_trait::async_trait;
 use census::Census;
 pub use clients::{ClientTraffic, Counts};

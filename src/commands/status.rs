@@ -26,6 +26,7 @@ pub(super) const COMMAND: Command = Command {
 const OWN: &[Flag] = &[
     Flag::new("kubeconfig", ValueKind::String, "", "The kubeconfig of an administrator. Unset: the files in $KUBECONFIG, merged, or ~/.kube/config."),
     Flag::new("context", ValueKind::String, "", "The context of the kubeconfig. Unset: its current context."),
+    Flag::new("server", ValueKind::String, "", "The replica to ask, as https://HOST:PORT or HOST:PORT. Unset: the context's server."),
     Flag::new("output", ValueKind::String, "text", "The format of the report: text, json or html. Also -o."),
     Flag::new("stuck-after", ValueKind::Duration, "1m0s", "How long a deletion may outlast its grace period before it is a problem."),
     Flag::new("window", ValueKind::Duration, "1m0s", "How far back failed requests, webhook calls and logged errors count, from 1s to 5m."),
@@ -62,7 +63,14 @@ async fn fetch(flags: &Parsed) -> Result<Report> {
     let window = flags.duration("window").nanoseconds / 1_000_000_000;
     ensure!(u64::try_from(window).is_ok_and(|it| WINDOW_SECONDS.contains(&it)), "--window must be from 1s to 5m");
     outbound::read_environment();
-    let client = ClusterClient::from_kubeconfigs(kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?)?;
+    let mut files = kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?;
+    if flags.is_given("server") {
+        let server = flags.text("server");
+        let address = server.strip_prefix("https://").unwrap_or(&server);
+        ensure!(!address.is_empty() && !address.contains("://"), "--server must be https://HOST:PORT or HOST:PORT");
+        files = files.with_server(&format!("https://{address}"));
+    }
+    let client = ClusterClient::from_kubeconfigs(files)?;
     let client = client.with_user_agent("kube-apiserver-status");
     let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}&windowSeconds={window}"), CALL).await;
     let body = body.context("cannot get the server's status")?;

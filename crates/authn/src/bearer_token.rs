@@ -6,6 +6,8 @@ use apimachinery::{Str, go_text::quote, meta::status::Status};
 use async_trait::async_trait;
 use auth::{User, undecided};
 
+use crate::Refusal;
+
 /// The identity that a token authenticates.
 #[derive(Clone, Debug)]
 pub struct TokenOwner {
@@ -118,6 +120,22 @@ pub trait TokenAuthenticator: Send + Sync {
     /// # Errors
     /// The token is of this kind, but is rejected.
     async fn authenticate(&self, token: &str, audiences: Option<&[Str]>) -> Result<Option<TokenOwner>, TokenError>;
+
+    /// Explains a token that no authenticator has accepted for this server, if the cluster itself has issued it.
+    #[doc(hidden)]
+    async fn explain(&self, _token: &str) -> Option<Refusal> {
+        None
+    }
+}
+
+/// Returns the first explanation of a refused token.
+pub(crate) async fn explain(authenticators: &[Arc<dyn TokenAuthenticator>], token: &str) -> Option<Refusal> {
+    for authenticator in authenticators {
+        if let Some(refusal) = authenticator.explain(token).await {
+            return Some(refusal);
+        }
+    }
+    None
 }
 
 /// Intersects the requested audiences with the server's `own`, returning all of the latter if none are requested.
@@ -187,6 +205,12 @@ impl TokenAuthenticators {
             }
         }
         Err(unknown)
+    }
+
+    /// Explains a token that [`Self::owner`] has refused, if the cluster itself has issued it.
+    #[doc(hidden)]
+    pub async fn explain(&self, token: &str) -> Option<Refusal> {
+        explain(&self.0, token).await
     }
 }
 

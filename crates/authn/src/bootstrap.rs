@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use auth::User;
 
 pub use crate::compat::FindSecret;
-use crate::{TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of};
+use crate::{Refusal, TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of};
 
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const GROUP: &str = "system:bootstrappers";
@@ -56,6 +56,20 @@ impl TokenAuthenticator for BootstrapTokens {
                 Ok(None)
             }
         }
+    }
+
+    async fn explain(&self, token: &str) -> Option<Refusal> {
+        let (id, secret) = parse(token)?;
+        let held = self.secrets.find(&format!("bootstrap-token-{id}")).await.ok()??;
+        let cause = match user_of(&held, id, secret, Timestamp::now()).err()? {
+            // The client has not shown that it knows the secret.
+            SecretError::Terminating | SecretError::Type | SecretError::Secret => return None,
+            SecretError::Expired => "The bootstrap token has expired.",
+            SecretError::Id | SecretError::Usage | SecretError::Group => {
+                "The bootstrap token's Secret has a wrong token-id, usage-bootstrap-authentication or auth-extra-groups."
+            }
+        };
+        Some(Refusal::new(format!("system:bootstrap:{id}"), cause))
     }
 }
 

@@ -17,7 +17,7 @@ use aws_lc_rs::{
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio::sync::OnceCell;
 
-use crate::{TokenAuthenticator, TokenError, TokenOwner};
+use crate::{Refusal, TokenAuthenticator, TokenError, TokenOwner, bearer_token};
 
 /// The number of results that are kept.
 const CAPACITY: usize = 32_768;
@@ -204,6 +204,10 @@ impl TokenAuthenticator for CachedTokens {
         drop((leaving, blocked));
         self.metrics.request(false, started);
         verdict
+    }
+
+    async fn explain(&self, token: &str) -> Option<Refusal> {
+        bearer_token::explain(&self.inner, token).await
     }
 }
 

@@ -14,6 +14,8 @@ use http::{HeaderMap, HeaderName};
 use rustls_pki_types::CertificateDer;
 use x509::{Certificate, Purpose, Roots, RootsError, X509Error};
 
+use crate::Refusal;
+
 /// The reason a certificate does not identify a user. Displays upstream's log message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
@@ -109,6 +111,26 @@ impl ClientCertificates {
         reads_uid: bool,
     ) -> Result<Option<User>, CertificateError> {
         Self::user(&self.roots.load(), chain, reads_uid).map(|(user, _)| user)
+    }
+
+    /// Explains a chain that was refused, if it comes from one of these CAs.
+    #[doc(hidden)]
+    pub fn explain(&self, chain: &[CertificateDer<'_>]) -> Option<Refusal> {
+        let chain: Vec<_> = chain.iter().map_while(|der| Certificate::parse(der).ok()).collect();
+        if !self.roots.load().is_origin_of(&chain) {
+            return None;
+        }
+        let leaf = chain.first()?;
+        let (not_before, not_after) = leaf.validity();
+        let cause = if now() > not_after {
+            "The client certificate has expired."
+        } else if now() < not_before {
+            "The client certificate is not valid yet. Check the clocks."
+        } else {
+            "The client certificate comes from a trusted CA, but is not accepted. Check its name, its usages and the \
+             CA's expiry."
+        };
+        Some(Refusal::new(leaf.subject().common_name.as_str(), cause))
     }
 
     fn user(

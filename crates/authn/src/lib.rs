@@ -24,6 +24,7 @@ mod csv;
 pub mod expressions;
 pub mod jwt;
 pub mod oidc;
+mod refusal;
 mod token_file;
 pub mod webhook;
 pub mod websocket;
@@ -32,4 +33,5 @@ pub use bearer_token::{TokenAuthenticator, TokenAuthenticators, TokenError, Toke
 pub use cache::{CacheMetrics, CachedTokens, NoRandomNumbers};
 pub use certificate::{CertificateError, ClientCertificates, RequestHeader, RequestHeaderOptions};
 pub use csv::{CsvError, CsvFault};
+pub use refusal::Refusal;
 pub use token_file::{StaticTokens, TokenFileError};

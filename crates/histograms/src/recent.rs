@@ -11,6 +11,12 @@ use thread_safe::lock;
 
 /// How long an outcome is kept.
 pub const RETENTION: Duration = Duration::from_secs(300);
+/// The latency above which a request for one object is slow, as in the alert `APIServerSlow`.
+pub const SLOW_REQUEST: Duration = Duration::from_secs(1);
+/// The latency above which a write to the store is slow, as in the alert `StoreSlow`.
+pub const SLOW_WRITE: Duration = Duration::from_millis(500);
+/// The latency above which a call to an admission webhook is slow, as in the alert `WebhookSlow`.
+pub const SLOW_WEBHOOK: Duration = Duration::from_secs(1);
 /// The time within which outcomes are counted together.
 const STEP: Duration = Duration::from_secs(1);
 /// The time over which causes compete for their places.
@@ -46,6 +52,8 @@ pub struct Summary {
     pub calls: u64,
     /// The failures.
     pub failures: u64,
+    /// The number of seconds that had a failure. Calls that one stall has held up end in the same second.
+    pub failing_seconds: u64,
     /// The commonest comes first. Among very many, rare ones are missing.
     pub causes: Vec<Cause>,
 }
@@ -70,6 +78,15 @@ impl Outcomes {
         match error {
             Some(error) => self.failed(Instant::now(), error, ""),
             None => self.succeeded(Instant::now()),
+        }
+    }
+
+    /// Counts a call as a failure if it took longer than the limit. Only then is it asked for its text.
+    pub fn timed(&self, began: Instant, took: Duration, limit: Duration, text: impl FnOnce() -> String) {
+        if took > limit {
+            self.failed(began + took, &text(), &format!("{took:.1?}"));
+        } else {
+            self.succeeded(began + took);
         }
     }
 
@@ -113,7 +130,8 @@ impl Outcomes {
         let mut causes: Vec<_> = state.causes.iter().map(cause).filter(|cause| cause.count > 0).collect();
         causes.sort_by_key(|cause| (Reverse(cause.count), cause.age));
         let failures = state.failures.within(now, window);
-        Summary { calls: state.successes.within(now, window) + failures, failures, causes }
+        let failing_seconds = state.failures.steps(now, window).count() as u64;
+        Summary { calls: state.successes.within(now, window) + failures, failures, failing_seconds, causes }
     }
 }
 
@@ -138,7 +156,11 @@ impl Tally {
     }
 
     fn within(&self, now: Instant, window: Duration) -> u64 {
-        self.0.iter().rev().take_while(|(end, _)| *end + window > now).map(|(_, count)| count).sum()
+        self.steps(now, window).sum()
+    }
+
+    fn steps(&self, now: Instant, window: Duration) -> impl Iterator<Item = u64> {
+        self.0.iter().rev().take_while(move |(end, _)| *end + window > now).map(|(_, count)| *count)
     }
 }
 

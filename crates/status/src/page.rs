@@ -31,7 +31,7 @@ use storage::Store;
 
 use crate::{
     checks::{
-        clients, definitions, deletions, gauges,
+        alerts, apis, clients, definitions, deletions, gauges, latencies,
         members::{MemberHistory, SAMPLE_INTERVAL},
         resources::Resources,
         stores, symptoms, webhooks,
@@ -137,6 +137,9 @@ impl Sources {
             webhooks::check(admission, &resources, window, &mut report);
             definitions::check(&resources, now.seconds(), &mut report);
             deletions::check(&resources, now.seconds(), stuck_after, &mut report);
+            apis::check(server.metrics.traffic(), window, &mut report);
+            latencies::check(server.metrics.traffic(), window, &mut report);
+            alerts::name_gaps(&mut report);
             clients::check(server.metrics.traffic(), window, &mut report);
         };
         offload::sized(user, usize::MAX, check).await?;

@@ -323,6 +323,11 @@ pub trait Store: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Returns the size in bytes at which the store refuses writes, if it tells. etcd does since 3.6.
+    async fn quota(&self) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
+
     /// Stops accepting writes, finishes those in progress, and closes watches.
     async fn close(&self);
 }

@@ -200,6 +200,10 @@ impl<L: Layer> Store for L {
         self.inner().unlisted_members().await
     }
 
+    async fn quota(&self) -> Result<Option<u64>, Error> {
+        self.inner().quota().await
+    }
+
     async fn alarms(&self) -> Result<Vec<String>, Error> {
         self.inner().alarms().await
     }

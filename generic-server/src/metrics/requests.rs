@@ -9,6 +9,7 @@ use std::{
 
 use apimachinery::request::Verb;
 use audit::Recorder;
+use histograms::recent::SLOW_REQUEST;
 use http::{HeaderValue, StatusCode, header::USER_AGENT};
 use prometheus::IntGauge;
 
@@ -93,6 +94,10 @@ impl RequestGuard {
             is_throttled: false,
             is_answered: false,
         }
+    }
+
+    pub(super) fn labels(&self) -> &Labels {
+        &self.key.labels
     }
 
     /// Counts the request as in flight. Of long-running requests only a watch is, until it responds.
@@ -195,7 +200,13 @@ impl RequestGuard {
             series.requests.inc();
             series.durations.observe(elapsed.as_secs_f64());
             if key.dry_run.is_empty() && !self.lasts {
-                series.slis(metrics, key).observe(elapsed.saturating_sub(self.audit.waited()).as_secs_f64());
+                let waited = self.audit.waited().min(elapsed);
+                let own = elapsed.saturating_sub(waited);
+                series.slis(metrics, key).observe(own.as_secs_f64());
+                if key.labels.scope == "resource" && verb != "CONNECT" {
+                    let text = || format!("{verb} {resource}");
+                    metrics.traffic.latencies().timed(self.received + waited, own, SLOW_REQUEST, text);
+                }
             }
             let is_built_in_stream = self.handler == Handler::BuiltIn && (verb == "WATCH" || subresource == "log");
             if matches!(verb, "GET" | "LIST") || is_built_in_stream {

@@ -8,10 +8,16 @@ use std::{
 
 use apimachinery::Str;
 use auth::User;
+use authn::Refusal;
 use histograms::recent::Outcomes;
 use http::{HeaderValue, StatusCode, header::USER_AGENT};
 
-use super::clients::{ClientTraffic, Clients, Counts, MINUTES, Sample};
+use super::{
+    Handler, RequestGuard,
+    apis::{ApiOperation, Apis, Routed},
+    clients::{ClientTraffic, Clients, Counts, MINUTES, Sample},
+    labels::Labels,
+};
 use crate::{
     recorded::SentError,
     request::Request,
@@ -30,12 +36,23 @@ pub struct Traffic {
     steps: Mutex<Vec<(u64, Counts)>>,
     clients: Clients,
     outcomes: Outcomes,
+    apis: Apis,
+    latencies: Outcomes,
+    refusals: Outcomes,
 }
 
 impl Default for Traffic {
     fn default() -> Self {
         let steps = Mutex::new(vec![(0, Counts::default()); STEPS as usize]);
-        Traffic { started: Instant::now(), steps, clients: Clients::default(), outcomes: Outcomes::default() }
+        Traffic {
+            started: Instant::now(),
+            steps,
+            clients: Clients::default(),
+            outcomes: Outcomes::default(),
+            apis: Apis::default(),
+            latencies: Outcomes::default(),
+            refusals: Outcomes::default(),
+        }
     }
 }
 
@@ -64,6 +81,26 @@ impl Traffic {
         &self.outcomes
     }
 
+    /// Returns the outcomes of the authorized requests for each API. Their one cause has the latest error as its detail.
+    pub fn apis(&self) -> Vec<(ApiOperation, Outcomes)> {
+        self.apis.list()
+    }
+
+    /// Returns the requests for single objects. A failure is one that was slow, apart from its queue and its webhooks.
+    pub fn latencies(&self) -> &Outcomes {
+        &self.latencies
+    }
+
+    /// Returns the refusals of the cluster's own credentials. The detail of a cause is its latest client.
+    pub fn refusals(&self) -> &Outcomes {
+        &self.refusals
+    }
+
+    pub(crate) fn refused(&self, Refusal { user, cause, .. }: &Refusal, address: Option<IpAddr>) {
+        let client = address.map_or_else(|| user.to_string(), |address| format!("{user} at {address}"));
+        self.refusals.failed(Instant::now(), cause, &client);
+    }
+
     pub(crate) fn start(&self, request: &Request, received: Instant) -> TrafficGuard<'_> {
         let info = &request.info;
         TrafficGuard {
@@ -76,6 +113,7 @@ impl Traffic {
             user: None,
             is_throttled: false,
             is_confidential: matches!(&*info.resource, "secrets" | "tokenreviews") || &*info.subresource == "token",
+            routed: None,
             response: None,
         }
     }
@@ -93,6 +131,7 @@ pub(crate) struct TrafficGuard<'a> {
     pub(crate) is_throttled: bool,
     /// Whether its body has credentials, which a webhook's or a decoder's error may quote.
     is_confidential: bool,
+    routed: Option<Routed>,
     /// The response's status, and the time until it began.
     response: Option<(StatusCode, Duration)>,
 }
@@ -100,6 +139,18 @@ pub(crate) struct TrafficGuard<'a> {
 impl TrafficGuard<'_> {
     pub(crate) fn agent(&self) -> &[u8] {
         self.agent.as_ref().map_or(&[], HeaderValue::as_bytes)
+    }
+
+    /// Records which API gets the request.
+    pub(crate) fn routed(&mut self, counted: &RequestGuard, handler: Handler) {
+        let is_known = match handler {
+            Handler::BuiltIn | Handler::Custom => true,
+            Handler::Aggregated | Handler::Wildcard => false,
+            Handler::Page | Handler::None => return,
+        };
+        let Labels { group, version, resource, subresource, .. } = counted.labels().clone();
+        let operation = ApiOperation { group, version, resource, subresource, verb: self.verb };
+        self.routed = Some(Routed { operation, is_known });
     }
 
     /// Records the response, and the time until it began.
@@ -124,6 +175,9 @@ impl TrafficGuard<'_> {
             return;
         }
         let (outcomes, now) = (&self.traffic.outcomes, self.received + elapsed);
+        if let Some(routed) = &self.routed {
+            self.traffic.apis.record(routed, now, error);
+        }
         match error {
             Some(error) => outcomes.failed(now, error, format!("{} {}", self.verb, self.target).trim_start()),
             None => outcomes.succeeded(now),

@@ -9,8 +9,8 @@ use apimachinery::{
 };
 use auth::User;
 use authn::{
-    CertificateError, ClientCertificates, RequestHeader, TokenAuthenticators, TokenOwner, UnknownToken, websocket,
-    websocket::WebSocketTokenError,
+    CertificateError, ClientCertificates, Refusal, RequestHeader, TokenAuthenticators, TokenOwner, UnknownToken,
+    websocket, websocket::WebSocketTokenError,
 };
 use http::header::AUTHORIZATION;
 
@@ -152,7 +152,7 @@ impl Authentication {
             None => (self.request_header.as_ref(), self.client_certificates.as_deref()),
         };
         let found = self.find(request, peer.as_deref(), proxy, clients, check).await;
-        request.headers.remove(AUTHORIZATION);
+        let authorization = request.headers.remove(AUTHORIZATION);
         RequestHeader::clear(proxy.map(|proxy| &proxy.options), &mut request.headers);
         let (attempt, outcome) = match found {
             Ok(Some(user)) => {
@@ -172,11 +172,35 @@ impl Authentication {
             }
             Err(why) => {
                 tracing::info!(error = %why, "unable to authenticate the request");
+                let token = authorization.as_ref().and_then(|value| bearer_token(value.to_str().ok()?));
+                let authorities = [clients, proxy.map(|proxy| &*proxy.authorities)];
+                if let Some(refusal) = self.explain(why, token, peer.as_deref(), authorities).await
+                    && let Some(metrics) = request.extensions.get::<Arc<Metrics>>()
+                {
+                    metrics.traffic().refused(&refusal, peer.as_ref().map(|peer| peer.remote.ip().to_canonical()));
+                }
                 (Attempt::Error, Err(Status::unauthorized("Unauthorized")))
             }
         };
         self.metrics.count(attempt, &request.user, started.elapsed());
         outcome
+    }
+
+    /// Explains a 401, if the request has a credential that this cluster has issued.
+    async fn explain(
+        &self,
+        objection: Objection,
+        token: Option<&str>,
+        peer: Option<&PeerInfo>,
+        authorities: [Option<&ClientCertificates>; 2],
+    ) -> Option<Refusal> {
+        if let Objection::NotAdmitted(NotAdmitted::Revoked(user)) = objection {
+            return Some(Refusal::new(user, "The client certificate is revoked."));
+        }
+        if let Some(refusal) = authorities.into_iter().flatten().find_map(|it| it.explain(&peer?.certificates)) {
+            return Some(refusal);
+        }
+        self.tokens.explain(token?).await
     }
 
     async fn find(

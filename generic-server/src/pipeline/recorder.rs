@@ -121,6 +121,7 @@ impl<'a> StepRecorder<'a> {
     /// Records which handler gets the request.
     pub(super) fn routed(&mut self, request: &Request, handler: Handler) {
         self.counted.routed(request, handler);
+        self.client.routed(&self.counted, handler);
     }
 
     /// Records that the request got no seat or permit.

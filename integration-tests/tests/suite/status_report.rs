@@ -1,5 +1,7 @@
 //! `kube-apiserver status`, on real servers with real faults.
 
+mod alerts;
+mod credentials;
 mod deletions;
 mod members;
 mod symptoms;
@@ -52,6 +54,8 @@ fn expect(server: &Server, expected: &[[&str; 3]]) {
             found.extend(subjects.map(texts));
             assert_ne!(problem["nextStep"], "");
         }
+        // An overloaded machine is slow indeed.
+        found.retain(|[kind, ..]| !kind.starts_with("Slow") || expected.iter().any(|it| it[0] == kind));
         let is_named = |[kind, subject, part]: &[&str; 3]| {
             found.iter().any(|it| it[0] == *kind && it[1].starts_with(subject) && it[2].contains(part))
         };
@@ -134,6 +138,7 @@ fn planted_problems_are_named() {
     add_webhook(&server, "nodes", json!({"service": {"namespace": "default", "name": "uninstalled"}}));
     let faults = Faults::prepare(&server);
     faults.begin();
+    (0..3).for_each(|_| faults.send_requests());
     server.in_the_end("a throttled request", || {
         faults.send_requests();
         printed(&server, "text").contains("ThrottledClient")
@@ -146,6 +151,10 @@ fn planted_problems_are_named() {
 
     let planted = [
         ["ServerErrors", "requests", "list things, got 503"],
+        ["FailingAPI", "things in gone.example.com/v1", "got 503"],
+        ["FailingAPI", "secrets in v1", "not shown"],
+        ["FailingAPI", "toys in example.com/v2", "Kind=Toy failed"],
+        ["FailingAPI", "selfsubjectreviews", "got 504"],
         ["Backup", "--backup-dir", "No backup has succeeded"],
         ["Certificate", "kubelet-ca", "expired"],
         ["AdmissionWebhook", "closed.example.com", "failed to call webhook: Post"],
@@ -163,8 +172,9 @@ fn planted_problems_are_named() {
     ];
     expect(&server, &planted);
     for output in ["text", "html"].map(|format| printed(&server, format)) {
+        let count = planted.len() + output.matches(" took over ").count();
         assert!(
-            output.contains("15 problems") && planted.iter().flatten().all(|text| output.contains(text)),
+            output.contains(&format!("{count} problems")) && planted.iter().flatten().all(|text| output.contains(text)),
             "{output}"
         );
     }
@@ -173,7 +183,12 @@ fn planted_problems_are_named() {
     server.kill();
     server.run();
     let forgotten = ["closed.example.com", "open.example.com", "toys.example.com", "bob", "requests"];
-    expect(&server, &Vec::from_iter(planted.into_iter().filter(|[_, subject, _]| !forgotten.contains(subject))));
+    expect(
+        &server,
+        &Vec::from_iter(
+            planted.into_iter().filter(|[kind, subject, _]| *kind != "FailingAPI" && !forgotten.contains(subject)),
+        ),
+    );
     assert_eq!(report(&server)["webhooks"], json!({"working": 0, "failing": 1, "notCalled": 3}));
 }
 
@@ -194,6 +209,20 @@ fn healthy_server_fits_a_screen() {
     assert_eq!(report["pendingDeletions"], 2);
     assert_eq!(report["largestResources"][0]["name"], "configmaps");
     assert_eq!(report["servers"][2]["groups"], json!({"apiextensions.k8s.io": 1, "example.com": 1}));
+}
+
+#[test]
+fn server_flag_chooses_the_replica() {
+    let (mut first, mut second) = (Server::start(), Server::prepare());
+    first.terminate();
+    let kubeconfig = first.dir().join("copy");
+    std::fs::copy(first.data().join("admin.kubeconfig"), &kubeconfig).expect("copied");
+    second.set_data(first.data());
+    second.run();
+    let answers = |flag: &str| !run(&second, &["--kubeconfig", &kubeconfig.to_string_lossy(), flag]).stdout.is_empty();
+    assert!(!answers("--window=1s"));
+    assert!(answers(&format!("--server=https://127.0.0.1:{}/", second.port())));
+    assert!(answers(&format!("--server=localhost:{}", second.port())));
 }
 
 #[test]
@@ -226,7 +255,14 @@ fn only_administrators_may_ask() {
     assert_eq!(statuses("/debug/status"), [403, 403, 200]);
     assert_eq!(statuses("/debug/status?stuckAfterSeconds=soon"), [403, 403, 400]);
     assert!(!server.request("GET", "/", None).text().contains("/debug/status"));
-    for mistake in ["--output=yaml", "--data-dir=data", "--stuck-after=-1s", "--window=6m"] {
+    for mistake in [
+        "--output=yaml",
+        "--data-dir=data",
+        "--stuck-after=-1s",
+        "--window=6m",
+        "--server=",
+        "--server=http://localhost",
+    ] {
         let (output, (flag, _)) = (run(&server, &[mistake]), mistake.split_once('=').expect("a value"));
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(flag), "{output:?}");
     }

@@ -184,7 +184,8 @@ impl ExternalSigner {
         if current.of(id).next().is_some() {
             return current;
         }
-        if let Err(error) = self.sync().await {
+        // Any stranger can name an unknown key, so an empty budget is no error.
+        if let Err(error) = self.sync_if(|| self.budget.take()).await {
             tracing::error!(
                 error,
                 "failed to fetch keys from the external JWT signer; check --service-account-signing-endpoint"
@@ -194,9 +195,14 @@ impl ExternalSigner {
     }
 
     async fn sync(self: &Arc<Self>) -> Result<(), String> {
+        self.sync_if(|| true).await
+    }
+
+    /// Waits for the fetch that is under way, or else begins one if it may.
+    async fn sync_if(self: &Arc<Self>, may_begin: impl FnOnce() -> bool) -> Result<(), String> {
         let begin = || {
-            if !self.budget.take() {
-                return Err("key requests are rate limited".to_owned());
+            if !may_begin() {
+                return Err(());
             }
             let signer = self.clone();
             Ok(async move {
@@ -205,7 +211,8 @@ impl ExternalSigner {
                 Ok(())
             })
         };
-        self.flight.join(begin).await?.unwrap_or_else(|| Err("the request was canceled".to_owned()))
+        let Ok(landed) = self.flight.join(begin).await else { return Ok(()) };
+        landed.unwrap_or_else(|| Err("the request was canceled".to_owned()))
     }
 
     /// Signs a token with these claims.
@@ -268,7 +275,7 @@ impl ExternalKeys {
     }
 
     /// Returns the key with this ID, or all keys if the ID is empty.
-    fn of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a (VerifyingKey, bool)> {
+    pub(super) fn of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a (VerifyingKey, bool)> {
         self.keys.iter().filter(move |(key, _)| id.is_empty() || key.id == id)
     }
 }

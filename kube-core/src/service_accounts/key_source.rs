@@ -58,6 +58,15 @@ impl KeySource {
         }
     }
 
+    /// Returns whether the key that a token names has signed it, or `None` if that key is unknown. Fetches no keys.
+    pub(super) fn has_signed(&self, token: &Token<'_>) -> Option<bool> {
+        let id = token.key_id();
+        match self {
+            KeySource::Files(keys) => keys.get()?.candidates(id).map(|key| token.is_signed_by(key)).max(),
+            KeySource::External(signer) => signer.current().of(id).map(|(key, _)| token.is_signed_by(key)).max(),
+        }
+    }
+
     /// Signs a token with these claims.
     ///
     /// # Errors

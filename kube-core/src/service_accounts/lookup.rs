@@ -87,16 +87,19 @@ impl Lookup {
 
     /// Checks that the object still exists and is the one the token was issued for. `now` is in seconds.
     pub(super) async fn check(&self, bound: &Bound, now: i64) -> Result<(), TokenError> {
-        let lister = self.lister(bound.kind);
-        if let Ok(snapshot) = lister.cache().synced()
-            && let Some(object) = snapshot.get(&bound.key).and_then(CacheEntry::object)
-            && (object.serial() == bound.seen.load(Ordering::Relaxed) || bound.judge(object, now).is_ok())
-        {
+        if self.is_cached(bound, now) {
             return Ok(());
         }
         // Another server may have just created the object, or created it again.
-        let found = stored(lister, &bound.namespace, &bound.name).await?;
+        let found = stored(self.lister(bound.kind), &bound.namespace, &bound.name).await?;
         found.ok_or_else(|| bound.gone()).and_then(|object| bound.judge(&object, now)).map_err(TokenError::Invalid)
+    }
+
+    /// Returns whether the cache alone shows that [`Self::check`] passes.
+    pub(super) fn is_cached(&self, bound: &Bound, now: i64) -> bool {
+        let Ok(snapshot) = self.lister(bound.kind).cache().synced() else { return false };
+        let Some(object) = snapshot.get(&bound.key).and_then(CacheEntry::object) else { return false };
+        object.serial() == bound.seen.load(Ordering::Relaxed) || bound.judge(object, now).is_ok()
     }
 
     /// Returns a service account's latest state.

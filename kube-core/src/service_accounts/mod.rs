@@ -10,6 +10,7 @@ mod keys;
 mod legacy;
 mod lookup;
 mod notes;
+mod refusal;
 mod request;
 mod tracking;
 mod verified;

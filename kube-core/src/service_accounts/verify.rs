@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 use apimachinery::{Str, meta::Timestamp};
 use async_trait::async_trait;
 use auth::{ExpiringCache, User};
-use authn::{TokenAuthenticator, TokenError, TokenNotes, TokenOwner, jwt::Token};
+use authn::{Refusal, TokenAuthenticator, TokenError, TokenNotes, TokenOwner, jwt::Token};
 use registry::Registry;
 
 use super::{
@@ -14,6 +14,7 @@ use super::{
     legacy::{self, Legacy},
     lookup::{Bound, Kind, Lookup},
     notes::{Noted, Uses},
+    refusal,
     verified::{CAPACITY, MAX_KEPT_TOKEN, Verified, fingerprint},
 };
 
@@ -56,6 +57,10 @@ impl TokenAuthenticator for Verifier {
             Ok(audiences) => Ok(Some(TokenOwner { user: verified.user.clone(), audiences, notes: notes.if_any() })),
             Err(why) => Err(why.noted(notes)),
         }
+    }
+
+    async fn explain(&self, token: &str) -> Option<Refusal> {
+        refusal::explain(&Token::parse(token)?, &self.settings, &self.lookup)
     }
 }
 

@@ -77,6 +77,9 @@ impl Drop for PendingCall<'_> {
         } else {
             a.audit.took_at_once(audit::Layer::ValidatingWebhook, took);
         }
+        hook.latencies.timed(self.begun, took, histograms::recent::SLOW_WEBHOOK, || {
+            format!("{} {}", a.operation.name(), a.row.plural)
+        });
         if !self.has_ended {
             self.webhooks.metrics.called(&hook.name, self.webhooks.kind, a.operation, hook.fail, 503, took);
         }

@@ -26,6 +26,8 @@ pub struct WebhookState {
     pub health: WebhookHealth,
     /// Its recent calls.
     pub outcomes: histograms::recent::Outcomes,
+    /// The same calls, of which the slow ones are the failures.
+    pub latencies: histograms::recent::Outcomes,
     hook: Arc<Hook>,
 }
 
@@ -63,6 +65,7 @@ impl WebhookInventory {
                 fails_closed: hook.fail,
                 health: hook.client.health(),
                 outcomes: hook.client.outcomes.clone(),
+                latencies: hook.latencies.clone(),
                 hook: hook.clone(),
             }));
         }

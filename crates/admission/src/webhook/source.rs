@@ -50,6 +50,8 @@ pub(super) struct Hook {
     /// The first review version that both sides support.
     pub(super) review: Option<Version>,
     pub(super) client: outbound::Webhook,
+    /// Its recent calls. A failure is a slow one.
+    pub(super) latencies: histograms::recent::Outcomes,
     _series: Owner,
 }
 
@@ -70,6 +72,7 @@ impl Hook {
             again: text("reinvocationPolicy") == Some("IfNeeded"),
             timeout: seconds.map_or(TIMEOUT, Duration::from_secs),
             review: versions.iter().filter_map(Value::as_str).find_map(Version::of),
+            latencies: histograms::recent::Outcomes::default(),
             client: outbound::Webhook::of_config_as(
                 webhook.get("clientConfig").unwrap_or(&Value::Null),
                 callers.services.clone(),

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use histograms::{
     Histogram, HistogramVec, LATENCY_BUCKETS,
     owned::{Owner, Owners, Removable},
+    recent::{Outcomes, SLOW_WRITE},
 };
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry as Prometheus};
 use server_local::ServerLocal;
@@ -60,6 +61,23 @@ pub fn register_storage_operations(registry: &Prometheus) {
     RESOURCES.get().series(["group", "resource"], all).register(registry);
 }
 
+/// The storage operations of the last minutes. Clones share them.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct RecentOperations {
+    /// All operations. A failure is what `etcd_request_errors_total` counts.
+    pub outcomes: Outcomes,
+    /// The writes. A failure is a slow one.
+    pub latencies: Outcomes,
+}
+
+static RECENT: ServerLocal<RecentOperations> = ServerLocal::new(RecentOperations::default);
+
+/// Returns this server's recent storage operations.
+pub fn recent_operations() -> RecentOperations {
+    RECENT.get().clone()
+}
+
 /// The operations that metrics distinguish.
 #[derive(Clone, Copy)]
 enum Operation {
@@ -93,6 +111,8 @@ struct Series {
 /// A running operation. It is recorded on drop, because a request's deadline drops one that the store does not answer.
 struct Running<'a> {
     series: &'a Series,
+    operation: Operation,
+    resource: &'a str,
     since: Instant,
     is_answered: bool,
 }
@@ -100,9 +120,18 @@ struct Running<'a> {
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.series.requests.inc();
-        self.series.durations.observe(self.since.elapsed().as_secs_f64());
-        if !self.is_answered {
+        let took = self.since.elapsed();
+        self.series.durations.observe(took.as_secs_f64());
+        let recent = RECENT.get();
+        let text = || format!("{} {}", NAMES[self.operation as usize], self.resource);
+        if self.is_answered {
+            recent.outcomes.succeeded(self.since + took);
+        } else {
             self.series.errors.inc();
+            recent.outcomes.failed(self.since + took, &text(), "");
+        }
+        if matches!(self.operation, Operation::Create | Operation::Update | Operation::Delete) {
+            recent.latencies.timed(self.since, took, SLOW_WRITE, text);
         }
     }
 }
@@ -127,7 +156,8 @@ impl Measured {
                 durations: FAMILIES.get().durations.with_label_values(&labels),
             }
         });
-        let mut running = Running { series, since: Instant::now(), is_answered: false };
+        let mut running =
+            Running { series, operation, resource: &self.resource, since: Instant::now(), is_answered: false };
         let result = run.await;
         running.is_answered = !result.as_ref().is_err_and(is_fault);
         drop(running);

@@ -49,7 +49,7 @@ pub use internal_writes::Place;
 pub use lister::{Lister, read_error};
 pub use listers::{ByResource, Listers, Registries};
 pub use metadata::{AFTER_ADMISSION, note_repeated_owners, wipe_system_fields};
-pub use metrics::register_storage_operations;
+pub use metrics::{RecentOperations, recent_operations, register_storage_operations};
 pub use reserve::{Reservation, Reserve};
 pub use rewrite::Preconditions;
 use storage::Error as StoreError;

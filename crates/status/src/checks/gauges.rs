@@ -1,4 +1,4 @@
-//! Backups and certificates, from the metrics that their alerts use.
+//! Backups, certificates, file descriptors and avoided endpoints, from their metrics.
 
 use prometheus::proto::{Metric, MetricFamily};
 
@@ -8,14 +8,18 @@ use crate::{
 };
 
 /// The remaining time below which a certificate is a problem, if it is also in the last quarter of its lifetime.
-const EXPIRING_SECONDS: i64 = 14 * 86_400;
+pub(super) const EXPIRING_SECONDS: i64 = 14 * 86_400;
 /// How far a backup may be behind.
-const LAG_SECONDS: i64 = 90;
+pub(super) const LAG_SECONDS: i64 = 90;
+/// The share of the allowed file descriptors that may be in use.
+pub(super) const DESCRIPTOR_SHARE: f64 = 0.8;
 
 pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
     let series =
         |name: &str| families.iter().find(|family| family.name() == name).map_or(&[][..], |family| family.get_metric());
     backups(|name| series(&format!("apiserver_backup_{name}")).first().map(value), now, report);
+    descriptors(["process_open_fds", "process_max_fds"].map(|name| series(name).first().map(value)), report);
+    series("apiserver_service_endpoint_avoided").iter().for_each(|metric| report.add(avoided(metric)));
     for metric in series("apiserver_certificate_expiration_timestamp_seconds") {
         let name = metric.get_label().first().map_or("", |label| label.value());
         let seconds_left = value(metric) - now;
@@ -36,6 +40,24 @@ pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
 /// Returns the value of a gauge or a counter.
 fn value(metric: &Metric) -> i64 {
     (metric.get_gauge().get_value() + metric.get_counter().get_value()) as i64
+}
+
+fn descriptors(counts: [Option<i64>; 2], report: &mut Report) {
+    let [Some(open), Some(limit)] = counts else {
+        return report.not_covered.push("file descriptors, which the server cannot count here".to_owned());
+    };
+    if open as f64 > DESCRIPTOR_SHARE * limit as f64 {
+        let message = format!("It uses {open} of the {limit} file descriptors that it may open.");
+        let step = "Raise the hard limit (LimitNOFILE in a systemd unit), or find the client that leaks connections.";
+        report.add(Problem::new("FileDescriptors", "the server's process", message, step));
+    }
+}
+
+fn avoided(metric: &Metric) -> Problem {
+    let label = |name| metric.get_label().iter().find(|label| label.name() == name).map_or("", |label| label.value());
+    let message = format!("Calls to this endpoint of the Service {} have failed, so it is avoided.", label("service"));
+    let step = "Check the pod that has this address, and the network to it.";
+    Problem::new("AvoidedEndpoint", label("endpoint"), message, step)
 }
 
 fn backups(metric: impl Fn(&str) -> Option<i64>, now: i64, report: &mut Report) {
@@ -76,6 +98,16 @@ mod tests {
         let mut report = Report { uptime_seconds, ..Report::default() };
         backups(|name| metrics.iter().find(|metric| metric.0 == name).map(|metric| metric.1), NOW, &mut report);
         !report.is_healthy()
+    }
+
+    #[test]
+    fn avoided_endpoint_is_named() {
+        let options = prometheus::Opts::new("apiserver_service_endpoint_avoided", "help");
+        let gauges = prometheus::IntGaugeVec::new(options, &["service", "endpoint"]).unwrap();
+        gauges.with_label_values(&["shop/hook", "10.1.0.2:8443"]).set(1);
+        let mut report = Report::default();
+        check(&prometheus::core::Collector::collect(&gauges), NOW, &mut report);
+        assert!(matches!(&*report.problems, [it] if it.subject == "10.1.0.2:8443" && it.message.contains("shop/hook")));
     }
 
     #[test]

@@ -11,16 +11,18 @@ use storage::{MemberHealth, Store, StoreStatus};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    REPEATED, TIMEOUT,
+    REPEATED, TIMEOUT, keeps_failing,
     members::{MemberHistory, SAMPLE_INTERVAL},
 };
 use crate::{
     report::{Problem, Report, StoreState, shortened},
-    units::{counted, size},
+    units::{counted, size, span},
 };
 
 /// The space that should stay free beyond twice the database, of which defragmentation writes a copy.
-const RESERVE: u64 = 256 << 20;
+pub(super) const RESERVE: u64 = 256 << 20;
+/// The share of etcd's quota that its database may fill.
+pub(super) const QUOTA_SHARE: f64 = 0.8;
 
 type Unlisted = Result<Option<Vec<(String, MemberHealth)>>, storage::Error>;
 
@@ -29,6 +31,7 @@ struct Probe {
     status: StoreStatus,
     health: Result<(), Unhealthy>,
     size: Result<u64, Unhealthy>,
+    quota: Result<Option<u64>, Unhealthy>,
     alarms: Result<Vec<String>, Unhealthy>,
     unlisted: Unlisted,
 }
@@ -45,6 +48,9 @@ pub(crate) async fn check(
     let has_failed = probes.iter().any(|probe| probe.health.is_err());
     for (index, probe) in probes.into_iter().enumerate() {
         check_store(index, probe, history, window, report);
+    }
+    if report.stores.iter().all(|store| store.healthy) {
+        check_operations(window, report);
     }
     let Ok(failures) = failures else {
         return report.unchecked.push(format!("The readiness checks did not finish within {TIMEOUT:?}."));
@@ -67,9 +73,14 @@ pub(crate) async fn check(
 }
 
 async fn probe(store: &Arc<dyn Store>) -> Probe {
-    let (health, size, alarms, unlisted) =
-        tokio::join!(in_time(store.health()), in_time(store.size()), in_time(store.alarms()), probe_unlisted(store));
-    Probe { status: store.status(), health, size, alarms, unlisted }
+    let (health, size, quota, alarms, unlisted) = tokio::join!(
+        in_time(store.health()),
+        in_time(store.size()),
+        in_time(store.quota()),
+        in_time(store.alarms()),
+        probe_unlisted(store)
+    );
+    Probe { status: store.status(), health, size, quota, alarms, unlisted }
 }
 
 /// Probes again while a member is down, since every member lacks a leader for a moment during an election.
@@ -123,6 +134,9 @@ fn check_store(index: usize, probe: Probe, history: &MemberHistory, window: Dura
     }
     if !members.is_empty() {
         members.extend(check_unlisted(&name, probe.unlisted, report));
+        if let Ok(used) = probe.size {
+            check_quota(&name, used, probe.quota, report);
+        }
     }
     if let Some(why) = probe.size.as_ref().err().or(probe.alarms.as_ref().err()) {
         report.unchecked.push(format!("The size or the alarms of {name} are unknown: {why}"));
@@ -139,6 +153,31 @@ fn check_store(index: usize, probe: Probe, history: &MemberHistory, window: Dura
     }
     let healthy = probe.health.is_ok() && probe.alarms.is_ok_and(|alarms| alarms.is_empty());
     report.stores.push(StoreState { name, healthy, size_bytes, free_bytes, members: members.into_iter().collect() });
+}
+
+/// Finds a store that passes its health check, and fails operations all the same.
+fn check_operations(window: Duration, report: &mut Report) {
+    let seen = registry::recent_operations().outcomes.summary(Instant::now(), window);
+    if keeps_failing(seen.failures, seen.calls) {
+        let example = seen.causes.first().map_or("", |cause| &cause.text);
+        let counts = format!("{} of {}", seen.failures, seen.calls);
+        let message = format!("{counts} failed or were abandoned in the last {}, such as {example}.", span(window));
+        let step = "Check the store's disk. With etcd, also read its log, and check the network to it.";
+        report.add(Problem::new("StoreErrors", "storage operations", message, step));
+    }
+}
+
+fn check_quota(store: &str, used: u64, quota: Result<Option<u64>, Unhealthy>, report: &mut Report) {
+    match quota {
+        Ok(Some(quota)) if used as f64 > QUOTA_SHARE * quota as f64 => {
+            let message = format!("Its database has {}, and it refuses writes at {}.", size(used), size(quota));
+            let step = "Run `etcdctl defrag`, delete objects, or raise etcd's --quota-backend-bytes.";
+            report.add(Problem::new("EtcdQuota", store, message, step));
+        }
+        Ok(Some(_)) => {}
+        Ok(None) => report.not_covered.push(format!("the quota of {store}, which does not report it")),
+        Err(why) => report.unchecked.push(format!("The quota of {store} is unknown: {why}")),
+    }
 }
 
 /// Checks the members that the flags do not list. Returns those that are known to be up or down.
@@ -177,13 +216,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn quota_is_never_guessed() {
+        let check = |quota| {
+            let mut report = Report::default();
+            check_quota("etcd", 1700 << 20, Ok(quota), &mut report);
+            (report.problems.len(), report.not_covered.len())
+        };
+        assert_eq!([Some(8 << 30), Some(2 << 30), None].map(check), [(0, 0), (1, 0), (0, 1)]);
+    }
+
+    #[test]
     fn disk_needs_room_for_a_copy() {
         let check = |free_bytes| {
             let (mut status, mut report) = (StoreStatus::default(), Report::default());
             status.free_bytes = free_bytes;
             check_store(
                 0,
-                Probe { status, health: Ok(()), size: Ok(1 << 30), alarms: Ok(Vec::new()), unlisted: Ok(None) },
+                Probe {
+                    status,
+                    health: Ok(()),
+                    size: Ok(1 << 30),
+                    quota: Ok(None),
+                    alarms: Ok(Vec::new()),
+                    unlisted: Ok(None),
+                },
                 &MemberHistory::default(),
                 Duration::ZERO,
                 &mut report,

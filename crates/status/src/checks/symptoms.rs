@@ -1,4 +1,5 @@
-//! Failed requests, logged errors and failed reloads. They also show the faults whose causes no check knows.
+//! Failed requests, refused credentials, logged errors and failed reloads. They also show the faults whose causes no
+//! check knows.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +7,7 @@ use generic_server::{logging, metrics::Traffic};
 use histograms::recent::Cause;
 use reload::ReloadState;
 
-use super::is_failing;
+use super::{REPEATED, is_failing};
 use crate::{
     report::{Problem, Report, shortened},
     units::{counted, span},
@@ -17,6 +18,7 @@ const QUOTED: (usize, usize) = (3, 260);
 
 pub(crate) fn check(traffic: &Traffic, window: Duration, report: &mut Report) {
     requests(traffic, window, report);
+    credentials(traffic, window, report);
     log(window, report);
     for state in ReloadState::failed() {
         let paths: Vec<_> = state.paths.iter().map(|path| path.to_string_lossy()).collect();
@@ -40,6 +42,17 @@ fn requests(traffic: &Traffic, window: Duration, report: &mut Report) {
     let message = format!("{failures} of {calls} failed in the last {}. {}", span(window), quoted.join(" | "));
     let step = "Repair what the messages name. The cause may be among the other problems, or in the server's log.";
     report.add(Problem::new("ServerErrors", "requests", message, step));
+}
+
+/// Their share does not matter, since a client that is locked out sends few requests.
+fn credentials(traffic: &Traffic, window: Duration, report: &mut Report) {
+    let causes = traffic.refusals().summary(Instant::now(), window).causes;
+    for Cause { text, detail, count, .. } in causes.into_iter().filter(|cause| cause.count >= REPEATED) {
+        let subject = format!("{count} requests got 401 in the last {}, the latest from {detail}", span(window));
+        let step = "If the server's flags or keys changed by mistake, restore them. Otherwise give the client a new \
+                    credential, or stop it.";
+        report.add(Problem::new("RefusedCredentials", subject, text, step));
+    }
 }
 
 fn log(window: Duration, report: &mut Report) {

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use admission::WebhookState;
 use apimachinery::meta::Status;
-use histograms::recent::{Outcomes, RETENTION};
+use histograms::recent::{Outcomes, RETENTION, SLOW_WEBHOOK};
 use outbound::WebhookHealth;
 use registry::resource::Converter;
 
-use super::{is_failing, resources::Resources};
+use super::{is_failing, latencies, resources::Resources};
 use crate::{
     report::{Problem, Report, WebhookCounts},
     units::{counted, span},
@@ -21,8 +21,15 @@ pub(crate) fn check(
     report: &mut Report,
 ) {
     let mut counts = WebhookCounts::default();
-    for WebhookState { kind, configuration, name, fails_closed, health, outcomes, .. } in admission.iter().flatten() {
-        let Some(failure) = count(health, outcomes, window, &mut counts) else { continue };
+    for webhook in admission.iter().flatten() {
+        let WebhookState { kind, configuration, name, fails_closed, health, outcomes, .. } = webhook;
+        let Some(failure) = count(health, outcomes, window, &mut counts) else {
+            if let Some(message) = latencies::describe(&webhook.latencies, SLOW_WEBHOOK, window) {
+                let step = format!("Scale up its server, or narrow its rules in the {kind} {configuration}.");
+                report.add(Problem::new("SlowWebhook", format!("calls to {name}"), message, step));
+            }
+            continue;
+        };
         let effect = if *fails_closed { "Matching writes are refused." } else { "Matching writes pass without it." };
         let step = format!("Check its server, Service and caBundle, or remove it from the {kind} {configuration}.");
         report.add(Problem::new("AdmissionWebhook", name.as_str(), format!("{effect} {failure}"), step));
@@ -51,7 +58,7 @@ fn count(health: &WebhookHealth, outcomes: &Outcomes, window: Duration, counts: 
     let seen = summary(window);
     let (count, failure) = if let WebhookHealth::Unavailable(why) = health {
         (&mut counts.failing, Some(format!("It cannot be reached: {why}")))
-    } else if is_failing(seen.failures, seen.calls) {
+    } else if is_failing(seen.failures, seen.calls) || has_recurring_failures(outcomes, Instant::now(), window) {
         let (calls, error) = (counted(seen.calls, "call"), seen.causes.first().map_or("", |cause| &cause.text));
         (
             &mut counts.failing,
@@ -64,4 +71,27 @@ fn count(health: &WebhookHealth, outcomes: &Outcomes, window: Duration, counts: 
     };
     *count += 1;
     failure
+}
+
+/// The alerts fire at any share of failures that lasts. A burst of under a minute, as in a rollout, does not count.
+fn has_recurring_failures(outcomes: &Outcomes, now: Instant, window: Duration) -> bool {
+    const MINUTE: Duration = Duration::from_secs(60);
+    let failures = |window| outcomes.summary(now, window).failures;
+    failures(window.min(MINUTE)) > 0 && failures(RETENTION) > failures(2 * MINUTE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rare_failures_count_if_they_last() {
+        for (ages, expected) in [([200, 10], true), ([70, 50], false), ([200, 100], false), ([400, 10], false)] {
+            let (outcomes, now) = (Outcomes::default(), Instant::now() + 2 * RETENTION);
+            for age in ages {
+                outcomes.failed(now - Duration::from_secs(age), "", "");
+            }
+            assert_eq!(has_recurring_failures(&outcomes, now, RETENTION), expected, "{ages:?}");
+        }
+    }
 }

@@ -475,6 +475,11 @@ impl Store for Etcd {
         self.shared.members.unlisted(&self.shared.options).await
     }
 
+    async fn quota(&self) -> Result<Option<u64>, Error> {
+        let status = self.shared.call(|link| async move { link.connection.client.maintenance_client().status().await });
+        Ok(u64::try_from(status.await?.0.db_size_quota()).ok().filter(|quota| *quota > 0))
+    }
+
     async fn alarms(&self) -> Result<Vec<String>, Error> {
         let status = self.shared.call(|link| async move { link.connection.client.maintenance_client().status().await });
         Ok(status.await?.0.errors().to_vec())

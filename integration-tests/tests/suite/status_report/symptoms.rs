@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 use super::{MAPS, add_webhook, expect, printed, run, started};
 use crate::kube_rs;
 
-fn recovers(server: &Server) {
+pub(super) fn recovers(server: &Server) {
     server.in_the_end("no problems", || run(server, &["--window=1s"]).status.success());
 }
 
 /// Writes a file, and returns the flag that names it.
-fn file_flag(server: &Server, flag: &str, content: &str) -> String {
+pub(super) fn file_flag(server: &Server, flag: &str, content: &str) -> String {
     let path = server.dir().join(flag);
     fs::write(&path, content).expect("written");
     format!("--{flag}={}", path.display())
@@ -40,7 +40,7 @@ fn audit_flag(server: &Server, resource: &str) -> String {
     file_flag(server, "audit-policy-file", &policy.to_string())
 }
 
-fn client_config(webhook: &Webhook) -> Value {
+pub(super) fn client_config(webhook: &Webhook) -> Value {
     json!({"url": format!("https://localhost:{}/", webhook.port()), "caBundle": webhook.bundle()})
 }
 
@@ -152,7 +152,14 @@ fn webhook_is_judged_by_its_rate() {
     assert!(run(&server, &["--window=5m"]).status.success(), "{}", printed(&server, "text"));
     (0..40).for_each(|number| call(number % 2 == 0));
     let rate = ["AdmissionWebhook", "configmaps.example.com", "23 of 120 calls failed"];
-    expect(&server, &[rate, ["ServerErrors", "requests", "failed calling webhook"]]);
+    expect(
+        &server,
+        &[
+            rate,
+            ["FailingAPI", "configmaps in v1 (23 of", "failed calling webhook"],
+            ["ServerErrors", "requests", "failed calling webhook"],
+        ],
+    );
     recovers(&server);
 }
 
@@ -184,6 +191,7 @@ fn echoed_credentials_are_not_reported() {
         &server,
         &[
             ["ServerErrors", "requests", "create secrets"],
+            ["FailingAPI", "secrets in v1", "not shown"],
             ["AdmissionWebhook", "secrets.example.com", "not shown"],
             ["LoggedError", "", "authentication webhook"],
             ["LoggedError", "", "plugin=webhook"],
