@@ -369,13 +369,26 @@ impl QueueSet {
         }
     }
 
-    /// Returns the queue whose oldest request would finish first in virtual time.
+    /// Returns the queue to serve next.
+    ///
+    /// Differs: upstream always takes the first to finish. But a queue is charged for its requests only when they end,
+    /// so one that fills the level with long requests stays first for about as long as they take. Here a queue without
+    /// seats goes ahead of it, if it asks for fewer than that one holds, and for no more than an equal share.
     fn next_queue(&self) -> Option<usize> {
+        let first = self.first_to_finish(|_, _| true)?;
+        let share = self.limit / self.active_queues.max(1) as u64;
+        let held = self.queues[first].seats_in_use;
+        self.first_to_finish(|queue, seats| queue.seats_in_use == 0 && seats < held && seats <= share).or(Some(first))
+    }
+
+    /// Returns the queue whose oldest request would finish first in virtual time. `is_eligible` gets that one's seats.
+    fn first_to_finish(&self, is_eligible: impl Fn(&Queue, u64) -> bool) -> Option<usize> {
         let count = self.queues.len();
         let turn = (1..=count).map(|step| (self.robin + step) % count);
         let candidates = turn.filter_map(|index| {
             let queue = &self.queues[index];
-            Some((index, queue.next_dispatch + queue.oldest()?.total()))
+            let oldest = queue.oldest().filter(|oldest| is_eligible(queue, oldest.work.max_seats()))?;
+            Some((index, queue.next_dispatch + oldest.total()))
         });
         candidates.min_by_key(|(_, end)| *end).map(|(index, _)| index)
     }

@@ -205,6 +205,34 @@ fn a_flood_does_not_drown_who_asks_now_and_then() {
     assert!(refused > 40_000, "the flood is refused, {refused} times");
 }
 
+proptest! {
+    #[test]
+    fn light_flow_gets_next_free_seat(limit in 48_u64..200, runs in proptest::collection::vec(500_u64..1500, 200)) {
+        let list = |runs: &u64| Request { at: 0, flow: 1, work: Work::seats(8), runs: runs * MILLISECOND };
+        let light: Vec<Request> = steady(2, 100 * MILLISECOND + 1, 1_600 * MILLISECOND, 4).collect();
+        let outcomes = Simulation::run(queues(64, 1, 1_000), limit, runs.iter().map(list).chain(light.clone()).collect());
+        let (flood, served) = outcomes.split_at(runs.len());
+        for (request, outcome) in light.iter().zip(served) {
+            let ends = flood.iter().filter_map(|list| match list {
+                Outcome::Ran { ended, .. } if *ended > request.at => Some(*ended),
+                _ => None,
+            });
+            let free = if limit.is_multiple_of(8) { ends.min() } else { Some(request.at) };
+            prop_assert_eq!(began(outcome), free);
+        }
+    }
+}
+
+#[test]
+fn light_flows_leave_a_wide_one_its_share() {
+    // Four queues share 64 seats. The wide flow's 16 are enough for 200 of its requests in a second.
+    let wide = steady(1, 0, 0, 1_000).map(|request| Request { work: Work::seats(8), ..request });
+    let light = (2..5).flat_map(|flow| steady(flow, 1, 0, 5_000));
+    let outcomes = Simulation::run(queues(64, 1, 10_000), 64, wide.chain(light).collect());
+    let served = outcomes[..1_000].iter().filter_map(began).filter(|began| *began < 1_000 * MILLISECOND).count();
+    assert!((180..=220).contains(&served), "{served}");
+}
+
 #[test]
 fn flows_that_want_more_than_there_is_get_the_same() {
     // Three flows demand 2, 4 and 20 times the total capacity; each gets a third.
