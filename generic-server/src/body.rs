@@ -3,6 +3,7 @@
 mod deadline;
 mod gzip;
 mod gzip_stream;
+mod paced;
 mod piece;
 
 use std::{

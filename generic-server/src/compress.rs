@@ -22,10 +22,15 @@ fn takes_gzip(accepted: &str) -> bool {
     accepted.split(',').any(|encoding| encoding.trim() == "gzip")
 }
 
+/// Returns whether a response is known to be large.
+pub(crate) fn is_large(response: &Response) -> bool {
+    response.body().size_hint().lower() > THRESHOLD
+}
+
 /// Compresses a response known to be large. Endless streams and proxied responses are left unchanged.
 pub(crate) fn compress(response: Response) -> Response {
-    let large = response.body().size_hint().lower() > THRESHOLD;
-    if !large || response.body().is_proxied() || response.headers().contains_key(header::CONTENT_ENCODING) {
+    if !is_large(&response) || response.body().is_proxied() || response.headers().contains_key(header::CONTENT_ENCODING)
+    {
         return response;
     }
     with_gzip_headers(response.map(Body::gzip))

@@ -54,6 +54,7 @@ pub mod offload;
 #[doc(hidden)]
 pub mod openapi;
 pub mod options;
+mod pace;
 #[doc(hidden)]
 pub mod pages;
 #[doc(hidden)]

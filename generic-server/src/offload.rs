@@ -28,7 +28,7 @@ pub const INLINE: usize = 64 << 10;
 /// containers, or service ports takes 130 ms). This many values take 5 ms; switching threads takes 1% of that.
 pub const VALUES: usize = 512;
 
-/// The queue key for rendering objects for requests that were admitted earlier. All lists and watches share this queue.
+/// The queue key for rendering objects for requests that were admitted earlier. Watches and conversions share it.
 pub const SHOWN: &str = "";
 
 /// The maximum number of requests waiting for a turn. Each holds the data it has read.

@@ -86,17 +86,26 @@ impl Flow {
         headers.insert(PRIORITY_LEVEL, self.level_uid.clone());
     }
 
+    fn distinguisher_of(&self, request: &Request) -> Str {
+        match self.distinguisher {
+            Distinguisher::Nothing => Str::default(),
+            Distinguisher::User => request.user.name.clone(),
+            Distinguisher::Namespace => request.info.namespace.clone(),
+        }
+    }
+
+    /// Returns the names of the request's schema and of its flow within that.
+    pub(crate) fn names(&self, request: &Request) -> (Str, Str) {
+        (self.name.clone(), self.distinguisher_of(request))
+    }
+
     /// Waits up to `patience` for the request to be dispatched.
     ///
     /// # Errors
     /// The request is rejected.
     pub async fn admit(&self, request: &Request, work: Work, patience: Duration) -> Result<Seat, Rejected> {
         let info = &request.info;
-        let distinguisher = match self.distinguisher {
-            Distinguisher::Nothing => Str::default(),
-            Distinguisher::User => request.user.name.clone(),
-            Distinguisher::Namespace => info.namespace.clone(),
-        };
+        let distinguisher = self.distinguisher_of(request);
         let arriving = Arriving {
             metrics: self.metrics.clone(),
             hash: flow_hash(&self.name, &distinguisher),

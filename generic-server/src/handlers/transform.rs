@@ -31,6 +31,7 @@ use super::converted::batches_in_version;
 use crate::{
     body::Body,
     negotiate::{Accepted, Form, Offer},
+    pace::Pace,
     recorded::Shown,
     request::Request,
     response,
@@ -52,6 +53,8 @@ pub struct View {
     shown_as: Option<&'static str>,
     /// The namespace and name in the request's path.
     named: (Str, Str),
+    /// The turns of a list that has come through the pipeline.
+    pace: Option<Pace>,
 }
 
 /// The metadata of a list.
@@ -103,7 +106,8 @@ impl View {
         let version = entry.registry.as_ref().and_then(|registry| VersionForm::of(&entry.row, registry));
         let audit = request.audit.clone();
         let named = (request.info.namespace.clone(), request.info.name.clone());
-        Ok(View { entry: entry.clone(), printer, accepted, include, version, audit, shown_as: None, named })
+        let pace = request.extensions.get().cloned();
+        Ok(View { entry: entry.clone(), printer, accepted, include, version, audit, shown_as: None, named, pace })
     }
 
     /// Overrides the row's type name in upstream-compatible messages.

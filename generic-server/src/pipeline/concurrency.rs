@@ -17,6 +17,7 @@ use super::{Pipeline, Reply, StepRecorder, Stop};
 use crate::{
     flow_control::{Flow, FlowControl, is_mutating},
     metrics::{Metrics, PipelineStep},
+    pace::{Pace, Requester},
     request::Request,
     response::{self, Response},
     table::ResourceTable,
@@ -88,6 +89,13 @@ pub(super) async fn step(
     recorder.admitted(request);
     if let Some(admitted) = &mut reply.admitted {
         admitted.share_with(request);
+    }
+    let flow = reply.admitted.as_ref().and_then(|admitted| admitted.flow.as_ref());
+    reply.requester = Requester { user: request.user.name.clone(), flow: flow.map(|flow| flow.names(request)) };
+    if matches!(request.info.verb, Verb::List | Verb::DeleteCollection) {
+        let pace = Pace::new(reply.requester.clone());
+        request.extensions.insert(pace.clone());
+        reply.pace = Some(pace);
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use crate::{
     compress,
     grants::{Ending, Grants},
     negotiate::Accepted,
+    pace::{Pace, Requester},
     request::Request,
     response::{self, NO_CACHE, Response},
     transport::Lasting,
@@ -35,6 +36,10 @@ pub(super) struct Reply {
     pub(super) token_notes: Option<Arc<TokenNotes>>,
     /// The request's flow, and its seat or permit.
     pub(super) admitted: Option<Admitted>,
+    /// In whose line a large response waits for its turns.
+    pub(super) requester: Requester,
+    /// The turns of a list, which begin in its handler.
+    pub(super) pace: Option<Pace>,
     /// The access that the request depends on.
     pub(super) grants: Grants,
     ending: Ending,
@@ -57,6 +62,8 @@ impl Reply {
             closes_connection: false,
             token_notes: None,
             admitted: None,
+            requester: Requester::default(),
+            pace: None,
             grants: Grants::default(),
             ending: if request.info.verb == Verb::Watch { Ending::Close } else { Ending::Abort },
         }
@@ -73,7 +80,7 @@ impl Reply {
         response::refusal(status, response::or_indented(accepted))
     }
 
-    /// Adds the warnings and headers, and compresses the body.
+    /// Adds the warnings and headers, and paces and compresses a large body.
     pub(super) fn complete(&self, mut response: Response, cors: Option<&Cors>) -> Response {
         if self.lasts {
             response.extensions_mut().insert(Lasting);
@@ -83,6 +90,10 @@ impl Reply {
         }
         if let Some(notes) = &self.token_notes {
             response = response::add_warnings(response, &notes.warnings);
+        }
+        if (self.may_compress || self.pace.is_some()) && compress::is_large(&response) {
+            let pace = self.pace.clone().unwrap_or_else(|| Pace::new(self.requester.clone()));
+            response = response.map(|body| body.paced(pace, self.may_compress));
         }
         if self.may_compress {
             response = compress::compress(response);

@@ -30,6 +30,7 @@ use super::{ListMeta, View};
 use crate::{
     body::Body,
     negotiate::Form,
+    pace::{Pace, Requester},
     recorded::{Shown, managed_fields},
     response,
     response::Response,
@@ -75,15 +76,16 @@ impl View {
             self.expect_bulk(lister);
         }
         let source = Source::of(&self, lister, objects).await?;
+        let pace = self.pace.take().unwrap_or_else(|| Pace::new(Requester::default()));
         let writer = Writer { now: time::Timestamp::now().seconds(), lister: lister.clone(), view: self, keep };
         let mut pieces = match writer.view.media() {
-            Media::Protobuf => Pieces::of_messages(writer, source, &layout).await?,
+            Media::Protobuf => Pieces::of_messages(writer, source, pace, &layout).await?,
             media => {
                 let (head, tail) = match media {
                     Media::Cbor => layout.cbor(count),
                     _ => layout.texts(&writer.view),
                 };
-                Pieces { writer, source, head, tail: Some(tail), begun: false, length: None }
+                Pieces { writer, source, pace, head, tail: Some(tail), begun: false, length: None }
             }
         };
         let (made, size, whole) = pieces.ahead().await?;

@@ -13,19 +13,18 @@ use super::{
     layout::Layout,
     writer::Writer,
 };
-use crate::{body::BodyError, offload};
+use crate::{body::BodyError, offload, pace::Pace};
 
 /// The size of a piece, give or take an object.
 pub(super) const PIECE: usize = 32 << 10;
 /// The bytes built before headers are sent. A longer list is large enough to compress.
 const AHEAD: usize = 128 << 10;
-/// The number of objects processed before yielding.
-const TURN: usize = 64;
 
 /// A list that is being written.
 pub(super) struct Pieces {
     pub(super) writer: Writer,
     pub(super) source: Source,
+    pub(super) pace: Pace,
     /// The bytes to send before the next item.
     pub(super) head: Vec<u8>,
     /// The bytes to send after the last item; `None` once sent.
@@ -38,20 +37,24 @@ pub(super) struct Pieces {
 
 impl Pieces {
     /// Prepares a protobuf list, which starts with its length. Only objects that were never encoded are measured.
-    pub(super) async fn of_messages(writer: Writer, source: Source, layout: &Layout) -> Result<Self, Status> {
+    pub(super) async fn of_messages(
+        writer: Writer,
+        source: Source,
+        pace: Pace,
+        layout: &Layout,
+    ) -> Result<Self, Status> {
         let (mut size, source) = (0, source);
         let source = match source {
             Source::Cached(objects) => {
-                let mut pace = Pace::default();
                 for object in objects.as_slice() {
                     if let Some(message) = writer.view.noted_len(object) {
                         size += protobuf::item_len(message);
                         continue;
                     }
                     let held = object.json_len();
-                    let message = offload::sized(offload::SHOWN, held, || writer.measure(object)).await??;
+                    let message = offload::sized(pace.user(), held, || writer.measure(object)).await??;
                     size += protobuf::item_len(message);
-                    pace.after(held).await;
+                    pace.step().await;
                 }
                 Source::Cached(objects)
             }
@@ -59,11 +62,10 @@ impl Pieces {
             // protobuf form.
             mut converted => {
                 let mut messages = Vec::new();
-                let mut pace = Pace::default();
                 while let Some(item) = converted.next().await? {
                     let message = writer.message(&item, Bytes::copy_from_slice)?;
                     size += protobuf::item_len(message.len());
-                    pace.after(message.len()).await;
+                    pace.step().await;
                     messages.push(message);
                 }
                 Source::Messages(messages.into_iter())
@@ -72,7 +74,7 @@ impl Pieces {
         let list = layout.value();
         let (head, tail) = protobuf::list_frame(&list, size).map_err(Status::internal_error)?;
         let length = Some((head.len() + size + tail.len()) as u64);
-        Ok(Pieces { writer, source, head, tail: Some(tail), begun: false, length })
+        Ok(Pieces { writer, source, pace, head, tail: Some(tail), begun: false, length })
     }
 
     /// Builds the next piece.
@@ -83,10 +85,11 @@ impl Pieces {
         let mut piece = std::mem::take(&mut self.head);
         piece.reserve(PIECE + PIECE / 4);
         while piece.len() < PIECE {
+            self.pace.step().await;
             match self.source.next().await? {
                 Some(item) => {
                     let (size, writer, first) = (item.size(), &self.writer, !self.begun);
-                    offload::sized(offload::SHOWN, size, || writer.write(&item, first, &mut piece)).await??;
+                    offload::sized(self.pace.user(), size, || writer.write(&item, first, &mut piece)).await??;
                 }
                 None => {
                     piece.extend(self.tail.take().unwrap_or_default());
@@ -105,7 +108,6 @@ impl Pieces {
             let Some(piece) = self.next().await? else { return Ok((made, size as u64, true)) };
             size += piece.len();
             made.push(piece);
-            tokio::task::yield_now().await;
         }
         Ok((made, size as u64, self.tail.is_none()))
     }
@@ -116,22 +118,20 @@ impl Pieces {
         if !self.writer.parses() {
             return Ok(());
         }
-        let mut pace = Pace::default();
         for object in objects.as_slice() {
             if object.note(NOTE_WHOLE) == 0 {
                 let size = object.json_len();
-                offload::sized(offload::SHOWN, size, || decode(&object.json()).map(drop)).await??;
+                offload::sized(self.pace.user(), size, || decode(&object.json()).map(drop)).await??;
                 object.set_note(NOTE_WHOLE, SOUND);
-                pace.after(size).await;
+                self.pace.step().await;
             }
         }
         Ok(())
     }
 
-    /// Streams the rest, one piece per poll, yielding in between.
+    /// Streams the rest, one piece at a time.
     pub(super) fn into_stream(self) -> impl futures_util::Stream<Item = Result<Bytes, BodyError>> + Send {
         stream::try_unfold(self, |mut pieces| async move {
-            tokio::task::yield_now().await;
             match pieces.next().await {
                 Ok(piece) => Ok(piece.map(|piece| (piece, pieces))),
                 Err(status) => {
@@ -145,24 +145,5 @@ impl Pieces {
                 }
             }
         })
-    }
-}
-
-/// The work done since the last yield.
-#[derive(Default)]
-struct Pace {
-    objects: usize,
-    bytes: usize,
-}
-
-impl Pace {
-    /// Yields to other tasks if this object exhausts the budget.
-    async fn after(&mut self, bytes: usize) {
-        self.objects += 1;
-        self.bytes += bytes;
-        if self.objects >= TURN || self.bytes > offload::INLINE {
-            *self = Pace::default();
-            tokio::task::yield_now().await;
-        }
     }
 }
