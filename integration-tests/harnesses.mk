@@ -4,7 +4,7 @@
 .PHONY: lifecycle-short survival survival-short aggregation aggregation-short cluster differential differential-short
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
-.PHONY: trial trial-short
+.PHONY: trial trial-short bench-neighbors
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
@@ -238,7 +238,7 @@ endif
 # nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds. A run is killed after TIMEOUT seconds.
 TIMEOUT = 10800
-bench-bounds bench-serial bench-cluster bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
+bench-bounds bench-serial bench-cluster bench-neighbors bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,$(BUILD_BENCH))
 	@integration-tests/bench/run $(TIMEOUT) "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \

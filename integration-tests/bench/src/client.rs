@@ -28,6 +28,7 @@ pub(crate) struct Request {
     method: Method,
     path: String,
     accept: &'static str,
+    accepts_gzip: bool,
     body: Option<(&'static str, Bytes)>,
     expected: StatusCode,
     /// The Authorization header, instead of the client's.
@@ -41,6 +42,7 @@ impl Request {
             method: Method::GET,
             path: path.into(),
             accept,
+            accepts_gzip: false,
             body: None,
             expected: StatusCode::OK,
             authorization: None,
@@ -81,7 +83,16 @@ impl Request {
     }
 
     pub(crate) fn accept_json(self) -> Self {
-        Request { accept: JSON, ..self }
+        self.accept(JSON)
+    }
+
+    pub(crate) fn accept(self, accept: &'static str) -> Self {
+        Request { accept, ..self }
+    }
+
+    /// Lets the server compress the response, which the client does not decompress.
+    pub(crate) fn accept_gzip(self) -> Self {
+        Request { accepts_gzip: true, ..self }
     }
 
     pub(crate) fn with_token(self, token: &str) -> Self {
@@ -160,6 +171,8 @@ pub(crate) struct Client {
     /// The User-Agent, from which the server derives the field manager.
     agent: String,
     authorization: Option<String>,
+    /// The window of each stream, in bytes.
+    window: u32,
     sender: Mutex<Option<http2::SendRequest<Full<Bytes>>>>,
 }
 
@@ -171,14 +184,24 @@ impl Client {
             tls,
             agent: format!("{program}/v1.36.2 (linux/amd64) kubernetes/0000000"),
             authorization: token.map(|token| format!("Bearer {token}")),
+            window: 4 << 20,
             sender: Mutex::default(),
         })
     }
 
     /// Returns a client with the same identity for another server.
     pub(crate) fn at(&self, port: u16) -> Arc<Self> {
+        self.copy(port, self.window)
+    }
+
+    /// Returns a client with the same identity that takes only this many bytes of a response before it reads them.
+    pub(crate) fn with_window(&self, window: u32) -> Arc<Self> {
+        self.copy(self.port, window)
+    }
+
+    fn copy(&self, port: u16, window: u32) -> Arc<Self> {
         let (tls, agent, authorization) = (self.tls.clone(), self.agent.clone(), self.authorization.clone());
-        Arc::new(Client { port, tls, agent, authorization, sender: Mutex::default() })
+        Arc::new(Client { port, tls, agent, authorization, window, sender: Mutex::default() })
     }
 
     async fn connect(&self, protocol: &[u8]) -> Result<TokioIo<TlsStream<TcpStream>>> {
@@ -199,7 +222,7 @@ impl Client {
             .timer(TokioTimer::new())
             .keep_alive_interval(Duration::from_secs(30))
             .keep_alive_timeout(TIMEOUT)
-            .initial_stream_window_size(4 << 20)
+            .initial_stream_window_size(self.window)
             .initial_connection_window_size(1 << 30)
             .handshake(self.connect(b"h2").await?)
             .await?;
@@ -241,6 +264,9 @@ impl Client {
             .header(header::USER_AGENT, &self.agent);
         if let Some(authorization) = request.authorization.as_ref().or(self.authorization.as_ref()) {
             head = head.header(header::AUTHORIZATION, authorization);
+        }
+        if request.accepts_gzip {
+            head = head.header(header::ACCEPT_ENCODING, "gzip");
         }
         match &request.body {
             Some((media_type, body)) => head.header(header::CONTENT_TYPE, *media_type).body(Full::new(body.clone())),

@@ -11,6 +11,7 @@ mod comparison;
 mod growth;
 mod guards;
 mod load;
+mod neighbors;
 mod objects;
 mod operation;
 mod options;
@@ -58,6 +59,7 @@ pub fn main_with<T>(start_control_plane: Option<impl AsyncFn() -> Result<T>>) ->
             "patches" => patches::run(&options, &report).await,
             "versions" => versions::run(&options, &report).await,
             "proxy" => proxy::run(&options, &report).await,
+            "neighbors" => neighbors::run(&options, &report).await,
             "bounds" => bounds::run(&options, &report).await,
             "serial" => serial::run(&options).await,
             "scale" => scale::run(&options, &report).await,

@@ -42,6 +42,8 @@ pub enum Operation {
     PodCreate,
     /// The scheduler binds a pod.
     Binding,
+    /// A controller lists all pods, and accepts gzip as client-go does by default.
+    GzipList,
 }
 
 /// What one unit of an operation cost: a request, or a pod of a list.
@@ -65,9 +67,9 @@ impl std::fmt::Display for Cost {
 
 impl Operation {
     /// All operations. Those that add pods come last.
-    pub const ALL: [Operation; 10] = {
+    pub const ALL: [Operation; 11] = {
         use Operation::*;
-        [List, WatchList, Lease, NodeStatus, PodStatus, PodGet, Event, Apply, PodCreate, Binding]
+        [List, GzipList, WatchList, Lease, NodeStatus, PodStatus, PodGet, Event, Apply, PodCreate, Binding]
     };
 
     /// Returns its name on the command line.
@@ -79,6 +81,7 @@ impl Operation {
     pub(crate) fn row(self) -> (&'static str, &'static str) {
         match self {
             Operation::List => ("list", "Protobuf list, per pod"),
+            Operation::GzipList => ("gzip-list", "Protobuf list with gzip, per pod"),
             Operation::WatchList => ("watch-list", "Watch-list, per pod"),
             Operation::Lease => ("lease", "Lease renewal"),
             Operation::NodeStatus => ("node-status", "Node status patch"),
@@ -92,7 +95,7 @@ impl Operation {
     }
 
     pub(crate) fn is_list(self) -> bool {
-        matches!(self, Operation::List | Operation::WatchList)
+        matches!(self, Operation::List | Operation::GzipList | Operation::WatchList)
     }
 
     /// Returns the collection in which the controller's watches see it, if they do.
@@ -101,7 +104,12 @@ impl Operation {
             Operation::Lease => Some(LEASES),
             Operation::NodeStatus => Some(NODES),
             Operation::PodStatus | Operation::PodCreate | Operation::Binding => Some(PODS),
-            Operation::List | Operation::WatchList | Operation::PodGet | Operation::Event | Operation::Apply => None,
+            Operation::List
+            | Operation::GzipList
+            | Operation::WatchList
+            | Operation::PodGet
+            | Operation::Event
+            | Operation::Apply => None,
         }
     }
 
@@ -186,6 +194,7 @@ impl Prepared<'_> {
         };
         match self.operation {
             Operation::List => all_pods(watch::list(&cluster.controller_manager, PODS).await?.0),
+            Operation::GzipList => watch::gzip_list(&cluster.controller_manager, PODS).await,
             Operation::WatchList => all_pods(watch::watch_list(&cluster.controller_manager, PODS).await?),
             Operation::Lease => cluster.renew_lease(node).await,
             Operation::NodeStatus => cluster.report_node_status(node).await,

@@ -13,8 +13,8 @@ use crate::{
 
 const USAGE: &str = "\
 bench run [OPERATION...]   Measures operations on one server. By default, all of them:
-                             list watch-list lease node-status pod-status pod-get event apply pod-create binding
-                             pod-validated (a create under three webhooks) pod-mutated (under three more)
+                             list gzip-list watch-list lease node-status pod-status pod-get event apply pod-create
+                             binding pod-validated (a create under three webhooks) pod-mutated (under three more)
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
                              operations baseline backup guards pods nodes crds owners
 bench patches [TARGET...]  Patches large pods under ten watchers, at --pod-rate [100] and then at full speed. By default,
@@ -23,6 +23,11 @@ bench versions             Reads --count custom resources [10000] in another ver
 bench proxy [TARGET...]    Proxies to an aggregated server. By default, through all: embedded go nginx
 bench bounds [PART...]     Measures at half and ten times a bound, or at the size --count. By default, all parts:
                              tokens authorization patterns encodings history connections bodies
+bench neighbors [PART...]  Measures bystanders beside a greedy or slow party. By default, all rows on all servers:
+                             floods, or some of: gets cel lists gzip tables yaml watches
+                             slow, or some of: paused-watches paused-logs webhook-stall slow-handshake silent-dns
+                               queued-uploads
+                             embedded etcd go
 bench serial [PART...]     Measures the stores' threads and tasks. By default, all parts: writes etcd gets
 bench scale                Runs a full-size cluster on one server
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
@@ -46,10 +51,10 @@ bench in-process           Compares control planes in one process with server pr
   --pod-noise BYTES    For `run` and `scale`: adds text to each pod that no other has. From 5000, pods share too little
                        to be compressed [0]
   --workloads N        For `run` and `scale`: the pods have this many owners and templates, at most one for a node [1]
-  --seconds S          The length of a measurement [1.5; serial: 5; patches: 20; scale: 900; standalone: 30]
+  --seconds S          The length of a measurement [1.5; serial: 5; neighbors, patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
-  --in-flight N        Concurrent requests [16; serial: 256]
+  --in-flight N        Concurrent requests [16; serial: 256; neighbors: 400]
   --out DIR            Where charts go [.]
 run:
   --wrap COMMAND       Runs the server under a command, such as valgrind. Its working directory is temporary
@@ -59,6 +64,8 @@ run:
 cluster (and --rounds for `serial`, `simulation` and `validate`):
   --rounds N           [3]
   --curve-seconds S    A curve ends before the size that would take one server past this time [45]
+neighbors (--count sets a flood's ConfigMaps [1000], the Secrets of paused-watches [100], or the paused logs [4]):
+  --recovery-seconds S The longest wait for a server to return to normal [60]
 scale (and --node-watches for the `nodes` curve):
   --services N         [10000]
   --lease-rate N       Lease renewals per second [500]
@@ -78,7 +85,7 @@ pub(crate) struct Options {
     pub(crate) command: String,
     pub(crate) operands: Vec<String>,
     server: Option<String>,
-    go: Option<String>,
+    pub(crate) go: Option<String>,
     pub(crate) kubeconform: Option<String>,
     etcd: String,
     target: String,
@@ -96,6 +103,7 @@ pub(crate) struct Options {
     pub(crate) after: Option<String>,
     pub(crate) rounds: usize,
     pub(crate) curve_time: Duration,
+    pub(crate) recovery: Duration,
     pub(crate) services: usize,
     pub(crate) lease_rate: u32,
     pub(crate) pod_rate: u32,
@@ -112,12 +120,17 @@ impl Options {
             "scale" => (5000, 150_000, 900_000),
             "serial" => (256, 150_000, 5000),
             "patches" => (1, 10_000, 20_000),
+            "neighbors" => (1, 1, 20_000),
             "standalone" => (100, 1000, 30_000),
             _ => (100, 1000, 1500),
         };
         Options {
             pod_rate: if command == "patches" { 100 } else { 200 },
-            in_flight: if command == "serial" { 256 } else { 16 },
+            in_flight: match command.as_str() {
+                "serial" => 256,
+                "neighbors" => 400,
+                _ => 16,
+            },
             command,
             etcd: "etcd".into(),
             target: "embedded".into(),
@@ -127,6 +140,7 @@ impl Options {
             out: ".".into(),
             rounds: 3,
             curve_time: Duration::from_secs(45),
+            recovery: Duration::from_secs(60),
             services: 10_000,
             lease_rate: 500,
             relist: Duration::from_secs(60),
@@ -188,6 +202,7 @@ impl Options {
             "after" => self.after = Some(value),
             "rounds" => self.rounds = positive()? as usize,
             "curve-seconds" => self.curve_time = seconds()?,
+            "recovery-seconds" => self.recovery = seconds()?,
             "services" => self.services = value.parse()?,
             "lease-rate" => self.lease_rate = positive()?,
             "pod-rate" => self.pod_rate = positive()?,

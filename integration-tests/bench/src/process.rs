@@ -64,6 +64,11 @@ impl Process {
         memory(self.id(), "VmRSS").with_context(|| format!("the process has exited:\n{}", self.log_tail()))
     }
 
+    /// Counts the entries of a directory in /proc: `task` for threads, or `fd` for descriptors.
+    pub(crate) fn count(&self, directory: &str) -> Result<usize> {
+        Ok(fs::read_dir(format!("/proc/{}/{directory}", self.id()))?.count())
+    }
+
     /// Fails, with the end of the log, if the process has exited.
     pub(crate) fn ensure_running(&mut self) -> Result<()> {
         match self.child.try_wait()? {

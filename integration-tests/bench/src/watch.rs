@@ -30,6 +30,13 @@ pub(crate) async fn list(client: &Client, path: &str) -> Result<(usize, String)>
     timeout(TIMEOUT, read_list(body)).await?.with_context(|| format!("cannot list {path}"))
 }
 
+/// Like [`list`], with gzip. It is not decompressed, since that would take the server's CPUs.
+pub(crate) async fn gzip_list(client: &Client, path: &str) -> Result<()> {
+    let body = client.call(&Request::get(format!("{path}?limit=500&resourceVersion=0")).accept_gzip()).await?;
+    ensure!(body.starts_with(b"\x1f\x8b") || body.len() <= 128 << 10, "a large list is not compressed");
+    Ok(())
+}
+
 /// Returns the resourceVersion of a consistent list.
 pub(crate) async fn latest_version(client: &Client, path: &str) -> Result<String> {
     let body = client.open(&Request::get(format!("{path}?limit=1"))).await?;

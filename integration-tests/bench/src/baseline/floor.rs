@@ -80,6 +80,10 @@ impl Floor {
 
 impl Recording {
     async fn of(operation: Operation, cluster: &Cluster, limit: Limit) -> Result<Self> {
+        if operation == Operation::GzipList {
+            let exchanges = record(watch::gzip_list(&cluster.controller_manager, PODS)).await?;
+            return Ok(Recording { exchanges, event: None });
+        }
         if operation.is_list() {
             // A watch-list has the same pods to send as a list.
             let exchanges = record(cluster.controller_manager.call(&Request::get(PODS))).await?;

@@ -21,7 +21,7 @@ fn cluster_prints_tables() {
     assert!(etcd_requests >= 1.0, "{markdown}");
     let floors = markdown.lines().skip_while(|line| !line.contains("| Ours / baseline |")).skip(2);
     let rates: Vec<&str> = floors.map_while(|row| row.split('|').nth(6)).collect();
-    assert!(rates.len() == 10 && !rates.contains(&" – "), "{markdown}");
+    assert!(rates.len() == 11 && !rates.contains(&" – "), "{markdown}");
     assert!(markdown.contains("| List 4 pods"), "{markdown}");
 }
 
@@ -43,6 +43,14 @@ fn patches_reach_all_watchers() {
     let charts = tempfile::tempdir().unwrap();
     let markdown = bench("patches embedded --pods=3 --seconds=0.05 --count=4", charts.path());
     assert!(markdown.contains("| Ours, embedded | ") && !markdown.contains('–'), "{markdown}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn flood_spares_bystanders() {
+    let arguments = "neighbors gzip embedded --count=100 --in-flight=8 --seconds=1";
+    let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
+    assert!(markdown.contains("| gzip | Ours, embedded | ") && markdown.contains(", 0 errors |"), "{markdown}");
 }
 
 #[test]
