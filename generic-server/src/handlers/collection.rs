@@ -99,6 +99,11 @@ impl Collection for Backed<'_> {
     }
 }
 
+/// Returns the error that ends a watch whose client would miss objects if it resumed from its last event.
+pub(super) fn too_slow() -> Status {
+    Status::expired("the watch was read too slowly and cannot be resumed; list again")
+}
+
 /// The source of a watch's events.
 #[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
 pub(super) enum Feed {
@@ -111,7 +116,10 @@ impl Feed {
     pub(super) async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
         Some(match self {
             Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
-                watcher.is_void().then(|| Status::expired("the storage was restored to an earlier state"))
+                if watcher.is_void() {
+                    return Some(Status::expired("the storage was restored to an earlier state"));
+                }
+                watcher.is_in_initial_state().then(too_slow)
             }),
             Feed::External(events) => events.next().await?.map_err(Some),
         })

@@ -9,6 +9,7 @@ use std::sync::{
 
 use platform::capacity;
 
+use super::object::outdated_bytes;
 use crate::usage;
 
 /// For the replaced objects in all windows.
@@ -21,7 +22,7 @@ const LIST_BYTES: usize = 64 << 20;
 /// For the trees of all retained past snapshots.
 pub(super) static SNAPSHOTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(64 << 20)));
 /// What a share may always hold, in bytes, so that its watchers make progress.
-const GUARANTEED: usize = 256 << 10;
+pub(super) const GUARANTEED: usize = 256 << 10;
 
 /// Returns what the process's caches and stores hold besides their current objects: each part's name, and its
 /// estimated bytes. Old objects count as if they were not compressed.
@@ -30,6 +31,7 @@ pub fn memory_by_part() -> Vec<(&'static str, usize)> {
         ("watch_history", WINDOWS.used() + HISTORY.used()),
         ("store_history", usage::STORE_HISTORY.get()),
         ("lists", LISTS.used() + SNAPSHOTS.used()),
+        ("outdated", outdated_bytes()),
         ("encodings", usage::ENCODINGS.get()),
         ("bases", usage::BASES.get()),
     ]

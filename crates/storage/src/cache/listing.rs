@@ -20,8 +20,6 @@ use crate::{Epoch, Error, KeyValue, Range, Revision};
 const MAX_PART_BYTES: usize = 8 << 20;
 /// The most keys in the first part, whose sizes are not known yet.
 const FIRST_PART: usize = 500;
-/// The approximate memory of an object beside its JSON, in bytes.
-const OVERHEAD: usize = 512;
 
 /// The share of each finished list, and the last object that it has decoded. The response frees that object when it
 /// has been sent, or has timed out.
@@ -75,7 +73,7 @@ impl Listing {
             if kept.binary_search_by_key(&object.key(), |kept| kept.key()).is_ok() {
                 scan.last_kept = Arc::downgrade(&object);
             } else {
-                scan.memory.release(memory_of(&object));
+                scan.memory.release(object.memory());
             }
         }
     }
@@ -94,10 +92,6 @@ impl Drop for Scan {
         let memory = std::mem::replace(&mut self.memory, budget::LISTS.share(0));
         release_sent().push((self.last_kept.clone(), memory));
     }
-}
-
-fn memory_of(object: &Object) -> usize {
-    object.json_len() + OVERHEAD
 }
 
 /// Returns how many keys to ask for, if they are like these.
@@ -204,7 +198,7 @@ impl Cache {
         scan.decoded.clear();
         for entry in entries.map_err(failed)?.into_iter().flatten() {
             if let CacheEntry::Object(object) = &entry {
-                scan.memory.add(memory_of(object));
+                scan.memory.add(object.memory());
                 scan.decoded.push(object.clone());
             }
             tree.load(entry);

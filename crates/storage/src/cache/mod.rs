@@ -33,6 +33,7 @@ mod snapshot;
 mod sync;
 mod synced;
 mod text;
+mod unsent;
 mod wakers;
 mod watcher;
 mod window;
@@ -57,6 +58,7 @@ pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object};
 pub use packed_strings::{Fields, Labels};
 pub use reader::{Cache, CacheError, ReadAt};
 pub use snapshot::Snapshot;
+pub use unsent::Unsent;
 pub use watcher::{Scope, Start, WatchEnd, WatchOptions, Watcher};
 pub use window::WindowLimits;
 

@@ -5,7 +5,7 @@ use std::{
     ops::Range,
     sync::{
         Arc, LazyLock,
-        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -68,12 +68,23 @@ pub struct Object {
     version_at: u32,
     version_len: u16,
     may_be_terminating: bool,
+    /// Whether it has been replaced, and the window has dropped that change.
+    is_outdated: AtomicBool,
     notes: [AtomicU32; NOTES],
     pub(super) forms: Forms,
 }
 
 /// The number of values that can be memoized per object.
 const NOTES: usize = 2;
+/// The approximate memory of an object beside its JSON, in bytes.
+const OVERHEAD: usize = 512;
+
+static OUTDATED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns the memory of the process's outdated objects, which only their readers keep alive.
+pub(super) fn outdated_bytes() -> usize {
+    OUTDATED_BYTES.load(Relaxed)
+}
 
 static DELETION_TIMESTAMP: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"deletionTimestamp\""));
 
@@ -108,6 +119,7 @@ impl Object {
             namespace_at,
             version_at: version.start as u32,
             version_len: version.len() as u16,
+            is_outdated: AtomicBool::new(false),
             notes: Default::default(),
             forms: Forms::default(),
         }
@@ -210,6 +222,22 @@ impl Object {
         }
     }
 
+    /// Estimates the memory that the object takes without compression, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.json_len() + OVERHEAD
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Relaxed)
+    }
+
+    /// Counts the object in [`outdated_bytes`] until it is dropped.
+    pub(super) fn set_outdated(&self) {
+        if !self.is_outdated.swap(true, Relaxed) {
+            OUTDATED_BYTES.fetch_add(self.memory(), Relaxed);
+        }
+    }
+
     /// Returns a copy with a different resourceVersion, for DELETED events.
     pub(super) fn at_revision(&self, revision: Revision) -> Object {
         let (start, end) = (self.version_at as usize, self.version_at as usize + usize::from(self.version_len));
@@ -238,8 +266,17 @@ impl Object {
             version_at: self.version_at,
             version_len,
             may_be_terminating: self.may_be_terminating,
+            is_outdated: AtomicBool::new(false),
             notes: Default::default(),
             forms: Forms::default(),
+        }
+    }
+}
+
+impl Drop for Object {
+    fn drop(&mut self) {
+        if self.is_outdated() {
+            OUTDATED_BYTES.fetch_sub(self.memory(), Relaxed);
         }
     }
 }

@@ -239,6 +239,11 @@ impl Cache {
         self.shared.counters.found(by, looked_at, answered);
     }
 
+    /// Records that a watch was ended because its client had stopped reading.
+    pub fn note_stalled_watch(&self) {
+        self.shared.counters.lagged.add(1);
+    }
+
     /// Returns a key's entry; see [`ReadAt`]. If the cache may be behind or is not ready, queries the store instead of
     /// waiting.
     pub async fn get(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, CacheError> {

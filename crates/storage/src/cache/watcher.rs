@@ -21,12 +21,13 @@ use super::{
     object::{CacheEntry, Object},
     reader::{Cache, CacheError, ReadAt},
     snapshot::Snapshot,
+    unsent::Unsent,
     window::{self, Found, Seat},
     writer::Phase,
 };
 use crate::{Epoch, Error, Revision};
 
-/// The number of changes or entries per batch.
+/// The number of changes per batch.
 const BATCH: usize = 64;
 /// The number of batches without a match before yielding.
 const TURN: usize = 16;
@@ -132,10 +133,7 @@ pub struct Watcher {
 
 /// The initial state that remains to be sent.
 struct Initial {
-    snapshot: Snapshot,
-    entries: VecDeque<Arc<Object>>,
-    /// The key at which to resume scanning the snapshot, or `None` when done.
-    from: Option<String>,
+    objects: Unsent,
     end_bookmark: bool,
 }
 
@@ -148,16 +146,9 @@ impl Cache {
         let scope = self.window_scope(options.scope);
         let (snapshot, after, seat, epoch) = self.take_seat(start, scope).await?;
         self.shared.counters.watchers.add(1);
-        let initial = matches!(start, Start::Initial(_)).then(|| {
-            let end_bookmark = options.initial_events_end && options.bookmarks;
-            let mut initial = Initial { snapshot, entries: VecDeque::new(), from: None, end_bookmark };
-            if !initial.take_indexed(&seat.log.scope, &*options.filter) {
-                initial.from = Some(self.shared.prefix.clone());
-            }
-            Box::new(initial)
-        });
+        let has_initial = matches!(start, Start::Initial(_));
         let is_before_window = after < seat.from;
-        let is_catching_up = initial.is_some() || is_before_window;
+        let is_catching_up = has_initial || is_before_window;
         let mut watcher = Watcher {
             cache: self.clone(),
             filter: options.filter,
@@ -168,7 +159,7 @@ impl Cache {
             begun_at: self.shared.revision(),
             is_catching_up,
             loading: None,
-            initial,
+            initial: None,
             batch: VecDeque::new(),
             bookmarks: options.bookmarks,
             bookmark_due: false,
@@ -176,6 +167,13 @@ impl Cache {
             timer: None,
             ended: false,
         };
+        if has_initial {
+            let objects = Unsent::new(select(&snapshot, &watcher.seat.log.scope, &*watcher.filter).await);
+            let end_bookmark = options.initial_events_end && options.bookmarks;
+            watcher.initial = Some(Box::new(Initial { objects, end_bookmark }));
+        }
+        // It would keep every object of the resource while the store is read.
+        drop(snapshot);
         if is_before_window && matches!(start, Start::After(_)) {
             Box::pin(self.begin_history(after)).await?;
         }
@@ -261,6 +259,11 @@ impl Watcher {
         self.epoch.is_over()
     }
 
+    /// Returns whether the watcher has not passed the end of its initial events. A client cannot resume from there.
+    pub fn is_in_initial_state(&self) -> bool {
+        self.initial.is_some()
+    }
+
     #[cfg(test)]
     pub(super) fn is_loading(&self) -> bool {
         self.loading.is_some()
@@ -275,13 +278,10 @@ impl Watcher {
         if self.ended {
             return Poll::Ready(None);
         }
+        if let Some(next) = self.next_initial() {
+            return Poll::Ready(Some(next));
+        }
         for _ in 0..TURN {
-            if let Some(event) = self.next_initial() {
-                return Poll::Ready(Some(Ok(event)));
-            }
-            if self.initial.is_some() {
-                continue;
-            }
             while let Some(change) = self.batch.pop_front() {
                 if let Some(event) = self.event(change) {
                     return Poll::Ready(Some(Ok(event)));
@@ -306,23 +306,22 @@ impl Watcher {
         Poll::Pending
     }
 
-    /// Returns the next initial event. Scans at most one batch, so `None` does not mean there are no more.
-    fn next_initial(&mut self) -> Option<WatchEvent> {
+    /// Returns the next initial event, if any is left.
+    fn next_initial(&mut self) -> Option<Result<WatchEvent, WatchEnd>> {
         let initial = self.initial.as_mut()?;
-        if initial.entries.is_empty() {
-            initial.take(&self.seat.log.scope, &*self.filter);
-        }
-        if let Some(object) = initial.entries.pop_front() {
+        if let Some(object) = initial.objects.next() {
             self.cache.shared.counters.initial_events.add(1);
-            return Some(WatchEvent::Object { kind: EventType::Added, object, change: None });
+            return Some(Ok(WatchEvent::Object { kind: EventType::Added, object, change: None }));
         }
-        if initial.from.is_some() {
-            return None;
+        if initial.objects.is_evicted() {
+            self.cache.shared.counters.lagged.add(1);
+            self.ended = true;
+            return Some(Err(WatchEnd::Lagged));
         }
         let bookmark =
             initial.end_bookmark.then_some(WatchEvent::Bookmark { revision: self.after, initial_events_end: true });
         self.initial = None;
-        bookmark
+        bookmark.map(Ok)
     }
 
     /// Converts a change to this watch's event, if any.
@@ -451,62 +450,36 @@ enum More {
     End(WatchEnd),
 }
 
-impl Initial {
-    /// Loads all selected objects from an index, if one applies.
-    fn take_indexed(&mut self, scope: &window::Scope, filter: &dyn Filter) -> bool {
-        let mut terms = filter.terms();
-        let prefix = match scope {
-            window::Scope::Key(_) => return false,
-            window::Scope::Parent(parent) => parent,
-            window::Scope::All => "",
-            window::Scope::Field(field, value) => {
-                terms.push(Term::Field(*field, value.clone()));
-                ""
-            }
-        };
-        let Some(found) = self.snapshot.by_terms(&terms, prefix, None) else { return false };
+/// Returns the objects of a watch's initial events, in key order.
+async fn select(snapshot: &Snapshot, scope: &window::Scope, filter: &dyn Filter) -> Vec<Arc<Object>> {
+    let mut terms = filter.terms();
+    let prefix = match scope {
+        window::Scope::Key(key) => {
+            let object = snapshot.get(key).and_then(CacheEntry::object);
+            return object.into_iter().filter(|o| filter.matches(o)).cloned().collect();
+        }
+        window::Scope::Parent(parent) => parent,
+        window::Scope::All => "",
+        window::Scope::Field(field, value) => {
+            terms.push(Term::Field(*field, value.clone()));
+            ""
+        }
+    };
+    if let Some(found) = snapshot.by_terms(&terms, prefix, None) {
         let selected = found.into_iter().filter(|o| terms.iter().all(|term| term.holds(o)) && filter.matches(o));
-        self.entries.extend(selected.cloned());
-        true
+        return selected.cloned().collect();
     }
-
-    /// Takes the next batch of selected objects.
-    fn take(&mut self, scope: &window::Scope, filter: &dyn Filter) {
-        let Some(from) = self.from.take() else { return };
-        let selects = |entry: &&CacheEntry| entry.object().is_some_and(|o| filter.matches(o));
-        let last = match scope {
-            window::Scope::Key(key) => {
-                self.entries.extend(self.snapshot.get(key).filter(selects).and_then(CacheEntry::object).cloned());
-                return;
-            }
-            scope => {
-                let prefix = match scope {
-                    window::Scope::Parent(parent) => &**parent,
-                    _ => "",
-                };
-                let entries = self.snapshot.range(prefix, Some(&from));
-                let objects = entries.map(|e| {
-                    (e.key(), Some(e).filter(|e| scope.admits(e.key(), Some(e))).and_then(CacheEntry::object))
-                });
-                take(objects, filter, &mut self.entries)
-            }
-        };
-        self.from = last.map(|key| format!("{key}\0"));
+    let mut selected = Vec::new();
+    for (entry, examined) in snapshot.range(prefix, None).zip(1_usize..) {
+        if scope.admits(entry.key(), Some(entry)) {
+            selected.extend(entry.object().filter(|o| filter.matches(o)).cloned());
+        }
+        if examined.is_multiple_of(BATCH * TURN) {
+            tokio::task::yield_now().await;
+        }
     }
-}
-
-/// Collects the selected objects of the next batch. Returns the last key if there may be more.
-fn take<'a>(
-    objects: impl Iterator<Item = (&'a Arc<str>, Option<&'a Arc<Object>>)>,
-    filter: &dyn Filter,
-    into: &mut VecDeque<Arc<Object>>,
-) -> Option<Arc<str>> {
-    let (mut last, mut seen) = (None, 0);
-    for (key, object) in objects.take(BATCH) {
-        into.extend(object.filter(|o| filter.matches(o)).cloned());
-        (last, seen) = (Some(key), seen + 1);
-    }
-    last.filter(|_| seen == BATCH).cloned()
+    selected.shrink_to_fit();
+    selected
 }
 
 impl Stream for Watcher {

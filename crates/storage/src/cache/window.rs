@@ -19,6 +19,7 @@ use super::{
     change::Change,
     object::CacheEntry,
     sync::{AtomicUsize, Ordering, RwLock},
+    unsent,
     wakers::WaitList,
 };
 use crate::Revision;
@@ -386,8 +387,15 @@ impl Window {
     /// Evicts the changes over the age or size limits.
     pub(super) fn evict(&self, now: Instant) {
         let dropped = self.drop_excess(&mut self.logs.write(), now);
+        let mut bytes = 0;
         // Free these outside the lock.
-        drop(dropped);
+        for change in dropped {
+            if let Some(CacheEntry::Object(replaced)) = &change.previous {
+                replaced.set_outdated();
+                bytes += replaced.memory();
+            }
+        }
+        unsent::note_outdated(bytes);
     }
 
     /// Returns whether [`Self::age`] would evict anything.

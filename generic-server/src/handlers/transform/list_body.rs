@@ -2,7 +2,8 @@
 //! for its index and one piece.
 //!
 //! Errors are detected before headers are sent: the first pieces are built then, and any object that has never been
-//! parsed is parsed once. A list is truncated only if a conversion webhook fails after the first few megabytes.
+//! parsed is parsed once. A list is truncated only if a conversion webhook fails after the first few megabytes, or if
+//! its client is too slow.
 
 mod items;
 mod layout;
@@ -94,6 +95,7 @@ impl View {
             Body::chunks(made, Some(size))
         } else {
             pieces.check_rest().await?;
+            pieces.source = pieces.source.under_budget();
             let length = pieces.length;
             let rest = pieces.into_stream();
             Body::large(stream::iter(made.into_iter().map(Ok)).chain(rest), length, size)

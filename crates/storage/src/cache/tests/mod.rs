@@ -8,6 +8,7 @@ mod feed;
 mod history;
 mod listing;
 mod model;
+mod paused;
 mod reads;
 mod remote;
 mod watches;

@@ -1,17 +1,17 @@
 //! Writes a list of objects whose JSON is sent as it is cached.
 
-use std::{iter::Peekable, sync::Arc, vec};
+use std::{iter::Peekable, sync::Arc};
 
 use bytes::Bytes;
-use storage::cache::Object;
+use storage::cache::{Object, Unsent};
 
 use super::pieces::PIECE;
 
-/// The pieces of such a list: head, item, comma, item, …, tail.
+/// The pieces of such a list: head, item, comma, item, …, tail. They end early if its objects are evicted.
 pub(super) struct RawList {
     /// The bytes to send before the next item.
     head: Vec<u8>,
-    objects: Peekable<vec::IntoIter<Arc<Object>>>,
+    objects: Peekable<Unsent>,
     tail: Vec<u8>,
     /// The length of the prefix that a brace replaces in each item.
     skip: usize,
@@ -32,7 +32,7 @@ impl RawList {
     pub(super) fn new(head: Vec<u8>, objects: Vec<Arc<Object>>, tail: Vec<u8>, skip: usize) -> Self {
         let item = |(i, object): (usize, &Arc<Object>)| separator(i == 0, skip).len() + object.json_len() - skip;
         let left = head.len() + objects.iter().enumerate().map(item).sum::<usize>() + tail.len();
-        RawList { head, objects: objects.into_iter().peekable(), tail, skip, begun: false, large: None, left }
+        RawList { head, objects: Unsent::new(objects).peekable(), tail, skip, begun: false, large: None, left }
     }
 
     fn fill(&mut self) -> Vec<u8> {
@@ -49,7 +49,7 @@ impl RawList {
             }
             object.append_json(self.skip, &mut piece);
         }
-        if self.objects.peek().is_none() {
+        if piece.len() + self.tail.len() == self.left {
             piece.append(&mut self.tail);
         }
         piece
@@ -65,6 +65,6 @@ impl Iterator for RawList {
         }
         let piece = self.large.take().unwrap_or_else(|| self.fill().into());
         self.left -= piece.len();
-        Some(piece)
+        (!piece.is_empty()).then_some(piece)
     }
 }
