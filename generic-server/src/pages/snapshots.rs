@@ -51,7 +51,8 @@ use crate::{
 const PREFIX: &str = "snapshot-";
 /// The maximum number of concurrent snapshot downloads.
 const READERS: usize = 4;
-/// How long a client may stall before its snapshot is aborted, since overwritten data is retained for it meanwhile.
+/// How long a client may stall before its snapshot is aborted. A download retains overwritten data meanwhile, and an
+/// upload excludes other restores.
 const STALLED: Duration = Duration::from_secs(60);
 
 /// The `/debug/storage/snapshot` endpoint. Only one restore runs at a time.
@@ -187,7 +188,7 @@ async fn receive(request: &mut Request, path: &Path) -> Result<(), Status> {
     let mut body = request.body.take().ok_or_else(|| Status::bad_request("the request has no body"))?;
     let written = async {
         let mut file = File::create(path).await?;
-        while let Some(frame) = body.frame().await {
+        while let Some(frame) = timeout(STALLED, body.frame()).await? {
             if let Ok(data) = frame.map_err(io::Error::other)?.into_data() {
                 file.write_all(&data).await?;
             }

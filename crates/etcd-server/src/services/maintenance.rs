@@ -1,10 +1,10 @@
 //! The Maintenance service: status, alarms, checksums, snapshots.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use storage::embedded::Snapshot;
-use tokio::sync::mpsc;
+use tokio::{runtime::Handle, sync::mpsc};
 use tonic::{Request, Response, Status};
 
 use super::{Streamed, stream_of};
@@ -20,6 +20,8 @@ use crate::{
 
 /// The number of snapshot pieces buffered for the client.
 const WAITING: usize = 4;
+/// How long a client may stall before its snapshot is aborted, since that holds a thread and overwritten data.
+const STALLED: Duration = Duration::from_secs(60);
 
 /// The Maintenance service.
 #[derive(Clone)]
@@ -46,12 +48,13 @@ impl Maintenance {
 
 /// Sends snapshot pieces, each with the remaining byte count, while they are accepted. As clients expect, the size is a
 /// multiple of 512 plus a trailing 32-byte SHA-256.
-fn send_pieces(mut snapshot: Snapshot, mut take: impl FnMut(Bytes, u64) -> bool) -> Result<(), storage::Error> {
+fn send_pieces(mut snapshot: Snapshot, mut take: impl FnMut(Bytes, u64) -> bool) -> Result<(), Status> {
+    let unreadable = |error: storage::Error| Status::unavailable(format!("the snapshot cannot be read: {error}"));
     let mut left = snapshot.size();
-    while let Some(piece) = snapshot.next_piece()? {
+    while let Some(piece) = snapshot.next_piece().map_err(unreadable)? {
         left = left.saturating_sub(piece.len() as u64);
         if !take(piece, left) {
-            break;
+            return Err(Status::aborted("the client stopped reading the snapshot"));
         }
     }
     Ok(())
@@ -124,17 +127,16 @@ impl maintenance_server::Maintenance for Maintenance {
     async fn snapshot(&self, _request: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         let snapshot = self.0.database.snapshot().await?;
         let header = self.0.database.header();
-        let (send, pieces) = mpsc::channel(WAITING);
+        let (send, pieces) = mpsc::channel(WAITING + 1);
+        let failure = send.clone().try_reserve_owned().expect("the channel is new");
         tokio::task::spawn_blocking(move || {
-            let told = |error: storage::Error| Status::unavailable(format!("the snapshot cannot be read: {error}"));
-            // A failed send means that the client is gone.
             let sent = send_pieces(snapshot, |blob, remaining_bytes| {
                 let response =
                     SnapshotResponse { header: Some(header), remaining_bytes, blob, version: VERSION.into() };
-                send.blocking_send(Ok(response)).is_ok()
+                Handle::current().block_on(send.send_timeout(Ok(response), STALLED)).is_ok()
             });
-            if let Err(error) = sent {
-                let _ = send.blocking_send(Err(told(error)));
+            if let Err(status) = sent {
+                failure.send(Err(status));
             }
         });
         Ok(Response::new(stream_of(pieces)))
