@@ -205,6 +205,18 @@ impl Body {
         }
     }
 
+    /// Like [`Body::holding`], for what others wait for. It is released at the deadline, even if the client has stopped
+    /// reading. A small body that is in memory is not worth the timer, and counts as already sent.
+    #[must_use]
+    pub(crate) fn holding_until(self, kept: Box<dyn Any + Send>, deadline: Option<Instant>) -> Self {
+        let is_small = http_body::Body::size_hint(&self).exact().is_some_and(|length| length < deadline::WORTH_IT);
+        match deadline {
+            _ if is_small && self.is_in_memory() => self,
+            Some(deadline) => self.holding(Box::new(deadline::Expiring::new(kept, deadline))),
+            None => self.holding(kept),
+        }
+    }
+
     /// Sets the body's observer.
     #[must_use]
     pub(crate) fn observed_by(self, observer: Box<dyn Observer>) -> Self {
@@ -371,7 +383,7 @@ impl Body {
 enum Source {
     Chunks(Box<dyn Iterator<Item = Bytes> + Send>),
     Stream(Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>),
-    Expiring(deadline::Expiring),
+    Expiring(deadline::Expiring<Source>),
     Done,
 }
 
@@ -422,12 +434,25 @@ impl Joined {
     }
 
     fn is_done(&self) -> bool {
-        self.held.is_none() && matches!(self.source, Source::Done)
+        self.held.is_none() && matches!(self.source, Source::Done) && !self.owes_bytes()
+    }
+
+    fn owes_bytes(&self) -> bool {
+        self.left.is_some_and(|left| left > 0)
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         let first = match self.next_piece(cx) {
             Poll::Ready(Some(Ok(piece))) => piece,
+            // Once compressed, the part would pass for the whole.
+            Poll::Ready(None) if self.owes_bytes() => {
+                (self.left, self.copy) = (None, None);
+                return Poll::Ready(Some(Err("the body ended before its announced length".into())));
+            }
+            Poll::Ready(Some(Err(error))) => {
+                (self.left, self.copy) = (None, None);
+                return Poll::Ready(Some(Err(error)));
+            }
             other => {
                 if let (Poll::Ready(None), Some(copy)) = (&other, self.copy.take_if(|_| !other.is_pending())) {
                     (copy.then)(copy.pieces);

@@ -1,15 +1,16 @@
-//! A body source that is dropped at a deadline, even if the client is not reading. A stalled connection does not poll
-//! its bodies, so a separate task enforces the deadline.
+//! Drops what a body holds at a deadline, even if the client is not reading. A stalled connection does not poll its
+//! bodies, so a separate task enforces the deadline.
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::Instant,
 };
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use thread_safe::lock;
 use tokio::{task::AbortHandle, time::Sleep};
 
 use super::{BodyError, Proxied, Source};
@@ -19,51 +20,53 @@ pub(super) const WORTH_IT: u64 = 64 << 10;
 
 const EXPIRED: &str = "the time for the request is over";
 
-/// A source that is dropped at its deadline.
-pub(super) struct Expiring {
-    source: Arc<Mutex<Option<Source>>>,
+/// A value that is dropped at its deadline.
+pub(super) struct Expiring<T> {
+    value: Arc<Mutex<Option<T>>>,
     timer: AbortHandle,
 }
 
-impl Expiring {
+impl<T: Send + 'static> Expiring<T> {
     /// Must be called within a tokio runtime.
-    pub(super) fn new(source: Source, deadline: Instant) -> Self {
-        let source = Arc::new(Mutex::new(Some(source)));
-        let expires = source.clone();
+    pub(super) fn new(value: T, deadline: Instant) -> Self {
+        let value = Arc::new(Mutex::new(Some(value)));
+        let expires = Arc::downgrade(&value);
         let timer = tokio::spawn(async move {
             tokio::time::sleep_until(deadline.into()).await;
             // Drop outside the lock, since it may be large.
-            let expired = expires.lock().unwrap_or_else(PoisonError::into_inner).take();
-            drop(expired);
+            drop(expires.upgrade().and_then(|value| lock(&value).take()));
         });
-        Expiring { source, timer: timer.abort_handle() }
+        Expiring { value, timer: timer.abort_handle() }
     }
+}
 
+impl Expiring<Source> {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        let mut source = self.source.lock().unwrap_or_else(PoisonError::into_inner);
-        match &mut *source {
+        match &mut *lock(&self.value) {
             Some(source) => source.poll(cx),
             None => Poll::Ready(Some(Err(EXPIRED.into()))),
         }
     }
 }
 
-impl Drop for Expiring {
+impl<T> Drop for Expiring<T> {
     fn drop(&mut self) {
         self.timer.abort();
     }
 }
 
-/// Makes a proxied body fail if it is still waiting for its server at the deadline.
+/// Makes a proxied body fail at the deadline, whether it waits for its server or for the client.
 pub(super) fn limit(body: Proxied, deadline: Option<Instant>) -> Proxied {
-    match deadline {
-        Some(deadline) => Box::pin(Limited { body, timer: Box::pin(tokio::time::sleep_until(deadline.into())) }),
-        None => body,
-    }
+    let Some(deadline) = deadline else { return body };
+    Box::pin(Limited {
+        body: Expiring::new(body, deadline),
+        timer: Box::pin(tokio::time::sleep_until(deadline.into())),
+    })
 }
 
 struct Limited {
-    body: Proxied,
+    body: Expiring<Proxied>,
+    /// Wakes a connection that waits for the body.
     timer: Pin<Box<Sleep>>,
 }
 
@@ -72,18 +75,19 @@ impl Body for Limited {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        match self.body.as_mut().poll_frame(cx) {
-            Poll::Pending => self.timer.as_mut().poll(cx).map(|()| Some(Err(EXPIRED.into()))),
-            ready => ready,
+        let polled = lock(&self.body.value).as_mut().map(|body| body.as_mut().poll_frame(cx));
+        match polled {
+            None | Some(Poll::Pending) => self.timer.as_mut().poll(cx).map(|()| Some(Err(EXPIRED.into()))),
+            Some(ready) => ready,
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        lock(&self.body.value).as_ref().is_some_and(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        lock(&self.body.value).as_ref().map(Body::size_hint).unwrap_or_default()
     }
 }
 
@@ -124,6 +128,18 @@ mod tests {
         let deadline = (tokio::time::Instant::now() + Duration::from_secs(60)).into_std();
         let taken = body(&held, deadline).collect().await.expect("no error").to_bytes();
         assert_eq!((taken.len(), Arc::strong_count(&held)), (1_000_000, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unread_response_frees_its_seat_and_backend() {
+        let held = Arc::new(());
+        let deadline = Some((tokio::time::Instant::now() + Duration::from_secs(60)).into_std());
+        let backend = Body::chunks([Bytes::from("x")], None).holding(Box::new(held.clone()));
+        let unread = Body::wrap(backend).until(deadline).holding_until(Box::new(held.clone()), deadline);
+        assert_eq!(Arc::strong_count(&held), 3);
+        tokio::time::sleep(Duration::from_secs(61)).await;
+        assert_eq!(Arc::strong_count(&held), 1);
+        assert!(unread.collect().await.is_err());
     }
 
     #[tokio::test(start_paused = true)]

@@ -60,6 +60,13 @@ fn an_error_comes_after_the_bytes_before_it() {
     assert!(body.frame().now_or_never().flatten().is_none());
 }
 
+#[tokio::test]
+async fn truncated_body_fails() {
+    let truncated = || Body::chunks(pieces(&[3, 4]), Some(8));
+    assert!(truncated().collect().await.is_err());
+    assert!(truncated().gzip().collect().await.is_err());
+}
+
 #[test]
 fn chunks_are_drawn_as_they_are_asked_for() {
     let (sender, drawn) = std::sync::mpsc::channel();

@@ -1,6 +1,7 @@
 //! GET with `watch`: streams changes to a collection.
 
 use std::{
+    convert::Infallible,
     pin::{Pin, pin},
     sync::Arc,
     time::{Duration, Instant},
@@ -13,11 +14,13 @@ use apimachinery::{
     object, schema,
 };
 use bytes::Bytes;
-use futures_util::{future::select, stream};
+use futures_util::{StreamExt as _, future::select, stream, stream::BoxStream};
 use http::StatusCode;
 use registry::{Lister, features::FeatureGate};
 use storage::cache::{EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions};
 use streaming::websocket::is_websocket;
+use tokio::sync::mpsc;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     Target,
@@ -39,7 +42,7 @@ use crate::{
     response,
     response::Response,
     table::TableEntry,
-    transport::Lifecycle,
+    transport::{Lifecycle, OnStall},
 };
 
 /// Serves the request.
@@ -95,7 +98,18 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         Media::Json | Media::Yaml => "application/json",
     };
     let (entry, lister) = (target.entry.clone(), target.registry.lister().clone());
-    let frames = Frames { view, entry, lister, selection, columns: true, revision: 0, failed: false };
+    let stalled = CancellationToken::new();
+    let frames = Frames {
+        view,
+        entry,
+        lister,
+        selection,
+        columns: true,
+        revision: 0,
+        failed: false,
+        stalled: stalled.clone(),
+        has_feed_failed: false,
+    };
     if matches!((start, &watch.scope), (Start::Initial(_), Scope::All)) {
         frames.view.expect_bulk(&frames.lister);
     }
@@ -103,14 +117,20 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let opened = collection.watch((&target, &frames.view), &options.selection, (start, watch));
     let feed = span.within(pin!(opened)).await?;
     drop(span);
-    let body = match feed {
-        Ok(feed) => events(feed, frames, &target.request, listing),
-        Err(status) => Body::full(frames.status(&status)),
+    let events = match feed {
+        Ok(feed) if frames.view.webhook_version().is_some() => {
+            Ok(in_own_task(events(feed, frames, &target.request, listing)))
+        }
+        Ok(feed) => Ok(events(feed, frames, &target.request, listing)),
+        Err(status) => Err(frames.status(&status)),
     };
     if is_websocket(&target.request.headers) {
-        return websocket::watch(&mut target.request, body, media);
+        let events = events.unwrap_or_else(|error| stream::iter([error]).boxed());
+        return websocket::watch(&mut target.request, events, media, stalled);
     }
-    let response = response::bytes(StatusCode::OK, content_type, body);
+    let body = events.map_or_else(Body::full, |events| Body::stream(events.map(Ok::<_, Infallible>)));
+    let mut response = response::bytes(StatusCode::OK, content_type, body);
+    response.extensions_mut().insert(OnStall::Cancel(stalled));
     Ok(if may_compress { compress::watch_list(&target.request, response) } else { response })
 }
 
@@ -157,8 +177,30 @@ fn scope(target: &Target, options: &ListOptions) -> Scope {
     }
 }
 
-/// Streams the events as a body, until the watch ends or the server shuts down.
-fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Instant, &'static str)>) -> Body {
+/// Finishes each event that is begun, whether or not the client reads. A call to a conversion webhook holds a lock that
+/// other readers wait for, and a body starts on its next event before the connection asks for it.
+fn in_own_task(mut events: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
+    let (sender, receiver) = mpsc::channel(1);
+    let task = AbortOnDropHandle::new(tokio::spawn(async move {
+        while let Ok(room) = sender.reserve().await {
+            let Some(event) = events.next().await else { break };
+            room.send(event);
+        }
+    }));
+    stream::unfold(
+        (receiver, task),
+        |(mut receiver, task)| async move { Some((receiver.recv().await?, (receiver, task))) },
+    )
+    .boxed()
+}
+
+/// Streams the encoded events, until the watch ends, its client stalls or the server shuts down.
+fn events(
+    watcher: Feed,
+    frames: Frames,
+    request: &Request,
+    listing: Option<(Instant, &'static str)>,
+) -> BoxStream<'static, Bytes> {
     let metrics = request.extensions.get::<Arc<Metrics>>();
     let counted = metrics.map(|metrics| metrics.watches.of(&frames.entry.row, listing));
     // Register once per watch, not per event, because registering with the token takes its lock.
@@ -169,10 +211,14 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
     if let Some(generation) = frames.lister.generation().cloned() {
         server_ends = Box::pin(async move { drop(select(server_ends, generation.replaced()).await) });
     }
+    let stalled = frames.stalled.clone();
+    server_ends = Box::pin(async move {
+        stalled.run_until_cancelled(server_ends).await;
+    });
     let state = (ReadAhead::new(watcher), frames, server_ends, counted);
     // An event cannot be rendered as a list of partial objects, so the first one ends the watch, as upstream.
     let shows = !matches!(state.1.view.accepted().form, Form::MetadataList { .. });
-    Body::stream(stream::unfold(state, move |(mut watcher, mut frames, mut server_ends, mut counted)| async move {
+    stream::unfold(state, move |(mut watcher, mut frames, mut server_ends, mut counted)| async move {
         if frames.failed {
             return None;
         }
@@ -190,6 +236,11 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
                     WatchEvent::Object { change: None, .. } | WatchEvent::Bookmark { initial_events_end: true, .. }
                 ))
             );
+            frames.has_feed_failed = matches!(next, Some(Err(_)));
+            let next = match next {
+                Some(Ok(_)) if frames.stalled.is_cancelled() => Some(Err(is_initial.then(collection::too_slow))),
+                next => next,
+            };
             let event = match next {
                 Some(Ok(event)) if shows && (is_initial || !frames.is_outdated()) => event,
                 Some(Err(Some(status))) => {
@@ -228,8 +279,9 @@ fn events(watcher: Feed, frames: Frames, request: &Request, listing: Option<(Ins
                 counter.listed();
             }
         }
-        Some((Ok::<_, std::convert::Infallible>(frame), (watcher, frames, server_ends, counted)))
-    }))
+        Some((frame, (watcher, frames, server_ends, counted)))
+    })
+    .boxed()
 }
 
 /// An encoder of events in the negotiated form.
@@ -245,6 +297,18 @@ struct Frames {
     revision: u64,
     /// Whether an event failed to render. The client has been notified, and the watch ends.
     failed: bool,
+    /// Canceled if the client has stopped reading.
+    stalled: CancellationToken,
+    /// Whether the feed has ended the watch, which it counts itself.
+    has_feed_failed: bool,
+}
+
+impl Drop for Frames {
+    fn drop(&mut self) {
+        if self.stalled.is_cancelled() && !self.has_feed_failed {
+            self.lister.cache().note_stalled_watch();
+        }
+    }
 }
 
 impl Frames {
@@ -257,7 +321,10 @@ impl Frames {
     /// would be accepted, although it has its objects in the old schema.
     async fn last(&mut self) -> Option<Bytes> {
         self.failed = true;
-        let is_expired = self.lister.generation()?.had_ended_at(self.revision).await;
+        let generation = self.lister.generation()?.clone();
+        let revision = self.revision;
+        // It may take a lock that other requests wait for, and a client that has stopped reading would keep it.
+        let is_expired = tokio::spawn(async move { generation.had_ended_at(revision).await }).await.unwrap_or(true);
         is_expired.then(|| self.status(&expiry::expired_watch(&self.lister, self.revision)))
     }
 

@@ -1,21 +1,30 @@
 //! Watches over WebSockets: each event is a message.
 
+use std::pin::pin;
+
 use apimachinery::{
     codec::Media,
     meta::{go_url::GoUrl, status::Status},
 };
 use bytes::{Buf as _, Bytes};
+use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{HeaderValue, StatusCode, header};
-use http_body_util::BodyExt as _;
 use streaming::{
     reader::{self, Encoding, Pieces},
     websocket::{Handshake, Refusal, asked_protocols},
 };
+use tokio_util::sync::CancellationToken;
 
-use crate::{body::Body, proxy::upgrade::switch, request::Request, response::Response};
+use crate::{body::Body, proxy::upgrade::switch, request::Request, response::Response, transport::Progress};
 
-/// Sends each watch event, one piece of the body, as a message: text for JSON, otherwise binary.
-pub(super) fn watch(request: &mut Request, events: Body, media: Media) -> Result<Response, Status> {
+/// Sends each watch event as a message: text for JSON, otherwise binary. If the client stalls, cancels the token and
+/// closes the connection.
+pub(super) fn watch(
+    request: &mut Request,
+    events: BoxStream<'static, Bytes>,
+    media: Media,
+    stalled: CancellationToken,
+) -> Result<Response, Status> {
     let handshake = match handshake(request) {
         Ok(handshake) => handshake,
         Err(refusal) => return Ok(refused(&refusal)),
@@ -24,8 +33,16 @@ pub(super) fn watch(request: &mut Request, events: Body, media: Media) -> Result
     let encoding = if media == Media::Json { Encoding::Text } else { Encoding::Binary };
     // A WebSocket message needs no length prefix.
     let skipped = if media == Media::Protobuf { LENGTH } else { 0 };
-    let events = Events { body: events, skipped };
-    switch(request, handshake.answer(protocol.as_deref()), move |client| reader::messages(client, encoding, events))
+    let events = Events { events, skipped };
+    switch(request, handshake.answer(protocol.as_deref()), move |client| async move {
+        let progress = Progress::default();
+        // It outlives the cancellation, so that the events see why they are dropped.
+        let sending = pin!(reader::messages(progress.of_writes(client), encoding, events));
+        tokio::select! {
+            () = sending => {}
+            () = progress.stalled() => stalled.cancel(),
+        }
+    })
 }
 
 /// The size of a protobuf message's length prefix in a stream.
@@ -56,20 +73,17 @@ fn refused(refusal: &Refusal) -> Response {
     response
 }
 
-/// The events of a body.
+/// The events of a watch.
 struct Events {
-    body: Body,
+    events: BoxStream<'static, Bytes>,
     /// The number of bytes skipped in each event.
     skipped: usize,
 }
 
 impl Pieces for Events {
     async fn next(&mut self) -> Option<Bytes> {
-        loop {
-            if let Ok(mut event) = self.body.frame().await?.ok()?.into_data() {
-                event.advance(self.skipped.min(event.len()));
-                return Some(event);
-            }
-        }
+        let mut event = self.events.next().await?;
+        event.advance(self.skipped.min(event.len()));
+        Some(event)
     }
 }

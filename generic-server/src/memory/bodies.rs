@@ -20,6 +20,8 @@ const BUDGET: usize = 96 << 20;
 const SLOW: Duration = Duration::from_secs(1);
 
 static BODIES: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW));
+/// A budget of the same size for the bodies that nothing reads yet, so that a queue cannot starve the requests that run.
+static UNREAD: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
 
 /// One body's place in the budget, given up on drop.
 pub(crate) struct Buffered {
@@ -54,6 +56,16 @@ impl Buffered {
     /// Begins an empty body.
     pub(crate) fn new(user: &str) -> Self {
         BODIES.begin(user)
+    }
+
+    /// Reserves room for a body that arrives while its request waits.
+    ///
+    /// # Errors
+    /// 429 if there is no room.
+    pub(crate) fn unread(user: &str, bytes: usize) -> Result<Self, Status> {
+        let body = UNREAD.begin(user);
+        body.grow_to(bytes)?;
+        Ok(body)
     }
 
     /// Grows the body to this many bytes, evicting others if necessary.

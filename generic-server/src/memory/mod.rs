@@ -1,7 +1,7 @@
 //! The process-wide bound on the memory of writes. A large write passes through two budgets:
 //!
-//! 1. [`bodies`] counts its body as it arrives. Nothing waits for this budget, because an unread HTTP/2 stream would
-//!    block the other requests of its connection.
+//! 1. [`bodies`] counts its body as it arrives. Nothing waits for this budget, because an HTTP/2 stream takes
+//!    memory even while it is not read.
 //! 2. [`leases`] holds an estimate of what decoding and storing it takes, from when the body is complete until the
 //!    response is ready. Requests wait for this one, and a sender's speed has no effect on it.
 //!

@@ -35,6 +35,7 @@ pub(super) fn step(
         set(request, pipeline.request_timeout).inspect_err(|_| recorder.refused_early(request))?;
     }
     recorder.set_deadline(request.deadline);
+    reply.deadline = request.deadline;
     reply.lasts = request.deadline.is_none();
     Ok(())
 }

@@ -20,6 +20,7 @@ mod reply;
 mod resolve;
 mod trace;
 mod tracked;
+mod upload;
 
 use std::{
     pin::pin,
@@ -40,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 use traces::Tracer;
 use tracing::Instrument;
 
-use self::{recorder::StepRecorder, reply::Reply, trace::Trace, tracked::TrackedAuthorizer};
+use self::{recorder::StepRecorder, reply::Reply, trace::Trace, tracked::TrackedAuthorizer, upload::Upload};
 use crate::{
     body::Body,
     delegation::GenericServer,
@@ -118,17 +119,17 @@ impl Pipeline {
     ) -> Result<Response, Stop> {
         deadline::step(self, &mut request, recorder, reply)?;
         cors::step(self, &request)?;
-        authenticate::step(self, &mut request, recorder, reply).await?;
-        audit::step(&request, recorder).await?;
+        Upload::of(&request).during(pin!(authenticate::step(self, &mut request, recorder, reply))).await?;
+        Upload::of(&request).during(pin!(audit::step(&request, recorder))).await?;
         let tracked = TrackedAuthorizer::of(self, &request);
         let authorizer: &dyn Authorizer = match &tracked {
             Some(tracked) => tracked,
             None => &*self.authorizer,
         };
-        impersonate::step(self, authorizer, &mut request, recorder).await?;
+        Upload::of(&request).during(pin!(impersonate::step(self, authorizer, &mut request, recorder))).await?;
         not_ready::step(self, &request)?;
-        concurrency::step(self, &mut request, recorder, reply).await?;
-        authorize::step(authorizer, &request, recorder).await?;
+        Upload::of(&request).during(pin!(concurrency::step(self, &mut request, recorder, reply))).await?;
+        Upload::of(&request).during(pin!(authorize::step(authorizer, &request, recorder))).await?;
         reply.grants.permissions = tracked.map(TrackedAuthorizer::into_grants).unwrap_or_default();
         if request.extensions.get::<OnUpgrade>().is_some() {
             request.extensions.insert(reply.grants.clone());

@@ -1,6 +1,6 @@
 //! What the pipeline adds to every response, whoever made it: warnings, compression and headers.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use apimachinery::{Str, codec::Media, meta::status::Status, request::Verb};
 use authn::TokenNotes;
@@ -14,7 +14,7 @@ use crate::{
     pace::{Pace, Requester},
     request::Request,
     response::{self, NO_CACHE, Response},
-    transport::Lasting,
+    transport::{Lasting, OnStall},
 };
 
 /// What the response needs to know of its request, which the chain consumes, and of the steps.
@@ -30,6 +30,8 @@ pub(super) struct Reply {
     has_extra_space: bool,
     /// Whether the request is long-running.
     pub(super) lasts: bool,
+    /// When the request times out, unless it is long-running.
+    pub(super) deadline: Option<Instant>,
     /// Whether the connection is closed after the response.
     pub(super) closes_connection: bool,
     /// Notes about the request's token.
@@ -42,7 +44,7 @@ pub(super) struct Reply {
     pub(super) pace: Option<Pace>,
     /// The access that the request depends on.
     pub(super) grants: Grants,
-    ending: Ending,
+    is_watch: bool,
 }
 
 impl Reply {
@@ -59,13 +61,14 @@ impl Reply {
             may_compress: pipeline.compress && compress::allowed(request),
             has_extra_space: authenticate::has_extra_space(request),
             lasts: false,
+            deadline: None,
             closes_connection: false,
             token_notes: None,
             admitted: None,
             requester: Requester::default(),
             pace: None,
             grants: Grants::default(),
-            ending: if request.info.verb == Verb::Watch { Ending::Close } else { Ending::Abort },
+            is_watch: request.info.verb == Verb::Watch,
         }
     }
 
@@ -84,6 +87,9 @@ impl Reply {
     pub(super) fn complete(&self, mut response: Response, cors: Option<&Cors>) -> Response {
         if self.lasts {
             response.extensions_mut().insert(Lasting);
+        }
+        if self.is_watch {
+            response.extensions_mut().get_or_insert_default::<OnStall>();
         }
         if self.has_extra_space {
             response = response::add_warnings(response, &[authenticate::EXTRA_SPACE.to_owned()]);
@@ -115,13 +121,14 @@ impl Reply {
         response
     }
 
-    /// Makes the body hold the request's seat or permit until it is sent, and a long-running one its grants.
+    /// Makes the body hold the request's seat or permit until it is sent or times out, and a long-running one its grants.
     pub(super) fn hold(self, mut response: Response) -> Response {
         if self.lasts {
-            response = response.map(|body| self.grants.limit(body, self.ending));
+            let ending = if self.is_watch { Ending::Close } else { Ending::Abort };
+            response = response.map(|body| self.grants.limit(body, ending));
         }
         match self.admitted.and_then(Admitted::lasting) {
-            Some(place) => response.map(|body| body.holding(place)),
+            Some(place) => response.map(|body| body.holding_until(place, self.deadline)),
             None => response,
         }
     }

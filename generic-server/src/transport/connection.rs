@@ -39,6 +39,8 @@ use super::{
     interim::Interim,
     long_target,
     refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
+    socket::Socket,
+    stall::{self, OnStall},
     tls::explain_invalid_server_name,
     turn::Turns,
     usage::Hold,
@@ -61,9 +63,9 @@ const KEEP_ALIVE_RETRIES: u32 = 9;
 /// write that it sent on a connection that was just being closed, so it is told in a response instead.
 const LAST_REQUEST: Duration = Duration::from_millis(500);
 /// The per-stream receive window, large enough for most request bodies.
-const STREAM_WINDOW: u32 = 256 * 1024;
-/// The per-connection receive window: large enough to keep streams busy, small enough for ten thousand connections.
-const CONNECTION_WINDOW: u32 = 4 * 1024 * 1024;
+pub(crate) const STREAM_WINDOW: u32 = 256 * 1024;
+/// The largest window that HTTP/2 allows.
+const MAX_WINDOW: u32 = (1 << 31) - 1;
 /// The per-stream send buffer size, in bytes.
 const SEND_BUFFER: usize = 128 * 1024;
 /// The HTTP/2 header limit. HTTP/2 adds 32 bytes per header, and upstream allows for ten.
@@ -231,7 +233,7 @@ struct Server<S> {
 type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A connection after its handshake. Boxed, since each future that it passes through keeps room for a copy.
-type Secured = Box<TlsStream<Counted<TcpStream>>>;
+type Secured = Box<TlsStream<Counted<Socket>>>;
 
 async fn handle<S, F>(
     server: Arc<Server<S>>,
@@ -298,7 +300,7 @@ async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest
         }
         return Ok(None);
     }
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(stream, guest.clone()));
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(Socket::new(stream), guest.clone()));
     let hello = hello.await.inspect_err(explain_invalid_server_name)?;
     guest.set_in_handshake(true);
     let stream = hello.into_stream(tls).await?;
@@ -321,7 +323,10 @@ where
         .max_concurrent_streams(server.options.max_streams)
         .max_pending_accept_reset_streams(streams.saturating_mul(MAX_CANCELLED_PER_STREAM))
         .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
+        // Room for every stream, as upstream, so that unread bodies hold up no other. The pipeline bounds their memory.
+        .initial_connection_window_size(
+            STREAM_WINDOW.saturating_mul(server.options.max_streams).clamp(STREAM_WINDOW, MAX_WINDOW),
+        )
         .max_frame_size(MAX_FRAME as u32)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(MAX_HEADER_LIST);
@@ -465,7 +470,13 @@ where
     if response.extensions_mut().remove::<Lasting>().is_some() {
         in_use.lasts();
     }
-    response.map(|body| body.used_by(in_use))
+    match response.extensions_mut().remove::<OnStall>() {
+        // A stalled watch no longer keeps its connection from being closed as idle.
+        Some(on_stall) if response.body().size_hint().exact().is_none() => {
+            response.map(|body| stall::guard(body.used_by(in_use), on_stall))
+        }
+        _ => response.map(|body| body.used_by(in_use)),
+    }
 }
 
 /// Builds a HEAD response, keeping the content length but dropping the body. HTTP/2 has no other way to omit it.

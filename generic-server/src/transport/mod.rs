@@ -5,7 +5,7 @@
 //! calls the service. `refuse` and `head` reject malformed requests, while `target`, `long_target` and `frames` let
 //! unusual ones through. `turn` runs HTTP/2 requests, `interim` tells them to continue, and `gather` batches their
 //! writes. `activity` decides when to close a connection, `usage` whether there are any, and `lifecycle` coordinates
-//! shutdown.
+//! shutdown. `stall` ends the watches whose clients have stopped reading, which `socket` tells from slow ones.
 
 mod connection;
 mod frames;
@@ -18,16 +18,19 @@ mod lifecycle;
 mod listener;
 mod long_target;
 mod refuse;
+mod socket;
+mod stall;
 mod target;
 mod tls;
 mod turn;
 mod usage;
 
-pub(crate) use connection::HANDSHAKE_ERRORS;
 pub use connection::{ConnectionOptions, Lasting, Memo, Peer, PeerInfo, serve};
+pub(crate) use connection::{HANDSHAKE_ERRORS, STREAM_WINDOW};
 pub use lifecycle::{Lifecycle, ShutdownOptions};
 pub use listener::{BindOptions, Listener};
 pub(crate) use long_target::LongTarget;
+pub(crate) use stall::{OnStall, Progress};
 pub use tls::{CertificateFiles, CipherSuiteError, SniCertificate, Tls, TlsError, TlsOptions, known_cipher_suites};
 #[doc(hidden)]
 pub use usage::{Hold, Usage};

@@ -71,6 +71,7 @@ mod monitoring;
 mod object_controllers;
 mod outbound;
 mod past_lists;
+mod paused_clients;
 mod peers;
 mod profiling;
 mod protobuf;

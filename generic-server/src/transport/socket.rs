@@ -1,0 +1,83 @@
+//! A client's socket, on which even a slow reader's progress shows.
+//!
+//! Linux reports a full socket as writable only once a third of its buffer is free, which can be over a megabyte. A
+//! client that reads slowly would look stalled for minutes, so a blocked write is tried again without that report.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use socket2::SockRef;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+    time::{Sleep, sleep},
+};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Socket {
+    stream: TcpStream,
+    /// Set while a write is blocked.
+    retry: Option<Pin<Box<Sleep>>>,
+    /// Whether writes have succeeded since the last retry, so that there may be room for more.
+    has_room: bool,
+}
+
+impl Socket {
+    pub(super) fn new(stream: TcpStream) -> Self {
+        Socket { stream, retry: None, has_room: false }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(written) = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs) {
+            self.retry = None;
+            self.has_room = false;
+            return Poll::Ready(written);
+        }
+        loop {
+            if self.has_room {
+                ready!(tokio::task::coop::poll_proceed(cx)).made_progress();
+                let written = SockRef::from(&self.stream).send_vectored(bufs);
+                match written {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.has_room = false,
+                    written => return Poll::Ready(written),
+                }
+            }
+            ready!(self.retry.get_or_insert_with(|| Box::pin(sleep(RETRY_INTERVAL))).as_mut().poll(cx));
+            self.retry = None;
+            self.has_room = true;
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

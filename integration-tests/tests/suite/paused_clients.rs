@@ -1,0 +1,199 @@
+//! A client that stops reading, or whose requests wait in a queue, holds nothing that others need.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Full};
+use hyper::{
+    body::Incoming,
+    client::conn::http2::{Builder, SendRequest},
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use integration_tests::{Server, Watch, WebSocket, tls_config};
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::{Instant, sleep, timeout},
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
+const TIMEOUT: Duration = Duration::from_secs(100);
+
+type Sender = SendRequest<Full<Bytes>>;
+
+async fn connect(server: &Server, protocol: &str) -> TlsStream<TcpStream> {
+    let mut config = tls_config();
+    config.alpn_protocols = vec![protocol.into()];
+    let tcp = TcpStream::connect(("127.0.0.1", server.port())).await.expect("a connection");
+    let name = "localhost".try_into().expect("a name");
+    TlsConnector::from(Arc::new(config)).connect(name, tcp).await.expect("a handshake")
+}
+
+/// Opens an HTTP/2 connection on which a response that is not read soon blocks.
+async fn http2(server: &Server) -> Sender {
+    let stream = TokioIo::new(connect(server, "h2").await);
+    let handshake = Builder::new(TokioExecutor::new()).initial_stream_window_size(64 << 10).handshake(stream).await;
+    let (sender, connection) = handshake.expect("HTTP/2");
+    tokio::spawn(connection);
+    sender
+}
+
+/// Sends a GET as Bob, or a POST if there is a body.
+async fn ask(sender: &Sender, path: &str, body: Bytes) -> Response<Incoming> {
+    let request = Request::builder()
+        .method(if body.is_empty() { "GET" } else { "POST" })
+        .uri(format!("https://localhost{path}"))
+        .header("authorization", "Bearer bobtoken")
+        .header("content-type", "application/json");
+    let response = sender.clone().send_request(request.body(Full::new(body)).expect("a request"));
+    timeout(TIMEOUT, response).await.expect("no timeout").expect("a response")
+}
+
+async fn get(sender: &Sender, query: &str) -> Response<Incoming> {
+    ask(sender, &format!("{CONFIGMAPS}?{query}"), Bytes::new()).await
+}
+
+/// Starts a server on which Bob may do anything.
+fn start(flags: &[&str]) -> Server {
+    let mut server = Server::prepare();
+    server.set_arguments(flags);
+    server.set_env("GOMEMLIMIT", "1GiB");
+    server.run();
+    let binding = json!({
+        "metadata": {"name": "bob"},
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "User", "name": "bob"}],
+    });
+    server.made("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding);
+    server.in_the_end("Bob may list", || server.ask("bobtoken", "GET", CONFIGMAPS, None).status == 200);
+    server
+}
+
+fn fill(server: &Server, count: usize, size: usize) {
+    for n in 0..count {
+        let metadata = json!({"name": format!("c{n:02}"), "labels": {"test": "yes"}});
+        server.made(CONFIGMAPS, json!({"metadata": metadata, "data": {"k": "x".repeat(size)}}));
+    }
+}
+
+fn websocket(server: &Server) -> WebSocket {
+    let request = format!("GET {CONFIGMAPS}?watch=1&labelSelector=test");
+    WebSocket::open_as(server.port(), &request, "Origin: https://localhost\r\n").expect("an upgrade")
+}
+
+async fn last_event(response: Response<Incoming>) -> Value {
+    let body = response.into_body().collect().await.expect("a clean end").to_bytes();
+    serde_json::Deserializer::from_slice(&body).into_iter().last().expect("an event").expect("a whole event")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
+async fn only_stalled_watches_are_ended() {
+    const OBJECTS: usize = 16;
+    let server = start(&[]);
+    let shared = http2(&server).await;
+    let quiet = get(&shared, "watch=1&fieldSelector=metadata.name%3Dlate").await;
+    let in_changes = get(&shared, "watch=1&labelSelector=test").await;
+    fill(&server, OBJECTS, 800_000);
+    let mut slow = connect(&server, "http/1.1").await;
+    let head = format!("GET {CONFIGMAPS}?watch=1 HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer bobtoken\r\n\r\n");
+    slow.write_all(head.as_bytes()).await.expect("sent");
+    let in_list = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let in_list = get(&shared, in_list).await;
+    let mut over_http1 = Watch::open(server.port(), &format!("{CONFIGMAPS}?watch=1")).expect("a watch");
+    let mut over_websocket = websocket(&server);
+
+    let ended = || server.metric(r#"apiserver_terminated_watchers_total{group="",resource="configmaps"}"#) as usize;
+    let begun = Instant::now();
+    // At this rate, neither one event nor a third of the socket's buffer passes within the timeout.
+    while begun.elapsed() < Duration::from_secs(35) || ended() < 4 {
+        assert!(begun.elapsed() < TIMEOUT, "{} watches were ended", ended());
+        slow.read_exact(&mut [0; 16 << 10]).await.expect("more data");
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(ended(), 4);
+    assert_eq!(last_event(in_changes).await["type"], "ADDED", "its client can resume");
+    assert_eq!(last_event(in_list).await["object"]["code"], 410);
+    assert_eq!(std::iter::from_fn(|| over_http1.next_event()).last().expect("an event")["object"]["code"], 410);
+    assert!(std::iter::from_fn(|| over_websocket.frame()).count() < OBJECTS);
+    server.made(CONFIGMAPS, json!({"metadata": {"name": "late"}}));
+    let event = quiet.into_body().frame().await.expect("a frame").expect("no error").into_data().expect("data");
+    assert!(event.starts_with(br#"{"type":"ADDED""#));
+}
+
+#[test]
+fn websocket_message_is_one_event() {
+    let server = Server::start();
+    fill(&server, 3, 1);
+    let mut watch = websocket(&server);
+    for name in ["c00", "c01", "c02"] {
+        let event: Value = serde_json::from_slice(&watch.frame().expect("a message").1).expect("one event");
+        assert_eq!(event["object"]["metadata"]["name"], name);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn unread_list_frees_its_seat_at_the_deadline() {
+    let server = start(&["--enable-priority-and-fairness=false", "--max-requests-inflight=1"]);
+    fill(&server, 8, 100_000);
+    let shared = http2(&server).await;
+    let _keeps_connection = get(&shared, "watch=1&fieldSelector=metadata.name%3Dnone").await;
+    let unread = loop {
+        // The server's own clients take the seat at times.
+        let response = get(&shared, "timeout=2s").await;
+        if response.status() != 429 {
+            break response;
+        }
+    };
+    assert_eq!(unread.status(), 200);
+    server.in_the_end("the seat is free", || server.ask("bobtoken", "GET", "/version", None).status == 200);
+    assert!(unread.into_body().collect().await.is_err());
+}
+
+/// Makes Bob's requests for ConfigMaps wait for seats that do not exist.
+fn queue_configmaps(server: &Server) {
+    const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
+    let limited = json!({
+        "nominalConcurrencyShares": 0, "lendablePercent": 0, "borrowingLimitPercent": 0,
+        "limitResponse": {"type": "Queue", "queuing": {"queues": 1, "handSize": 1, "queueLengthLimit": 1000}},
+    });
+    let level = json!({"metadata": {"name": "jail"}, "spec": {"type": "Limited", "limited": limited}});
+    server.made(&format!("{GROUP}/prioritylevelconfigurations"), level);
+    let spec = json!({"priorityLevelConfiguration": {"name": "jail"}, "rules": [{
+        "subjects": [{"kind": "User", "user": {"name": "bob"}}],
+        "resourceRules": [{"verbs": ["*"], "apiGroups": [""], "resources": ["configmaps"], "namespaces": ["*"]}],
+    }]});
+    server.made(&format!("{GROUP}/flowschemas"), json!({"metadata": {"name": "jail"}, "spec": spec}));
+    let path = format!("{CONFIGMAPS}?timeout=1s");
+    server.in_the_end("the schema applies", || server.ask("bobtoken", "GET", &path, None).status == 429);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
+async fn queued_uploads_are_bounded_and_block_no_stream() {
+    /// The budget, in windows of a stream.
+    const ROOM: usize = 384;
+    let server = start(&["--request-timeout=4m"]);
+    queue_configmaps(&server);
+    let body = Bytes::from(vec![b' '; 256 << 10]);
+    let mut connections = Vec::new();
+    for _ in 0..4 {
+        connections.push(http2(&server).await);
+    }
+    let senders = connections.iter().cycle().take(ROOM + 8);
+    let mut uploads: FuturesUnordered<_> = senders.map(|sender| ask(sender, CONFIGMAPS, body.clone())).collect();
+    while uploads.len() > ROOM {
+        let refused = uploads.next().await.expect("a response");
+        assert!(refused.status() == 429 && refused.headers().contains_key("retry-after"), "{refused:?}");
+    }
+    // It needs more than its share of a window that the others could fill.
+    let secret = Bytes::from(r#"{"metadata":{"name":"s"}}"#.to_owned() + &" ".repeat(300_000));
+    for sender in &connections {
+        assert_eq!(ask(sender, "/api/v1/namespaces/default/secrets?dryRun=All", secret.clone()).await.status(), 201);
+    }
+    assert!(uploads.next().now_or_never().is_none(), "the others still wait");
+}
