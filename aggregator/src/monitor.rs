@@ -92,10 +92,10 @@ impl Monitors {
                 tokio::select! {
                     () = self.backends.replaced.notified() => break,
                     () = triggers.relay(&self.backends) => {}
-                    Some(Err(error)) = tasks.join_next() => match error.is_panic() {
-                        true => return Err(error.into()),
-                        false => triggers.prune(),
-                    },
+                    Some(ended) = tasks.join_next() => {
+                        supervisor::propagate(ended);
+                        triggers.prune();
+                    }
                 }
             }
         }

@@ -99,11 +99,15 @@ impl Cleanup {
     pub(super) fn start(self, stop: CancellationToken) -> Running {
         let (first_pass, again) = (self.first_pass.clone(), Arc::new(Notify::new()));
         let running = Running { first_pass, again: again.clone(), _stop: stop.clone().drop_guard() };
-        tokio::spawn(async move {
-            while stop.run_until_cancelled(self.run()).await.is_some()
-                && stop.run_until_cancelled(again.notified()).await.is_some()
-            {}
-        });
+        tokio::spawn(stop.run_until_cancelled_owned(async move {
+            let repeat = || async {
+                loop {
+                    self.run().await;
+                    again.notified().await;
+                }
+            };
+            supervisor::supervise(format!("crd-cleanup {}", self.name), repeat).await;
+        }));
         running
     }
 

@@ -20,6 +20,7 @@ const SETTLE: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Decides when a server exits.
+#[derive(Clone)]
 pub(crate) struct IdleExit {
     timeout: Duration,
     /// The age at which history is compacted, if it is.

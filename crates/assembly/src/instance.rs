@@ -169,7 +169,8 @@ impl Instance {
         }
         let backlog = environment.backlog.get().cloned().unwrap_or_default();
         if let Some(exit) = prepared.stores.first().and_then(|store| IdleExit::new(config, lifecycle, store, backlog)) {
-            tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(exit.run(prepared.tasks.clone())));
+            let tasks = prepared.tasks.clone();
+            supervisor::spawn("idle-exit", lifecycle.requested(), move || exit.clone().run(tasks.clone()));
         }
         let server = prepared.serve(tls, config.serving.connection.clone());
         if let Some(socket) = socket {

@@ -91,8 +91,14 @@ impl<C: Content> Followed<C> {
         let (path, notify) = (self.path.clone(), changed.clone());
         let _subscription = reload::on_change(move || C::stamp(&path), move || notify.notify_one());
         let state = reload::ReloadState::register(self.what, vec![self.path.clone()]);
+        let mut supervisor = supervisor::Supervisor::new(format!("reload {}", self.what));
         while cancel.run_until_cancelled(changed.notified()).await.is_some() {
-            state.set_failed(!self.look(metrics.as_ref(), &reload).await);
+            let looked = supervisor.run(self.look(metrics.as_ref(), &reload)).await;
+            state.set_failed(!matches!(looked, Ok(true)));
+            if let Err(panic) = looked {
+                cancel.run_until_cancelled(tokio::time::sleep(supervisor.failed(&panic))).await;
+                changed.notify_one();
+            }
         }
     }
 
@@ -104,7 +110,7 @@ impl<C: Content> Followed<C> {
     {
         let path = self.path.clone();
         let read = tokio::task::spawn_blocking(move || reload::is_rereadable(&path).then(|| C::read(&path)));
-        let Ok(Some(read)) = read.await else { return !self.is_invalid };
+        let Some(read) = supervisor::propagate(read.await).flatten() else { return !self.is_invalid };
         let (what, path) = (self.what, self.path.display());
         let content = match read {
             Ok(content) if content == self.content => return !self.is_invalid,

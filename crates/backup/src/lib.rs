@@ -112,10 +112,13 @@ pub fn serve(
     // The last upload of a short first run needs the key too.
     let give_up = if config.backups.continuous.is_some() { CancellationToken::new() } else { stop.clone() };
     tokio::spawn(give_up.run_until_cancelled_owned(server.clone().wait_for_key(generating)));
-    tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
+    let answering = server.clone();
+    supervisor::spawn("backup-socket", stop, move || socket::answer(answering.clone()));
     if let Some(backups) = config.backups.schedule.clone() {
-        let schedule = schedule::Schedule::new(server.clone(), backups, encryptor, registry)?;
-        tokio::spawn(stop.clone().run_until_cancelled_owned(schedule.run(ready.clone(), lifecycle.usage().hold())));
+        let schedule = Arc::new(schedule::Schedule::new(server.clone(), backups, encryptor, registry)?);
+        let ready = ready.clone();
+        let mut hold = lifecycle.usage().hold();
+        supervisor::spawn("backup-schedule", stop, move || schedule.clone().run(ready.clone(), hold.take()));
     }
     Ok(Some(Source(server)))
 }

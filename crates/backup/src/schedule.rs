@@ -98,29 +98,29 @@ impl Schedule {
 
     /// Runs until it is dropped. It waits for the server to be ready, so one that keeps crashing replaces no backup.
     /// The `hold` lasts until no backup is due, so even the shortest run catches up.
-    pub(super) async fn run(self, ready: CancellationToken, mut hold: Option<Hold>) {
-        let this = Arc::new(self);
+    pub(super) async fn run(self: Arc<Self>, ready: CancellationToken, hold: Option<Hold>) {
+        let mut hold = hold.or_else(|| self.server.usage.hold());
         // An unreadable object keeps a server unready for good.
-        let _ = tokio::time::timeout(READY_TIMEOUT.min(this.settings.interval), ready.cancelled()).await;
-        let resuming = this.clone();
+        let _ = tokio::time::timeout(READY_TIMEOUT.min(self.settings.interval), ready.cancelled()).await;
+        let resuming = self.clone();
         let mut wait = spawn_blocking(move || resuming.resume()).await.unwrap_or_default();
-        let (interval, mut backoff) = (this.settings.interval, INITIAL_BACKOFF);
+        let (interval, mut backoff) = (self.settings.interval, INITIAL_BACKOFF);
         loop {
             if !wait.is_zero() {
                 drop(hold);
                 tokio::time::sleep(wait).await;
-                hold = this.server.usage.hold();
+                hold = self.server.usage.hold();
             }
             let started = Instant::now();
-            match this.clone().attempt().await {
+            match self.clone().attempt().await {
                 Ok(()) => {
                     let took = started.elapsed();
-                    this.duration.set(took.as_secs_f64());
+                    self.duration.set(took.as_secs_f64());
                     // Backups that are slower than the interval do not run back to back.
                     (wait, backoff) = (interval.saturating_sub(took).max(interval / 2), INITIAL_BACKOFF);
                 }
                 Err(error) => {
-                    this.failures.inc();
+                    self.failures.inc();
                     (wait, backoff) = (backoff.min(interval), (backoff * 2).min(MAX_BACKOFF));
                     let (error, retry_seconds) = (format!("{error:#}"), wait.as_secs());
                     tracing::error!(error, retry_seconds, "scheduled backup failed; check --backup-dir");

@@ -163,7 +163,7 @@ impl Controller {
                 () = self.counted.notified(), if is_missing => {}
                 // The kind is gone, or its definition has changed.
                 Some(ended) = tasks.join_next() => {
-                    if let Ok(name) = ended {
+                    if let Some(name) = supervisor::propagate(ended) {
                         followed.remove(&name);
                     }
                 }

@@ -1,6 +1,10 @@
 //! Keeps generated certificates and `admin.kubeconfig` current while the server runs.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use reload::Stamp;
 use tokio::sync::Notify;
@@ -47,7 +51,7 @@ impl Renewal {
 
     /// Checks the certificates when their files change, and every minute, so that a corrected clock is noticed too.
     #[boxed::future]
-    pub async fn run(mut self, cancel: CancellationToken) {
+    pub async fn run(self, cancel: CancellationToken) {
         if !self.pki.has_generated {
             return;
         }
@@ -58,15 +62,21 @@ impl Renewal {
         let due = Arc::new(Notify::new());
         let notify = due.clone();
         let _subscription = reload::on_change(move || Stamp::of(&paths), move || notify.notify_one());
+        let renewal = Arc::new(Mutex::new(self));
+        let mut supervisor = supervisor::Supervisor::new("certificate-renewal");
         while cancel.run_until_cancelled(due.notified()).await.is_some() {
-            let checked = tokio::task::spawn_blocking(move || {
-                if let Err(error) = self.check(Pass::now(Phase::Running)) {
+            let renewal = renewal.clone();
+            let check = move || renewal.lock().unwrap_or_else(PoisonError::into_inner).check(Pass::now(Phase::Running));
+            match supervisor.run(async { supervisor::propagate(tokio::task::spawn_blocking(check).await) }).await {
+                Ok(Some(Err(error))) => {
                     tracing::warn!(%error, "failed to renew certificates or admin.kubeconfig, retrying in a minute");
                 }
-                self
-            });
-            let Ok(renewal) = checked.await else { return };
-            self = renewal;
+                Ok(_) => {}
+                Err(panic) => {
+                    cancel.run_until_cancelled(tokio::time::sleep(supervisor.failed(&panic))).await;
+                    due.notify_one();
+                }
+            }
         }
     }
 

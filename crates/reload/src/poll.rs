@@ -3,7 +3,6 @@
 use std::{
     fs::Metadata,
     os::unix::fs::MetadataExt as _,
-    panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
     sync::{Arc, Mutex, Weak},
     thread,
@@ -72,7 +71,7 @@ pub fn on_change(stamp: impl Fn() -> Stamp + Send + 'static, callback: impl FnMu
     let mut entries = lock(&ENTRIES);
     if entries.is_empty() {
         let builder = thread::Builder::new().name("reload".to_owned()).stack_size(STACK);
-        builder.spawn(run).expect("the process can start a thread");
+        builder.spawn(|| supervisor::supervise_blocking("file-poller", run)).expect("the process can start a thread");
     }
     entries.push(Arc::downgrade(&entry));
     Subscription { _entry: entry }
@@ -111,7 +110,7 @@ impl Entry {
             return;
         }
         self.last = Some((stamp, Instant::now()));
-        // The panic hook reports the failure, and the other files must still be reloaded.
-        let _ = catch_unwind(AssertUnwindSafe(&mut self.callback));
+        // The other files must not wait for a restart. This one is read again within a minute.
+        let _ = supervisor::catch_blocking("file-reload", &mut self.callback);
     }
 }

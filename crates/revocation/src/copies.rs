@@ -23,8 +23,7 @@ pub(crate) async fn follow_file(revoked: Arc<RevokedCertificates>, data_dir: Pat
     let mut changes = revoked.subscribe();
     loop {
         let (revoked, data_dir) = (revoked.clone(), data_dir.clone());
-        // The panic hook reports a failure.
-        let _ = tokio::task::spawn_blocking(move || merge_file(&revoked, &data_dir, is_read_only)).await;
+        supervisor::propagate(tokio::task::spawn_blocking(move || merge_file(&revoked, &data_dir, is_read_only)).await);
         tokio::select! {
             () = due.notified() => {}
             _ = changes.changed() => {}

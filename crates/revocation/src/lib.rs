@@ -29,11 +29,16 @@ pub fn follow(
     listers: &Listers,
     stop: &CancellationToken,
 ) {
-    let file = copies::follow_file(revoked.clone(), data_dir, stored.store.is_read_only());
-    tokio::spawn(stop.clone().run_until_cancelled_owned(file));
-    tokio::spawn(stop.clone().run_until_cancelled_owned(copies::follow_store(revoked.clone(), stored)));
-    if let Some(requests) = listers.get("certificates.k8s.io", "certificatesigningrequests") {
-        let following = signing_requests::follow(revoked.clone(), requests.clone());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(following));
+    let is_read_only = stored.store.is_read_only();
+    let list = revoked.clone();
+    supervisor::spawn("revocation-file", stop, move || {
+        copies::follow_file(list.clone(), data_dir.clone(), is_read_only)
+    });
+    let list = revoked.clone();
+    supervisor::spawn("revocation-store", stop, move || copies::follow_store(list.clone(), stored.clone()));
+    if let Some(requests) = listers.get("certificates.k8s.io", "certificatesigningrequests").cloned() {
+        let list = revoked.clone();
+        let follow = move || signing_requests::follow(list.clone(), requests.clone());
+        supervisor::spawn("revocation-signing-requests", stop, follow);
     }
 }

@@ -6,6 +6,7 @@ use pki::{REVOKED_KEY, Revocations};
 use storage::{Expect, Revision, Store};
 
 /// The list's key in one store.
+#[derive(Clone)]
 pub struct StoredList {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) key: String,

@@ -99,7 +99,9 @@ impl WatchPermissions {
     /// Follows roles and bindings until `stop`.
     pub fn follow(self: &Arc<Self>, stop: &CancellationToken) {
         for source in self.rbac.sources() {
-            tokio::spawn(stop.clone().run_until_cancelled_owned(self.clone().follow_source(source.clone())));
+            let name = format!("watch-permissions {}", source.row.plural);
+            let (this, source) = (self.clone(), source.clone());
+            supervisor::spawn(name, stop, move || this.clone().follow_source(source.clone()));
         }
     }
 
@@ -124,8 +126,13 @@ impl WatchPermissions {
     /// Schedules a check of a permission, unless it awaits one.
     fn schedule(self: &Arc<Self>, id: u64) {
         if lock(&self.index).unfile(id) {
-            tokio::spawn(self.clone().recheck(id));
+            self.spawn_recheck(id);
         }
+    }
+
+    fn spawn_recheck(self: &Arc<Self>, id: u64) {
+        let this = self.clone();
+        tokio::spawn(supervisor::supervise("watch-reauthorization", move || this.clone().recheck(id)));
     }
 
     /// Files a permission under keys that were found at `version` or later.
@@ -199,7 +206,7 @@ impl PermissionTracker for WatchPermissions {
         drop(index);
         match keys {
             Some(keys) => self.file(id, keys, version),
-            None => drop(tokio::spawn(self.clone().recheck(id))),
+            None => self.spawn_recheck(id),
         }
         Some(Grant::new(withdrawal, Registration { tracker: self, id }))
     }

@@ -34,7 +34,7 @@ use crate::{
         alerts, apis, clients, definitions, deletions, gauges, latencies,
         members::{MemberHistory, SAMPLE_INTERVAL},
         resources::Resources,
-        stores, symptoms, webhooks,
+        stores, symptoms, tasks, webhooks,
     },
     render::to_json,
     report::{Problem, Report},
@@ -106,7 +106,8 @@ impl Sources {
             && has_members
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(sample_members(Arc::downgrade(&self.server)));
+            let server = Arc::downgrade(&self.server);
+            runtime.spawn(supervisor::supervise("etcd-member-history", move || sample_members(server.clone())));
         }
     }
 
@@ -134,6 +135,7 @@ impl Sources {
                 source().into_iter().for_each(|problem| report.add(problem));
             }
             resources.check(&mut report);
+            tasks::check(window, &mut report);
             webhooks::check(admission, &resources, window, &mut report);
             definitions::check(&resources, now.seconds(), &mut report);
             deletions::check(&resources, now.seconds(), stuck_after, &mut report);

@@ -141,6 +141,11 @@ pub trait Sink: Send + Sync + 'static {
     /// Signals that the watch has ended for good, with the reason ([`Error::Compacted`], [`Error::Unavailable`], …).
     fn closed(&self, error: Error);
 
+    /// Signals that the watch has ended with a panic, perhaps in the middle of [`Sink::apply`].
+    fn panicked(&self) {
+        self.closed(Error::Unavailable("the watch panicked".into()));
+    }
+
     /// Returns whether the sink wants no more changes, so that a store may stop reading past ones for it.
     fn is_done(&self) -> bool {
         false

@@ -68,9 +68,8 @@ impl Watcher {
         if self.alive.get() && catch_unwind(AssertUnwindSafe(|| act(&*self.sink))).is_err() {
             tracing::error!("watch handler panicked, closing the watch; please report this bug");
             self.alive.end();
-            let ended = Error::Unavailable("the watch's sink panicked".into());
             // Notify the sink so that its owner can restart. If that panics too, nothing more can be done.
-            let _ = catch_unwind(AssertUnwindSafe(|| self.sink.closed(ended)));
+            let _ = catch_unwind(AssertUnwindSafe(|| self.sink.panicked()));
         }
     }
 }
@@ -260,7 +259,7 @@ mod tests {
         let (other, _keep) = open(&mut watchers, "/a", 0);
         watchers.feed(&[event(1, "/boom"), event(2, "/a")]);
         watchers.feed(&[event(3, "/a")]);
-        assert_eq!(*all.0.lock().unwrap(), ["the store is unavailable: the watch's sink panicked"]);
+        assert_eq!(*all.0.lock().unwrap(), ["the store is unavailable: the watch panicked"]);
         assert_eq!(*other.0.lock().unwrap(), ["/a", "/a"]);
     }
 }

@@ -74,6 +74,15 @@ impl Exporter {
         let attributes = attributes.into_iter().map(|(key, value)| KeyValue::new(&key, Any::Text(value))).collect();
         let resource = Resource { attributes };
         let channel = destination.channel(dial, &self.options);
+        let mut supervisor = supervisor::Supervisor::new("trace-export");
+        while let Err(panic) = supervisor.run(self.export(&channel, &resource, &ended)).await {
+            if ended.run_until_cancelled(tokio::time::sleep(supervisor.failed(&panic))).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    async fn export(&mut self, channel: &Channel, resource: &Resource, ended: &CancellationToken) {
         let mut complained: Option<Instant> = None;
         loop {
             let mut spans = Vec::new();
@@ -87,7 +96,7 @@ impl Exporter {
                 let mut batch: Vec<Ended> = spans.drain(..spans.len().min(self.options.batch)).collect();
                 batch.iter_mut().for_each(|ended| self.options.limits.apply(&mut ended.span));
                 let count = batch.len();
-                if let Err(error) = send(&channel, &self.options, &resource, batch).await {
+                if let Err(error) = send(channel, &self.options, resource, batch).await {
                     self.losses.not_taken(count);
                     if complained.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
                         complained = Some(Instant::now());

@@ -46,7 +46,7 @@ pub struct Logging {
 }
 
 /// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
-const CRATES: [&str; 28] = [
+const CRATES: [&str; 29] = [
     "kube_apiserver",
     "assembly",
     "backup",
@@ -61,6 +61,7 @@ const CRATES: [&str; 28] = [
     "flowcontrol",
     "apimachinery",
     "storage",
+    "supervisor",
     "traces",
     "cel",
     "admission",

@@ -38,6 +38,7 @@ impl Streams {
                     std::thread::sleep(flush_every);
                     flushed.flush();
                 };
+                let flush = move || supervisor::supervise_blocking("log-flush", flush);
                 if let Err(error) = std::thread::Builder::new().name("log-flush".to_owned()).spawn(flush) {
                     eprintln!(
                         "cannot start the log flush thread, so logs are flushed only when the buffer is full: {error}"

@@ -59,6 +59,11 @@ impl DebugSocket {
     /// Serves until canceled, then removes the socket.
     #[boxed::future]
     pub async fn serve(self, ended: CancellationToken) {
+        ended.run_until_cancelled(supervisor::supervise("debug-socket", || self.accept_all(&ended))).await;
+        let _ = std::fs::remove_file(&self.path);
+    }
+
+    async fn accept_all(&self, ended: &CancellationToken) {
         let places = Arc::new(Semaphore::new(CONNECTIONS));
         loop {
             let Some(Ok(place)) = ended.run_until_cancelled(places.clone().acquire_owned()).await else { break };
@@ -77,7 +82,6 @@ impl DebugSocket {
                 }
             }
         }
-        let _ = std::fs::remove_file(&self.path);
     }
 }
 

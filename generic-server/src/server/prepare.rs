@@ -180,8 +180,9 @@ impl Builder {
 
         let health = started.health(&front);
         let readyz = health.readyz.clone();
-        let announce = announce_readiness(readyz.clone(), started.tasks.clone(), started.ready.clone());
-        tokio::spawn(started.lifecycle.requested().clone().run_until_cancelled_owned(announce));
+        let (checks, tasks, ready) = (readyz.clone(), started.tasks.clone(), started.ready.clone());
+        let announce = move || announce_readiness(checks.clone(), tasks.clone(), ready.clone());
+        supervisor::spawn("readiness", started.lifecycle.requested(), announce);
         let build = front.build.take().unwrap_or_else(|| library_build(&started.settings));
         build.describe(&metrics);
         let pages = Pages {
@@ -255,8 +256,9 @@ impl Started {
             }
             Some(served)
         });
-        let sweeping = Metrics::sweep_periodically(Arc::downgrade(metrics));
-        tokio::spawn(self.lifecycle.requested().clone().run_until_cancelled_owned(sweeping));
+        let metrics = Arc::downgrade(metrics);
+        let sweep = move || Metrics::sweep_periodically(metrics.clone());
+        supervisor::spawn("metrics-sweep", self.lifecycle.requested(), sweep);
     }
 
     fn pipeline(

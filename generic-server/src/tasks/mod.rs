@@ -6,9 +6,10 @@ mod supervisor;
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use registry::Lister;
-pub use supervisor::{Tasks, TasksError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+
+pub use self::supervisor::{Tasks, TasksError};
 
 /// The result of a task.
 pub type TaskResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;

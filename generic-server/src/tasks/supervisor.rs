@@ -1,4 +1,4 @@
-//! Runs tasks in dependency order, each in its own tokio task to isolate panics.
+//! Runs tasks in dependency order, and restarts those that fail.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,17 +6,14 @@ use std::{
     time::Duration,
 };
 
+use supervisor::Supervisor;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Restart, State, Task, TaskContext, TaskResult, TaskStatus};
+use super::{Restart, State, Task, TaskContext, TaskStatus};
 
 /// How long a task may take to stop after cancellation.
 const END_WITHIN: Duration = Duration::from_secs(5);
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// The run time after which a task's failure is treated as its first.
-const LONG_RUN: Duration = Duration::from_secs(300);
 
 /// An error that prevents a task list from running.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -192,10 +189,9 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, ready: Cancel
     if cancel.run_until_cancelled(prerequisites).await.is_none() {
         return;
     }
-    let mut pause = INITIAL_BACKOFF;
+    let mut supervisor = Supervisor::new(&task.name);
     loop {
-        let started = tokio::time::Instant::now();
-        let Err(reason) = run_once(&task, &context).await else {
+        let Err(reason) = run_once(&supervisor, &task, &context).await else {
             context.ready();
             return;
         };
@@ -213,14 +209,10 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, ready: Cancel
             tracing::error!(task = task.name, error = reason, "background task failed; restart the server to retry");
             return;
         }
-        if started.elapsed() >= LONG_RUN {
-            pause = INITIAL_BACKOFF;
-        }
-        tracing::warn!(task = task.name, error = reason, retry_in = ?pause, "background task failed, retrying");
+        let pause = supervisor.failed(&reason);
         if cancel.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
             return;
         }
-        pause = (pause * 2).min(MAX_BACKOFF);
     }
 }
 
@@ -233,24 +225,12 @@ async fn given_up(context: &TaskContext) {
     }
 }
 
-async fn run_once(task: &Task, context: &TaskContext) -> Result<(), String> {
-    let mut run: tokio::task::JoinHandle<TaskResult> = tokio::spawn((task.run)(context.clone()));
-    let ended = tokio::select! {
-        ended = &mut run => ended,
-        () = given_up(context) => {
-            run.abort();
-            run.await
-        }
-    };
-    match ended {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(error) if error.is_panic() => {
-            let panic = error.into_panic();
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            Err(format!("panic: {text}"))
-        }
-        Err(error) => Err(error.to_string()),
+async fn run_once(supervisor: &Supervisor, task: &Task, context: &TaskContext) -> Result<(), String> {
+    let run = async { (task.run)(context.clone()).await.map_err(|error| error.to_string()) };
+    tokio::select! {
+        biased;
+        ended = supervisor.run(run) => ended.unwrap_or_else(|panic| Err(panic.to_string())),
+        () = given_up(context) => Err("the server is shutting down".to_owned()),
     }
 }
 
@@ -259,6 +239,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
+    use crate::tasks::TaskResult;
 
     async fn until_cancelled(context: TaskContext) -> TaskResult {
         context.ready();

@@ -182,6 +182,20 @@ pub async fn serve<S, F>(
 {
     let server = Arc::new(Server { service, options, lifecycle: lifecycle.clone() });
     let strangers = Arc::new(UnauthenticatedConnections::default());
+    let run = || accept_all(&listener, &tls, server.clone(), strangers.clone(), &lifecycle);
+    lifecycle.stopped_listening().run_until_cancelled(supervisor::supervise("listener", run)).await;
+}
+
+async fn accept_all<S, F>(
+    listener: &Listener,
+    tls: &Tls,
+    server: Arc<Server<S>>,
+    strangers: Arc<UnauthenticatedConnections>,
+    lifecycle: &Lifecycle,
+) where
+    S: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
     let accept = async || {
         tokio::select! {
             accepted = lifecycle.usage().admit(listener.accept()) => Some(accepted),

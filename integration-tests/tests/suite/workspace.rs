@@ -10,10 +10,12 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 18] = [
+const LAYERS: [&[&str]; 20] = [
     &["workspace-hack"],
     &["boxed", "platform", "sandbox", "server-local", "thread-safe", "tonic-prost-build"],
-    &["apimachinery", "histograms", "profiles", "reload"],
+    &["apimachinery", "histograms", "profiles"],
+    &["supervisor"],
+    &["reload"],
     &["flags", "flowcontrol", "traces", "x509"],
     &["audit", "cel", "storage", "streaming"],
     &["outbound", "etcd-server"],

@@ -151,7 +151,8 @@ impl ExternalSigner {
             metrics,
             max_expiration,
         });
-        tokio::spawn(refresh(Arc::downgrade(&signer)));
+        let weak = Arc::downgrade(&signer);
+        tokio::spawn(supervisor::supervise("external-signer-keys", move || refresh(weak.clone())));
         Ok(signer)
     }
 

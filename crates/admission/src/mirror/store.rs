@@ -240,14 +240,18 @@ impl Store for ClusterStore {
             tracing::info!(resource = %self.name, "watching in the cluster for admission");
         }
         let task = tokio::spawn(async move {
-            let ended = match lines {
-                Some(lines) => store.follow(lines, after, &*sink).await,
-                None => {
+            let follow = async {
+                let Some(lines) = lines else {
                     tokio::time::sleep(LOOK_AGAIN).await;
-                    Ok(())
-                }
+                    return Ok(());
+                };
+                store.follow(lines, after, &*sink).await
             };
-            sink.closed(ended.err().unwrap_or_else(|| Error::Unavailable("the watch has ended".to_owned())));
+            match supervisor::catch(&format!("cluster-watch {}", store.name), follow).await {
+                Ok(Ok(())) => sink.closed(Error::Unavailable("the watch has ended".to_owned())),
+                Ok(Err(error)) => sink.closed(error),
+                Err(_) => sink.panicked(),
+            }
         });
         Ok(Watch::new(move || task.abort()))
     }

@@ -122,6 +122,19 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self) {
+        let mut supervisor = supervisor::Supervisor::new("audit-batches");
+        while let Err(panic) = supervisor.run(self.deliver_all()).await {
+            // A shutdown allows one more attempt, without a pause.
+            if self.events.is_closed() {
+                return;
+            }
+            if tokio::time::timeout(supervisor.failed(&panic), self.closing.notified()).await.is_ok() {
+                self.events.close();
+            }
+        }
+    }
+
+    async fn deliver_all(&mut self) {
         let most = u32::try_from(self.sink.at_once()).unwrap_or(u32::MAX);
         loop {
             let batch = self.collect().await;

@@ -264,7 +264,12 @@ impl Shared {
         let entries = mem::take(&mut state.pending);
         drop(state);
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let size = writer.write(entries);
+        let lines = entries.iter().flat_map(|entry| &entry.lines);
+        let (count, size) = lines.fold((0, 0), |(count, size), line| (count + 1, size + line.len()));
+        // If a panic left `is_writing` set, no thread would ever write again.
+        if supervisor::catch_blocking("audit-log", || writer.write(entries)).is_err() {
+            self.metrics.lost(PLUGIN, count, "the writer panicked");
+        }
         let room = writer.room();
         drop(writer);
         let mut state = lock(self);
@@ -332,8 +337,8 @@ impl Writer {
         }
     }
 
-    /// Writes entries, notifies their waiters, and returns their size in bytes.
-    fn write(&mut self, entries: Vec<Entry>) -> usize {
+    /// Writes entries, and notifies their waiters.
+    fn write(&mut self, entries: Vec<Entry>) {
         let mut written = 0;
         // Lines that fit in the same file are written together.
         let lines: Vec<&Bytes> = entries.iter().flat_map(|entry| &entry.lines).collect();
@@ -348,10 +353,8 @@ impl Writer {
         }
         drop(lines);
         let (mut number, mut failures) = (0, failures.into_iter().peekable());
-        let mut size = 0;
         for entry in entries {
             number += entry.lines.len();
-            size += entry.lines.iter().map(Bytes::len).sum::<usize>();
             let mut taken = true;
             while failures.next_if(|failed| *failed < number).is_some() {
                 taken = false;
@@ -360,7 +363,6 @@ impl Writer {
                 let _ = done.send(taken); // the waiter may be gone
             }
         }
-        size
     }
 
     /// Writes a prefix of the lines, and returns its length and the result.

@@ -181,7 +181,9 @@ impl Rotating {
         let (tidy, requests) = sync_channel(1);
         let of_thread = options.clone();
         let thread = thread::Builder::new().name("audit-log-tidy".to_owned());
-        server_local::spawn(thread, move || tidy_when_asked(&of_thread, &requests))?;
+        server_local::spawn(thread, move || {
+            supervisor::supervise_blocking("audit-log-tidy", || tidy_when_asked(&of_thread, &requests));
+        })?;
         let max = options.max_bytes.unwrap_or(u64::MAX);
         Ok(Rotating { options, max, file: None, is_regular: false, size: 0, tidy })
     }

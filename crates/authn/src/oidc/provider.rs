@@ -59,10 +59,8 @@ impl Provider {
         let trouble =
             Mutex::new(format!("oidc: authenticator for issuer {} is not initialized", go_text::quote(&issuer)));
         let provider = Arc::new(Provider { issuer, discovery_url, client, metrics, keys: OnceLock::new(), trouble });
-        tokio::spawn({
-            let (provider, cancel) = (provider.clone(), cancel.clone());
-            async move { cancel.run_until_cancelled(provider.find()).await }
-        });
+        let finding = provider.clone();
+        supervisor::spawn("oidc-discovery", cancel, move || finding.clone().find());
         provider
     }
 

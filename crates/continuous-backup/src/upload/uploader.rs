@@ -4,7 +4,7 @@
 //! back, new writes go to both the old chain and the new one.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
+    ops::ControlFlow,
     sync::{
         Arc,
         atomic::Ordering::Relaxed,
@@ -16,6 +16,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use generic_server::transport::{Hold, Usage};
+use supervisor::Supervisor;
 
 use super::{
     base,
@@ -37,6 +38,7 @@ const FAILING_SURVEY_INTERVALS: u32 = 12;
 /// Verifying a base decodes the most deeply nested objects.
 const STACK: usize = 64 << 20;
 const LOST: &str = "the destination lost objects";
+const PANICKED: &str = "a thread of the backup panicked";
 
 pub(super) enum Event {
     Ready,
@@ -109,25 +111,50 @@ impl Uploader {
     pub(super) fn run(mut self, events: &Receiver<Event>) {
         let (mut event, mut saved) = (None, (Instant::now(), None));
         self.generation.save();
+        let mut supervisor = Supervisor::new("backup-upload");
         while !self.generation.canceled.is_cancelled() {
-            let (started, working) = (Instant::now(), self.usage.hold());
-            event.into_iter().chain(events.try_iter()).for_each(|event| self.handle(event));
-            let progress = self.extend_current().inspect_err(|error| self.generation.report(error)).unwrap_or(None);
-            let is_complete = matches!(progress, Some(Progress::Complete(_))) && !self.is_in_doubt;
-            let state = Some((is_complete, self.generation.position().tip.map(|tip| (tip.chain, tip.segments))));
-            if state != saved.1 || saved.0.elapsed() >= NOTE_INTERVAL || !is_complete || self.is_stopping {
-                self.generation.save();
-                saved = (started, state);
+            let round = supervisor.run_blocking(|| {
+                let (started, working) = (Instant::now(), self.usage.hold());
+                event.take().into_iter().chain(events.try_iter()).for_each(|event| self.handle(event));
+                let progress = self.extend_current().inspect_err(|error| self.generation.report(error)).unwrap_or(None);
+                let is_complete = matches!(progress, Some(Progress::Complete(_))) && !self.is_in_doubt;
+                let state = Some((is_complete, self.generation.position().tip.map(|tip| (tip.chain, tip.segments))));
+                if state != saved.1 || saved.0.elapsed() >= NOTE_INTERVAL || !is_complete || self.is_stopping {
+                    self.generation.save();
+                    saved = (started, state);
+                }
+                if is_complete && self.is_stopping {
+                    return ControlFlow::Break(());
+                }
+                self.hold = if is_complete { None } else { self.usage.hold() };
+                let has_more = [progress, self.extend_next()].contains(&Some(Progress::Partial));
+                self.begin_base_if_due();
+                self.begin_survey_if_due();
+                drop(working);
+                event = self.wait(events, if has_more { started } else { started + self.interval });
+                ControlFlow::Continue(())
+            });
+            match round {
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => return,
+                Err(panic) => {
+                    self.abandon_chains();
+                    // A shutdown ends the pause.
+                    let until = Instant::now() + supervisor.failed(&panic);
+                    event = event.or_else(|| self.wait(events, until));
+                }
             }
-            if is_complete && self.is_stopping {
-                return;
-            }
-            self.hold = if is_complete { None } else { self.usage.hold() };
-            let has_more = [progress, self.extend_next()].contains(&Some(Progress::Partial));
-            self.begin_base_if_due();
-            self.begin_survey_if_due();
-            drop(working);
-            event = self.wait(events, if has_more { started } else { started + self.interval });
+        }
+    }
+
+    /// Makes the backup begin again with a new base, since a panic may have left a chain between two states.
+    fn abandon_chains(&mut self) {
+        self.generation.report(&anyhow!(PANICKED));
+        if let Current::Open(_) = self.current {
+            self.current = Current::Missing(PANICKED);
+        }
+        if let Next::Uploading(..) = self.next {
+            self.next = Next::Taking;
         }
     }
 
@@ -266,7 +293,7 @@ impl Uploader {
         let id = self.new_chain();
         let spawned = self.spawn("backup-base", move |generation, events| {
             let taken = |chain| drop(events.send(Event::BaseTaken(Box::new(chain))));
-            let outcome = unwound(|| base::upload(generation, id, &taken));
+            let outcome = unwound("backup-base", || base::upload(generation, id, &taken));
             let is_uploaded = outcome.is_ok();
             let _ = events.send(Event::BaseUploaded(outcome));
             if is_uploaded {
@@ -291,7 +318,8 @@ impl Uploader {
         let base = if let Current::Open(chain) = &self.current { Some(chain.base) } else { None };
         let spawned = self.spawn("backup-survey", move |generation, events| {
             let tell = |verdict| drop(events.send(Event::Compared(verdict)));
-            unwound(|| survey.run(generation, base, &tell)).unwrap_or_else(|error| generation.report(&error));
+            unwound("backup-survey", || survey.run(generation, base, &tell))
+                .unwrap_or_else(|error| generation.report(&error));
             let _ = events.send(Event::Surveyed(survey));
         });
         if let Err(error) = spawned {
@@ -327,6 +355,6 @@ impl Uploader {
     }
 }
 
-fn unwound(work: impl FnOnce() -> Result<()>) -> Result<()> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(anyhow!("a thread of the backup panicked")))
+fn unwound(task: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    supervisor::catch_blocking(task, work).unwrap_or_else(|_| Err(anyhow!(PANICKED)))
 }

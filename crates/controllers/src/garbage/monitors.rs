@@ -192,7 +192,7 @@ impl Monitors {
             tokio::select! {
                 () = self.outdated.notified() => pause = BACKOFF,
                 Some(ended) = following.tasks.join_next() => {
-                    following.stopped.extend(ended.ok());
+                    following.stopped.extend(supervisor::propagate(ended));
                     pause = BACKOFF;
                 }
                 () = sleep(pause), if !is_settled => pause = (pause * 2).min(MAX_BACKOFF),
@@ -229,7 +229,9 @@ impl Monitors {
                 });
             }
         }
-        following.stopped.extend(std::iter::from_fn(|| following.tasks.try_join_next()).flatten());
+        following
+            .stopped
+            .extend(std::iter::from_fn(|| following.tasks.try_join_next()).filter_map(supervisor::propagate));
         following.stopped.retain(|monitor| self.is_running(monitor));
     }
 

@@ -140,7 +140,9 @@ impl Remotes {
                     None => return,
                 },
                 () = sleep(pause), if others => pause = (pause * 2).min(POLL_INTERVAL),
-                Some(_) = tasks.join_next() => {}
+                Some(ended) = tasks.join_next() => {
+                    supervisor::propagate(ended);
+                }
             }
         }
     }

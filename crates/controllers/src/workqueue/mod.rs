@@ -179,7 +179,9 @@ impl<K: Key> Queue<K> {
         for _ in 0..workers.max(1) {
             running.spawn(self.clone().worker(work.clone()));
         }
-        while running.join_next().await.is_some() {}
+        while let Some(ended) = running.join_next().await {
+            supervisor::propagate(ended);
+        }
     }
 
     async fn worker(self, work: Work<K>) {

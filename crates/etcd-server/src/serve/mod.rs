@@ -149,7 +149,9 @@ impl Server {
         });
         let stopped = context.stopped.clone();
         if let Some(retention) = config.retention {
-            tokio::spawn(compaction::run(context.database.clone(), retention, stopped));
+            let database = context.database.clone();
+            let compact = move || compaction::run(database.clone(), retention, stopped.clone());
+            supervisor::spawn("auto-compaction", &context.stopped, compact);
         }
         let app = App {
             kv: KvServer::new(Kv(context.clone())).max_decoding_message_size(most),
@@ -209,18 +211,21 @@ async fn accept(
     graceful: Arc<GracefulShutdown>,
     stop: CancellationToken,
 ) {
-    while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-        match accepted {
-            Ok((stream, _)) => {
-                // The task ends with graceful shutdown at the latest.
-                tokio::spawn(connection(app.clone(), stream, acceptor.clone(), metrics_only, graceful.watcher()));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection, retrying; check the open file limit");
-                tokio::time::sleep(BACKOFF).await;
+    let run = || async {
+        loop {
+            match listener.accept().await {
+                Ok((stream, _)) => {
+                    // The task ends with graceful shutdown at the latest.
+                    tokio::spawn(connection(app.clone(), stream, acceptor.clone(), metrics_only, graceful.watcher()));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept a connection, retrying; check the open file limit");
+                    tokio::time::sleep(BACKOFF).await;
+                }
             }
         }
-    }
+    };
+    stop.run_until_cancelled(supervisor::supervise("listener", run)).await;
 }
 
 async fn connection(

@@ -11,6 +11,7 @@ pub(crate) mod members;
 pub(crate) mod resources;
 pub(crate) mod stores;
 pub(crate) mod symptoms;
+pub(crate) mod tasks;
 pub(crate) mod webhooks;
 
 /// How long a report waits for what depends on the store. Its waits run side by side.

@@ -84,7 +84,6 @@ impl PastSnapshots {
 /// Frees snapshots as they expire. Does not wake up while there are none.
 pub(super) async fn expire(shared: &Arc<Shared>) {
     loop {
-        shared.past.inserted.notified().await;
         while !shared.past.is_empty() {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
             let expired = shared.past.take_expired(shared.window.floor());
@@ -93,5 +92,6 @@ pub(super) async fn expire(shared: &Arc<Shared>) {
                 let _ = spawn_blocking(move || drop(expired)).await;
             }
         }
+        shared.past.inserted.notified().await;
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use supervisor::Supervisor;
 use tokio::{
     task::{JoinError, spawn_blocking},
     time::Instant,
@@ -14,7 +15,7 @@ use super::{
     snapshot::{Snapshot, Tree},
     writer::{Phase, Shared, decode_share},
 };
-use crate::{Epoch, Error, KeyValue, Range, Store};
+use crate::{Epoch, Error, KeyValue, Range, Store, Watch};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -29,15 +30,26 @@ const FINE_AFTER: Duration = Duration::from_secs(5);
 /// How long watchers outlast the feed, which a store only ends after trying to restore it.
 const DETACHED_GRACE: Duration = Duration::from_secs(1);
 
-/// Runs until it is aborted or the store is closed.
+/// Runs until it is aborted or the store is closed. After a panic, the cache is unsynced until it has listed again.
 pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
+    let mut supervisor = Supervisor::new(format!("watch-cache {}", shared.prefix)).with_max_backoff(MAX_BACKOFF);
+    // The watch outlives a panic, so that there is no moment at which the cache is live without a feed.
+    let mut watch = None;
+    while let Err(panic) = supervisor.run(run_once(&*store, &shared, &mut watch)).await {
+        shared.invalidate();
+        watch = None;
+        tokio::time::sleep(supervisor.failed(&panic)).await;
+    }
+}
+
+async fn run_once(store: &dyn Store, shared: &Arc<Shared>, watch: &mut Option<Watch>) {
     tokio::select! {
-        () = keep(store, shared.clone()) => {}
-        () = wake(&shared) => {}
-        () = age(&shared) => {}
-        () = past::expire(&shared) => {}
-        () = compression::run(&shared) => {}
-        () = interrupt(&shared) => {}
+        () = keep(store, shared, watch) => {}
+        () = wake(shared) => {}
+        () = age(shared) => {}
+        () = past::expire(shared) => {}
+        () = compression::run(shared) => {}
+        () = interrupt(shared) => {}
     }
 }
 
@@ -78,26 +90,29 @@ async fn interrupt(shared: &Shared) {
 }
 
 /// Feeds the cache until the store is closed, and starts over in each of the store's epochs.
-async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
+async fn keep(store: &dyn Store, shared: &Arc<Shared>, watch: &mut Option<Watch>) {
     loop {
         let epoch = store.epoch();
         tokio::select! {
             biased;
-            () = epoch.ended() => shared.invalidate(),
-            () = keep_in(&epoch, &*store, &shared) => return,
+            () = epoch.ended() => {}
+            () = keep_in(&epoch, store, shared, watch) => return,
         }
+        shared.invalidate();
+        *watch = None;
     }
 }
 
-async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>) {
+async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>, watch: &mut Option<Watch>) {
     let mut pause = MIN_BACKOFF;
     let mut listed = false;
     loop {
         let begun = Instant::now();
-        let error = match round(store, shared, epoch, &mut listed).await {
+        let error = match round(store, shared, epoch, &mut listed, watch).await {
             Error::Closed => break shared.stop(),
             error => error,
         };
+        *watch = None;
         if let Error::Compacted { .. } = error {
             listed = false;
         }
@@ -117,7 +132,13 @@ async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>) {
 }
 
 /// Lists (unless the cached state can be resumed), then watches until the watch fails.
-async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &mut bool) -> Error {
+async fn round(
+    store: &dyn Store,
+    shared: &Arc<Shared>,
+    epoch: &Epoch,
+    listed: &mut bool,
+    watch: &mut Option<Watch>,
+) -> Error {
     if !*listed {
         shared.counters.lists.add(1);
         let begun = Instant::now();
@@ -139,7 +160,8 @@ async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &
     let after = shared.revision();
     shared.counters.store_watches.add(1);
     match store.watch(&shared.prefix, after, feed.clone()).await {
-        Ok(_watch) => {
+        Ok(opened) => {
+            *watch = Some(opened);
             feed.attach();
             feed.closed().await
         }

@@ -1,7 +1,7 @@
 //! The cache's single writer, which decodes and publishes events from the store.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{Arc, atomic::AtomicBool},
     thread,
     time::Instant,
@@ -44,7 +44,7 @@ pub(super) fn decode_share(values: usize) -> usize {
 /// The state of a cache's connection to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The initial list has not completed, or the one that follows the end of the store's epoch.
+    /// The initial list has not completed, or the one that follows [`Shared::invalidate`].
     Starting,
     /// Fed by a watch.
     Live,
@@ -138,15 +138,19 @@ impl Shared {
         *self.epoch.lock() = epoch;
     }
 
-    /// Ends all watchers and stops serving until the next list, because the store's epoch is over.
+    /// Ends all watchers and stops serving until the next list, because the cached state cannot be trusted.
     pub(super) fn invalidate(&self) {
-        let mut feed = self.writer.lock();
+        self.invalidate_locked(&mut self.writer.lock());
+    }
+
+    fn invalidate_locked(&self, feed: &mut u64) {
         if *self.phase.borrow() == Phase::Stopped {
             return;
         }
         *feed += 1;
         self.enter(Phase::Starting);
-        self.wake(self.window.reset(self.revision()));
+        // The bulk wakeup task may have panicked.
+        self.wake_now(&self.window.reset(self.revision()));
     }
 
     /// Ends all watchers, so that their clients can resume on a server that has a feed.
@@ -344,21 +348,35 @@ fn insert(snapshot: &mut Snapshot, events: &[Event], entries: Entries, now: Inst
 pub(super) struct Feed {
     number: u64,
     shared: Arc<Shared>,
-    closed: watch::Sender<Option<Error>>,
+    closed: watch::Sender<Option<FeedEnd>>,
+}
+
+#[derive(Clone)]
+enum FeedEnd {
+    Closed(Error),
+    Panicked,
 }
 
 impl Feed {
     /// Marks the cache as fed, unless the watch has ended already.
     pub(super) fn attach(&self) {
         let _feed = self.shared.writer.lock();
-        self.shared.enter(if self.closed.borrow().is_some() { Phase::Detached } else { Phase::Live });
+        match *self.closed.borrow() {
+            None => self.shared.enter(Phase::Live),
+            Some(FeedEnd::Closed(_)) => self.shared.enter(Phase::Detached),
+            Some(FeedEnd::Panicked) => {}
+        }
     }
 
-    /// Waits until the watch ends and returns the reason.
+    /// Waits until the watch ends and returns the reason. If the watch has panicked, so does the caller's task.
     pub(super) async fn closed(&self) -> Error {
         let mut closed = self.closed.subscribe();
-        let error = closed.wait_for(Option::is_some).await.map(|error| error.clone());
-        error.ok().flatten().unwrap_or(Error::Closed)
+        let end = closed.wait_for(Option::is_some).await.map(|end| end.clone());
+        match end.ok().flatten() {
+            Some(FeedEnd::Closed(error)) => error,
+            Some(FeedEnd::Panicked) => resume_unwind(Box::new("its watch of the store panicked")),
+            None => Error::Closed,
+        }
     }
 }
 
@@ -388,7 +406,18 @@ impl Sink for Feed {
         if *feed == self.number && !self.shared.epoch().is_over() {
             self.shared.enter(Phase::Detached);
         }
-        self.closed.send_replace(Some(error));
+        if !matches!(*self.closed.borrow(), Some(FeedEnd::Panicked)) {
+            self.closed.send_replace(Some(FeedEnd::Closed(error)));
+        }
+    }
+
+    /// A batch may be half applied, so the cache stops serving before the embedded store acknowledges the write.
+    fn panicked(&self) {
+        let mut feed = self.shared.writer.lock();
+        if *feed == self.number {
+            self.shared.invalidate_locked(&mut feed);
+        }
+        self.closed.send_replace(Some(FeedEnd::Panicked));
     }
 
     /// The cache has them.

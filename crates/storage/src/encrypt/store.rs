@@ -46,6 +46,10 @@ impl Sink for Decrypting {
         self.sink.closed(error);
     }
 
+    fn panicked(&self) {
+        self.sink.panicked();
+    }
+
     fn is_done(&self) -> bool {
         self.sink.is_done()
     }
@@ -140,7 +144,9 @@ impl Layer for Encrypted {
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {
         let decrypting = Decrypting { sink: sink.clone(), rule: self.rule.clone() };
         let watch = self.store.watch(prefix, after, Arc::new(decrypting)).await?;
-        let retry = tokio::spawn(end_on_recovery(self.rule.clone(), sink));
+        let rule = self.rule.clone();
+        let retry = move || end_on_recovery(rule.clone(), sink.clone());
+        let retry = tokio::spawn(supervisor::supervise(format!("decryption-retry {prefix}"), retry));
         Ok(Watch::new(move || {
             retry.abort();
             drop(watch);

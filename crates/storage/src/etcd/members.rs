@@ -400,6 +400,8 @@ impl Members {
     /// Logs each outage once, and declares the cluster cut off while it lasts.
     pub(super) async fn report_outages(&self) {
         let endpoints = self.addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
+        // An earlier run may have panicked during an outage.
+        self.cut_off.send_replace(false);
         loop {
             self.until(|all| (!any_ranked(all)).then_some(())).await;
             let (begun, mut is_logged) = (Instant::now(), false);

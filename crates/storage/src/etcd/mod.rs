@@ -38,6 +38,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
+use supervisor::supervise;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use traces::Dial;
 
@@ -151,15 +152,19 @@ impl Etcd {
             options,
         });
         for (member, dialer) in dialers.into_iter().enumerate() {
+            let name = format!("etcd-monitor {}", dialer.address);
             let monitor = Monitor { members: shared.members.clone(), member, dialer, key: shared.health_key.clone() };
-            shared.spawn(async move { monitor.run().await });
+            shared.spawn(async move { supervise(name, || monitor.run()).await });
         }
         let members = shared.members.clone();
-        shared.spawn(async move { members.report_outages().await });
+        shared.spawn(async move { supervise("etcd-outages", || members.report_outages()).await });
         let (compacting, interval) = (shared.clone(), shared.options.compaction_interval);
         if !interval.is_zero() {
             shared.spawn(async move {
-                tokio::join!(compactor::run(&compacting, interval), compactor::follow(&compacting, interval));
+                tokio::join!(
+                    supervise("etcd-compactor", || compactor::run(&compacting, interval)),
+                    supervise("etcd-compaction-follower", || compactor::follow(&compacting, interval)),
+                );
             });
         }
         Ok(Arc::new(Etcd { shared, streams_ranges: false.into() }))

@@ -54,14 +54,20 @@ pub(super) async fn open(
     let stream = feed.connect().await?;
     let task = shared.tasks.spawn(async move {
         let (shared, epoch) = (feed.shared.clone(), feed.history.epoch.clone());
-        let error = tokio::select! {
-            biased;
-            () = shared.closed.cancelled() => Error::Closed,
-            () = epoch.ended() => RELIST,
-            error = shared.members.cut_off() => error,
-            error = feed.run(stream) => error,
+        let name = format!("etcd-watch {}", feed.prefix);
+        let run = async {
+            tokio::select! {
+                biased;
+                () = shared.closed.cancelled() => Error::Closed,
+                () = epoch.ended() => RELIST,
+                error = shared.members.cut_off() => error,
+                error = feed.run(stream) => error,
+            }
         };
-        feed.watcher.close(error);
+        match supervisor::catch(&name, run).await {
+            Ok(error) => feed.watcher.close(error),
+            Err(_) => feed.watcher.sink.panicked(),
+        }
     });
     let abort = task.abort_handle();
     Ok(Watch::new(move || {

@@ -159,7 +159,7 @@ async fn run<P: Future<Output = Duration>>(
     mut asked: tokio::sync::mpsc::UnboundedReceiver<Job>,
 ) {
     let connection = Connection { client: PluginClient::new(&socket), timeout, meter };
-    let polling = async {
+    let polling = || async {
         loop {
             let pause = poll(connection.clone()).await;
             tokio::time::sleep(pause).await;
@@ -171,7 +171,7 @@ async fn run<P: Future<Output = Duration>>(
         }
     };
     tokio::select! {
-        () = polling => {}
+        () = supervisor::supervise(format!("kms-status {}", connection.meter.provider), polling) => {}
         () = working => {}
     }
 }

@@ -1,0 +1,13 @@
+//! Restarts background tasks that panic, and remembers which did.
+//!
+//! Most loops need only [`spawn`], [`supervise`] or [`supervise_blocking`]. One that keeps state across restarts, or must
+//! repair it first, drives a [`Supervisor`] itself. Work that something else restarts runs in [`catch`].
+//!
+//! `status` shows a task's name, so it must hold no secret. Each task runs in a span `task` with that name, at the
+//! trace level.
+
+mod panics;
+mod restart;
+
+pub use panics::{Panic, catch, catch_blocking, propagate, recent_panics};
+pub use restart::{MAX_BACKOFF, Supervisor, spawn, supervise, supervise_blocking};
