@@ -60,7 +60,7 @@ impl Provider {
             Mutex::new(format!("oidc: authenticator for issuer {} is not initialized", go_text::quote(&issuer)));
         let provider = Arc::new(Provider { issuer, discovery_url, client, metrics, keys: OnceLock::new(), trouble });
         let finding = provider.clone();
-        supervisor::spawn("oidc-discovery", cancel, move || finding.clone().find());
+        supervisor::spawn("oidc-provider", cancel, move || finding.clone().find());
         provider
     }
 
