@@ -14,5 +14,6 @@ class Check(Enum):
     FALSE_ANSWER = "false answer"
     STRAY_WRITE = "stray write"
     CONVERGENCE = "convergence"
+    CACHE = "cache consistency"
     AVAILABILITY = "availability"
     STATUS = "status"

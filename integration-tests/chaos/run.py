@@ -15,6 +15,7 @@ from testbed.verdicts import Verdicts
 
 from . import objects
 from .checks import Check
+from .consistency import check_consistency
 from .convergence import Convergence
 from .deployment import Deployment, Topology
 from .faults import Nemesis
@@ -138,6 +139,9 @@ def main() -> None:
             run_histories(int(seed), deployment, report, faults, int(clients))
         else:
             run(int(seed), deployment, report, faults)
+        if deployment.members:
+            for ours in deployment.ours:
+                check_consistency(ours, report)
     finally:
         report.save()
         deployment.close()

@@ -235,6 +235,7 @@ impl From<&Config> for ServerConfig {
             is_read_only: false,
             manifests_dir: path(flags, "manifests-dir"),
             idle_exit: idle::timeout(flags),
+            cache_check_interval: flags.duration("watch-cache-check-interval").positive(),
             record,
             shown_flags: config.flags,
             data_dir: config.data_dir,

@@ -221,6 +221,11 @@ pub trait Store: Send + Sync + 'static {
         self.range(range).await
     }
 
+    /// Like [`Store::range`], but may leave the values empty or encrypted.
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.range(range).await
+    }
+
     /// Returns the revision that was current at a time, which must not be in the future. Fails with
     /// [`Error::Compacted`] if it is no longer retained, or [`Error::NoTimes`] if the store does not record write
     /// times.
@@ -266,6 +271,11 @@ pub trait Store: Send + Sync + 'static {
     /// store cannot.
     async fn summarize(&self, _prefix: &str, _after: Revision) -> Result<Option<RangeSummary>, Error> {
         Ok(None)
+    }
+
+    /// Returns how often a watch cache should be compared with the store, if the store's watches can lose events.
+    fn cache_check_interval(&self) -> Option<Duration> {
+        None
     }
 
     /// Returns the current epoch. Revisions from different epochs cannot be compared.

@@ -19,7 +19,11 @@ impl Epoch {
         Epoch { end: Some(CancellationToken::new()), start }
     }
 
-    #[cfg(any(test, feature = "etcd"))]
+    /// Returns an epoch that ends with this one. If this one can end, the child can also be ended alone.
+    pub(crate) fn child(&self) -> Self {
+        Epoch { end: self.end.as_ref().map(CancellationToken::child_token), start: self.start }
+    }
+
     pub(crate) fn end(&self) {
         self.end.iter().for_each(CancellationToken::cancel);
     }

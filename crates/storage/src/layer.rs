@@ -59,6 +59,11 @@ pub trait Layer: Send + Sync + 'static {
         Layer::range(self, range).await
     }
 
+    /// The default reads the values too, for the same reason.
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        Layer::range(self, range).await
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.inner().count(prefix).await
     }
@@ -115,6 +120,10 @@ impl<L: Layer> Store for L {
         Layer::range_within(self, range, max_bytes).await
     }
 
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        Layer::range_keys(self, range).await
+    }
+
     async fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {
         self.inner().revision_at(time).await
     }
@@ -157,6 +166,10 @@ impl<L: Layer> Store for L {
 
     async fn summarize(&self, prefix: &str, after: Revision) -> Result<Option<RangeSummary>, Error> {
         self.inner().summarize(prefix, after).await
+    }
+
+    fn cache_check_interval(&self) -> Option<Duration> {
+        self.inner().cache_check_interval()
     }
 
     fn epoch(&self) -> crate::Epoch {

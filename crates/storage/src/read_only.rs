@@ -26,6 +26,10 @@ impl crate::Layer for ReadOnly {
     async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
         self.0.range_within(range, max_bytes).await
     }
+
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.0.range_keys(range).await
+    }
 }
 
 #[cfg(test)]

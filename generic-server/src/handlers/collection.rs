@@ -117,7 +117,9 @@ impl Feed {
         Some(match self {
             Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
                 if watcher.is_void() {
-                    return Some(Status::expired("the storage was restored to an earlier state"));
+                    return Some(Status::expired(
+                        "the storage was restored to an earlier state, or its cache lost a change",
+                    ));
                 }
                 watcher.is_in_initial_state().then(too_slow)
             }),

@@ -81,7 +81,7 @@ const fn several(
     Family { labels, ..family(name, help, MetricType::COUNTER, Read::Several(read)) }
 }
 
-static FAMILIES: [Family; 21] = [
+static FAMILIES: [Family; 22] = [
     gauge("apiserver_resource_objects", "Stored objects by resource.", |m| m.objects),
     Family {
         gate: Some(Feature::Gate(FeatureGate::SizeBasedListCostEstimate)),
@@ -116,6 +116,15 @@ static FAMILIES: [Family; 21] = [
         "Reads of the latest state, by whether a watch cache has answered them.",
         &["success", "fallback"],
         latest_reads,
+    ),
+    several(
+        "apiserver_storage_consistency_checks_total",
+        "Comparisons of a watch cache with etcd, by their outcome.",
+        &["status"],
+        |_, lister| {
+            let seen = lister.cache().consistency_checks().into_iter().filter(|(_, count)| *count > 0);
+            seen.map(|(status, count)| (vec![status.to_owned()], count)).collect()
+        },
     ),
     family(
         "apiserver_watch_cache_read_wait_seconds",

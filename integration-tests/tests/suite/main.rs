@@ -11,6 +11,7 @@ mod audit;
 mod backups;
 mod bad_input;
 mod builtin_startup;
+mod cache_consistency;
 mod cbor;
 mod certificates;
 mod check;

@@ -149,6 +149,8 @@ pub struct ServerConfig {
     pub manifests_dir: Option<PathBuf>,
     /// `--idle-exit`, unless it is off.
     pub idle_exit: Option<Duration>,
+    /// `--watch-cache-check-interval`. Zero means never.
+    pub cache_check_interval: Duration,
     /// The command line, which a start saves for the subcommands.
     pub record: Record,
     /// All flags with their values, for display only.
@@ -262,6 +264,7 @@ impl ServerConfig {
             is_read_only: false,
             manifests_dir: path(flags, "manifests-dir"),
             idle_exit: idle::timeout(flags),
+            cache_check_interval: findings.duration(flags, "watch-cache-check-interval"),
             record: Record::of(flags),
             without_effect: flags.without_effect().collect(),
             warnings: std::mem::take(&mut findings.warnings),

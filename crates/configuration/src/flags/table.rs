@@ -96,6 +96,7 @@ pub static FLAGS: &[Flag] = &[
     row(Ours, "activity-report", String, "", Used, "For tests: file that gets the report of --record-activity, which this flag implies, when the server stops. It is JSON if the name ends in .json. A directory gets a new text file from each server."),
     row(Ours, "record-refusals", Bool, "", Used, "For tests: keep the requests that authorization refused, show them to administrators at /debug/refusals, and log each different one. On by default with --simulate-nodes or KUBE_APISERVER_TEST_FLAGS."),
     row(Ours, "history", Duration, "", Used, "Minimum time that the embedded store retains old revisions, for reads with resourceVersion or ?at=TIME. If unset, about one --etcd-compaction-interval."),
+    row(Ours, "watch-cache-check-interval", Duration, "5m0s", Used, "Minimum time between two comparisons of a watch cache with etcd, under the DetectCacheInconsistency feature gate; 0 disables them."),
     row(Ours, "tls-san", Strings, "", Used, "Additional DNS names and IP addresses (subject alternative names) for the generated serving certificate, which is reissued when they change. No effect with --tls-cert-file."),
     row(Ours, "backup-dir", String, "", Used, "Directory for scheduled backups of the embedded store, certificates and keys. Unset: no scheduled backups."),
     row(Ours, "backup-dir-recipient", Strings, "", Used, "Public keys (age1...) that scheduled backups are encrypted to. The private key of any one restores them. Repeatable. Unset: they are not encrypted."),

@@ -61,6 +61,10 @@ impl Layer for Encoded {
         self.inner().range_within(range, max_bytes).await
     }
 
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.inner().range_keys(range).await
+    }
+
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         self.store.put(key, self.form.encode(&value)?, expect, ttl).await
     }
@@ -100,6 +104,10 @@ impl Layer for ProtobufIfLarge {
 
     async fn range_within(&self, range: Range, max_bytes: usize) -> Result<RangeResult, Error> {
         self.inner().range_within(range, max_bytes).await
+    }
+
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.inner().range_keys(range).await
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {

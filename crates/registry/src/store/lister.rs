@@ -210,6 +210,9 @@ impl Lister {
             if self.settings().features.enabled(FeatureGate::ConcurrentWatchObjectDecode) {
                 cache.decode_concurrently();
             }
+            if self.settings().features.enabled(FeatureGate::DetectCacheInconsistency) {
+                cache.detect_inconsistency();
+            }
             cache
         })
     }

@@ -211,6 +211,10 @@ impl Layer for Measured {
         self.timed(Operation::List, self.store.range_within(range, max_bytes)).await
     }
 
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.timed(Operation::List, self.store.range_keys(range)).await
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.timed(Operation::Count, self.store.count(prefix)).await
     }

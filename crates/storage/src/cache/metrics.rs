@@ -187,6 +187,7 @@ pub(super) struct Counters {
     pub(super) initial_events: Counter,
     pub(super) latest_reads: [[Counter; 2]; 2],
     pub(super) skipped_fallbacks: Counter,
+    pub(super) consistency_checks: [Counter; 3],
     searches: [(Counter, Counter); 3],
     listed: Counter,
     waits: [Counter; 14],

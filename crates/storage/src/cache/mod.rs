@@ -15,6 +15,7 @@ mod budget;
 mod change;
 mod comparison;
 mod compression;
+mod consistency;
 mod converted;
 mod delta;
 mod encodings;

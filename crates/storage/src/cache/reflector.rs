@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::{
-    compression,
+    compression, consistency,
     object::CacheEntry,
     past,
     snapshot::{Snapshot, Tree},
@@ -89,14 +89,16 @@ async fn interrupt(shared: &Shared) {
     }
 }
 
-/// Feeds the cache until the store is closed, and starts over in each of the store's epochs.
+/// Feeds the cache until the store is closed, and starts over in each of the store's epochs and after a lost event.
 async fn keep(store: &dyn Store, shared: &Arc<Shared>, watch: &mut Option<Watch>) {
     loop {
-        let epoch = store.epoch();
+        let epoch = store.epoch().child();
         tokio::select! {
             biased;
             () = epoch.ended() => {}
             () = keep_in(&epoch, store, shared, watch) => return,
+            // As after a restore, what was read from this cache is void, and its clients must list again.
+            () = consistency::until_different(store, shared, &epoch) => epoch.end(),
         }
         shared.invalidate();
         *watch = None;

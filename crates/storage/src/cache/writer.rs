@@ -59,6 +59,7 @@ pub(super) struct Shared {
     pub(super) prefix: String,
     pub(super) decode: Arc<dyn Decode>,
     pub(super) decodes_concurrently: AtomicBool,
+    pub(super) detects_inconsistency: AtomicBool,
     pub(super) options: CacheOptions,
     /// The latest snapshot. Its changes are in the window by the time its revision is visible.
     latest: RwLock<Snapshot>,
@@ -91,6 +92,7 @@ impl Shared {
             prefix,
             decode,
             decodes_concurrently: AtomicBool::new(false),
+            detects_inconsistency: AtomicBool::new(false),
             latest: RwLock::new(Snapshot::new(0, tree)),
             revision: AtomicU64::new(0),
             listed_at: AtomicU64::new(0),

@@ -141,6 +141,10 @@ impl Layer for Encrypted {
         self.decrypted_range(self.store.range_within(range, max_bytes).await?).await
     }
 
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.inner().range_keys(range).await
+    }
+
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {
         let decrypting = Decrypting { sink: sink.clone(), rule: self.rule.clone() };
         let watch = self.store.watch(prefix, after, Arc::new(decrypting)).await?;

@@ -29,7 +29,7 @@ mod write;
 use std::{
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -39,6 +39,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
 use supervisor::supervise;
+use thread_safe::lock;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use traces::Dial;
 
@@ -65,6 +66,8 @@ use crate::{
 const PAGE: (usize, usize) = (500, 2500);
 /// The size that later pages aim for, in bytes. gRPC cannot carry more than 2 GiB.
 const PAGE_BYTES: usize = 64 << 20;
+/// The default time between two comparisons of a watch cache with etcd (same as upstream).
+const CACHE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Connection settings for etcd.
 #[derive(Clone)]
@@ -122,6 +125,7 @@ impl Default for EtcdOptions {
 pub struct Etcd {
     shared: Arc<Shared>,
     streams_ranges: AtomicBool,
+    cache_check_interval: Mutex<Duration>,
 }
 
 struct Shared {
@@ -167,12 +171,17 @@ impl Etcd {
                 );
             });
         }
-        Ok(Arc::new(Etcd { shared, streams_ranges: false.into() }))
+        Ok(Arc::new(Etcd { shared, streams_ranges: false.into(), cache_check_interval: CACHE_CHECK_INTERVAL.into() }))
     }
 
     /// Reads ranges with `RangeStream` from the members that have it (the EtcdRangeStream feature gate).
     pub fn enable_range_stream(&self) {
         self.streams_ranges.store(true, Relaxed);
+    }
+
+    /// Sets [`Store::cache_check_interval`], before any cache starts. Zero means never.
+    pub fn set_cache_check_interval(&self, interval: Duration) {
+        *lock(&self.cache_check_interval) = interval;
     }
 
     /// Waits until every member refuses connections or requests.
@@ -387,6 +396,20 @@ impl Store for Etcd {
         self.read_range(range, Some(max_bytes)).await
     }
 
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        let Range { prefix, start, limit, at } = range;
+        let at = at.unwrap_or(0);
+        let options = GetOptions::new().with_range(prefix_end(&prefix)).with_keys_only();
+        let options = options.with_limit(limit as i64).with_revision(at as i64);
+        let from = start.as_deref().unwrap_or_default().max(prefix.as_str()).max("\0");
+        let (mut answer, revision, _) = match self.shared.get(from.as_bytes(), &options).await {
+            Ok(answered) => answered,
+            Err(failed) => return Err(self.shared.explain(failed, at).await),
+        };
+        let items = answer.take_kvs().into_iter().map(key_value).collect::<Result<Vec<_>, _>>()?;
+        Ok(RangeResult { remaining: (answer.count() as usize).saturating_sub(items.len()), items, revision })
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         let options = GetOptions::new().with_range(prefix_end(prefix)).with_count_only();
         let key = if prefix.is_empty() { "\0" } else { prefix };
@@ -436,6 +459,10 @@ impl Store for Etcd {
 
     fn known_compaction(&self) -> Revision {
         self.shared.members.history().compacted()
+    }
+
+    fn cache_check_interval(&self) -> Option<Duration> {
+        Some(*lock(&self.cache_check_interval)).filter(|interval| !interval.is_zero())
     }
 
     fn epoch(&self) -> Epoch {

@@ -73,6 +73,7 @@ async fn connect(
     if config.features.enabled(FeatureGate::EtcdRangeStream) {
         etcd.enable_range_stream();
     }
+    etcd.set_cache_check_interval(config.cache_check_interval);
     Ok(etcd)
 }
 

@@ -3,11 +3,13 @@
 //! Stored values are `label field text`; `!` is a value that cannot be decoded.
 
 mod compression;
+mod consistency;
 mod embedded;
 mod feed;
 mod history;
 mod listing;
 mod model;
+mod panics;
 mod paused;
 mod reads;
 mod remote;

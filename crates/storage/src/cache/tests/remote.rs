@@ -10,12 +10,16 @@ use async_trait::async_trait;
 use super::*;
 use crate::{Epoch, Error, Event, KeyValue, Range, RangeResult, Sink, Watch};
 
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
 pub(super) struct Remote {
     pub(super) memory: Arc<Memory>,
     link: Arc<Mutex<Link>>,
     epoch: Mutex<Epoch>,
     refuse_ranges: AtomicBool,
     refuse_watches: AtomicBool,
+    pub(super) ranges_panic: AtomicBool,
+    pub(super) key_ranges: AtomicUsize,
     /// The numbers of revision requests, progress requests and gets.
     pub(super) questions: [AtomicUsize; 3],
 }
@@ -62,6 +66,8 @@ impl Remote {
             epoch: Mutex::new(Epoch::starting_at(0)),
             refuse_ranges: AtomicBool::new(false),
             refuse_watches: AtomicBool::new(false),
+            ranges_panic: AtomicBool::new(false),
+            key_ranges: AtomicUsize::new(0),
             questions: Default::default(),
         })
     }
@@ -75,6 +81,10 @@ impl Remote {
         let mut link = self.link.lock().unwrap();
         link.holding = false;
         link.held.drain(..).for_each(|(sink, events)| sink.apply(&events));
+    }
+
+    pub(super) fn lose_held(&self) {
+        self.link.lock().unwrap().held.clear();
     }
 
     /// Ends all watches, discarding held events.
@@ -116,10 +126,20 @@ impl Store for Remote {
     }
 
     async fn range(&self, range: Range) -> Result<RangeResult, Error> {
+        assert!(!self.ranges_panic.load(Ordering::SeqCst), "injected");
         if self.refuse_ranges.load(Ordering::SeqCst) {
             return Err(Error::Unavailable("refused".into()));
         }
         self.memory.range(range).await
+    }
+
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.key_ranges.fetch_add(1, Ordering::SeqCst);
+        self.range(range).await
+    }
+
+    fn cache_check_interval(&self) -> Option<Duration> {
+        Some(CHECK_INTERVAL)
     }
 
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
