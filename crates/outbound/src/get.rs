@@ -137,7 +137,7 @@ async fn send(
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     let request = request.body(Bytes::new()).map_err(|e| failed(url, GetFailure::Place(e.to_string())))?;
-    match tokio::time::timeout_at(deadline, client.send_buffered(request, None)).await {
+    match tokio::time::timeout_at(deadline, client.send_buffered(request, None, deadline - Instant::now())).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(url, GetFailure::Transport(failure::transport(&error, &host, &dialled)))),
         Err(_) => Err(failed(url, GetFailure::Timeout)),

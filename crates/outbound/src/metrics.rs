@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use server_local::ServerLocal;
 
-use crate::certificates;
+use crate::{balancer, certificates};
 
 /// The metric families.
 struct Families {
@@ -15,10 +15,14 @@ struct Families {
     durations: HistogramVec,
     request_sizes: HistogramVec,
     response_sizes: HistogramVec,
+    resends: IntCounterVec,
     /// The hosts that have a client.
     hosts: Owners,
 }
 
+/// Their series start at zero, so that `rate` sees the first resend.
+const RESEND_REASONS: [&str; 5] =
+    ["unreachable", "slow_connection", "connection_closed", "stream_refused", "stream_aborted"];
 /// Bucket bounds, in seconds.
 const SECONDS: [f64; 12] = [0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
 const BYTES: [f64; 11] =
@@ -30,11 +34,13 @@ static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
         HistogramVec::new(opts, &["verb", "host"]).expect("constant names are valid")
     };
     let requests = Opts::new("rest_client_requests_total", "HTTP requests to other servers, by status code.");
+    let resends = Opts::new("apiserver_outbound_resends_total", "Requests that were sent again, by reason.");
     Families {
         requests: IntCounterVec::new(requests, &["code", "method", "host"]).expect("constant names are valid"),
         durations: histogram("request_duration_seconds", "Time of requests to other servers, in seconds.", &SECONDS),
         request_sizes: histogram("request_size_bytes", "Size of requests to other servers, in bytes.", &BYTES),
         response_sizes: histogram("response_size_bytes", "Size of responses from other servers, in bytes.", &BYTES),
+        resends: IntCounterVec::new(resends, &["reason"]).expect("constant names are valid"),
         hosts: Owners::default(),
     }
 });
@@ -42,7 +48,7 @@ static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
 /// Registers the metrics for outbound requests and server certificates.
 pub fn register_requests(registry: &Registry) {
     let families = FAMILIES.get();
-    let Families { requests, durations, request_sizes, response_sizes, hosts } = &*families;
+    let Families { requests, durations, request_sizes, response_sizes, resends, hosts } = &*families;
     let all: Vec<Box<dyn Removable>> = vec![
         Box::new(requests.clone()),
         Box::new(durations.clone()),
@@ -51,6 +57,11 @@ pub fn register_requests(registry: &Registry) {
     ];
     // Another server in the same process (in tests) may have registered its own.
     let _ = registry.register(Box::new(hosts.series(["host"], all)));
+    for reason in RESEND_REASONS {
+        resends.with_label_values(&[reason]);
+    }
+    let _ = registry.register(Box::new(resends.clone()));
+    balancer::report::register(registry);
     certificates::register(registry);
 }
 
@@ -66,6 +77,11 @@ pub(crate) fn sent(method: &Method, host: &str, bytes: usize, answer: Option<Sta
     if bytes > 0 {
         FAMILIES.get().request_sizes.with_label_values(&[method.as_str(), host]).observe(bytes as f64);
     }
+}
+
+/// Records that a request is sent again.
+pub(crate) fn resent(reason: &str) {
+    FAMILIES.get().resends.with_label_values(&[reason]).inc();
 }
 
 /// Records the duration of a call, including all its requests.

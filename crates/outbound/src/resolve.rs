@@ -132,7 +132,8 @@ impl Resolver {
 
     /// Returns a balancer over the addresses that [`route`](Self::route) chooses from.
     pub fn balancer(self: &Arc<Self>, service: ServiceRef) -> Balancer {
-        Balancer::of(ServiceAddresses { resolver: self.clone(), service })
+        let name = format!("{}/{}", service.namespace, service.name);
+        Balancer::of(name, ServiceAddresses { resolver: self.clone(), service })
     }
 
     /// Checks that the service exists and, if it has a cluster IP, has endpoints.

@@ -21,7 +21,7 @@ use tokio::{
 use traces::Stream;
 
 use super::{tests::acceptor, *};
-use crate::{balancer::tests::Hosts, body::full};
+use crate::{balancer::tests::balancer_of, body::full};
 
 const SECOND: Duration = Duration::from_secs(1);
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
@@ -161,10 +161,12 @@ async fn hung_endpoint_costs_one_request() {
         let (client, _) = client_of(move |mut stream, _, address| async move {
             while reply(&mut stream, if address == "a:1" { last_words } else { OK }).await {}
         });
-        let balancer = Balancer::of(Hosts("ab"));
+        let balancer = balancer_of("ab");
         let call = async || {
             let request = Request::post(format!("http://{}/", balancer.pick().expect("an address")));
-            let response = client.send_buffered(request.body(Bytes::new()).expect("a request"), Some(&balancer)).await;
+            let response = client
+                .send_buffered(request.body(Bytes::new()).expect("a request"), Some(&balancer), 10 * SECOND)
+                .await;
             response.expect("a response").into_body().collect().await.expect("a body");
         };
         let outcomes = join_all((0..100).map(async |number| {
@@ -172,6 +174,39 @@ async fn hung_endpoint_costs_one_request() {
             timeout(10 * SECOND, call()).await
         }));
         assert_eq!(outcomes.await.iter().filter(|outcome| outcome.is_err()).count(), 1, "{last_words:?}");
+    }
+}
+
+/// Calls a Service as a webhook's client does, and returns whether that succeeds within five seconds.
+async fn call(client: &HttpsClient, balancer: &Balancer, scheme: &str) -> bool {
+    let request = Request::post(format!("{scheme}://{}/", balancer.pick().expect("an address")));
+    let request = request.header("host", "service").body(Bytes::new()).expect("a request");
+    let sending = timeout(5 * SECOND, client.send_buffered(request, Some(balancer), 5 * SECOND));
+    let Ok(Ok(response)) = sending.await else { return false };
+    let (head, body) = response.into_parts();
+    body.collect().await.is_ok() && head.status.is_success()
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_fast_attracts_no_requests() {
+    for failure in
+        ["", "HTTP/1.0 500 No\r\n\r\n", "HTTP/1.0 404 No\r\n\r\n", "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n"]
+    {
+        let (client, _) = client_of(move |mut stream, _, address| async move {
+            if address == "a:1" {
+                reply(&mut stream, failure).await;
+            } else {
+                sleep(SECOND / 4).await;
+                reply(&mut stream, "HTTP/1.0 200 OK\r\n\r\n").await;
+            }
+        });
+        let balancer = balancer_of("ab");
+        let outcomes = join_all((0..100).map(async |number| {
+            sleep(SECOND / 10 * number).await;
+            call(&client, &balancer, "http").await
+        }));
+        let failed = outcomes.await.iter().filter(|is_ok| !**is_ok).count();
+        assert!((1..10).contains(&failed), "{failed} failed with {failure:?}");
     }
 }
 

@@ -11,10 +11,10 @@ mod replay;
 mod response;
 mod retry;
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response, Uri, uri::Authority};
+use http::{Request, Response, StatusCode, Uri, uri::Authority};
 use hyper_util::client::legacy::{Error, ResponseFuture};
 use rustls::ClientConfig;
 use traces::Dial;
@@ -26,7 +26,7 @@ pub use self::{
 };
 use self::{pools::Pools, replay::Replay};
 use crate::{
-    balancer::Balancer,
+    balancer::{Balancer, Outcome},
     body::OutboundBody,
     certificates::ServerCertificates,
     connector::{Connector, HTTP1},
@@ -34,6 +34,9 @@ use crate::{
     rotation::Rotating,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
+
+/// The time that a balancer assumes a proxied request to have. Only its client knows.
+const ASSUMED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client for one server. It keeps connections open between requests.
 #[derive(Clone)]
@@ -66,21 +69,32 @@ impl HttpsClient {
         balancer: Option<&Balancer>,
     ) -> Result<Response<ResponseBody>, SendError> {
         let (head, body) = request.into_parts();
-        let mut response = self.send_with_retries(head, Replay::new(body), balancer).await?;
+        let mut response = self.send_with_retries(head, Replay::new(body), balancer, ASSUMED_TIMEOUT).await?;
+        let outcome = match response.status().as_u16() {
+            429 | 500.. => Outcome::Error,
+            // A misconfigured replica answers so too, which must not undo its failed probe.
+            400..500 => Outcome::Cancelled,
+            _ => Outcome::Success,
+        };
         // The body may be a watch, whose silence says nothing about its endpoint.
-        response.body_mut().count_as_answered();
+        response.body_mut().count_as(outcome);
         Ok(response)
     }
 
-    /// Like [`HttpsClient::send_balanced`], for a body that is in memory. The endpoint has answered only once the
-    /// whole response has arrived.
+    /// Like [`HttpsClient::send_balanced`], for a webhook's call, which its caller ends after `timeout`. It has
+    /// succeeded only once the whole response has arrived.
     pub(crate) async fn send_buffered(
         &self,
         request: Request<Bytes>,
         balancer: Option<&Balancer>,
+        timeout: Duration,
     ) -> Result<Response<ResponseBody>, SendError> {
         let (head, body) = request.into_parts();
-        self.send_with_retries(head, Replay::Whole(body), balancer).await
+        let mut response = self.send_with_retries(head, Replay::Whole(body), balancer, timeout).await?;
+        if response.status() >= StatusCode::BAD_REQUEST {
+            response.body_mut().count_as(Outcome::Error);
+        }
+        Ok(response)
     }
 
     /// Makes [`HttpsClient::send`] open new connections to a server. Requests in progress finish on the old ones.

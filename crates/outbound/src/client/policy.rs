@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::channel::MAX_IDLE;
+use crate::balancer::Outcome;
 
 /// The pauses, in milliseconds, before a request that a server has turned away is sent again.
 const PAUSES: [u64; 10] = [0, 0, 0, 10, 10, 50, 50, 250, 250, 1000];
@@ -28,6 +29,27 @@ pub(super) enum Failure {
     Broken,
 }
 
+impl Failure {
+    /// Returns its name in the count of resends.
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Failure::Unreachable => "unreachable",
+            Failure::Stranded | Failure::Stale => "connection_closed",
+            Failure::Refused => "stream_refused",
+            Failure::Aborted | Failure::Broken => "stream_aborted",
+        }
+    }
+
+    /// Returns what it says about the endpoint.
+    pub(super) fn outcome(self) -> Outcome {
+        match self {
+            Failure::Unreachable => Outcome::Unanswered,
+            Failure::Stranded | Failure::Stale => Outcome::Cancelled,
+            Failure::Refused | Failure::Aborted | Failure::Broken => Outcome::Error,
+        }
+    }
+}
+
 /// What it would mean to send a request again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequestKind {
@@ -41,7 +63,7 @@ pub(super) enum RequestKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Fail,
-    /// Avoids this endpoint, and sends the request to another.
+    /// Sends the request to another endpoint.
     FailOver,
     /// Sends the request again after a pause.
     Resend(Duration),

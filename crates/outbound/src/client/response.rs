@@ -12,7 +12,10 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 
 use super::{channel::Channel, replay::Replay};
-use crate::{balancer::Pending, body::BoxError};
+use crate::{
+    balancer::{Outcome, Pending},
+    body::BoxError,
+};
 
 /// The body of a response. It occupies one of its connection's streams until it is dropped.
 pub struct ResponseBody {
@@ -34,10 +37,10 @@ impl ResponseBody {
         ResponseBody { _request: Some(request), pending, ..self }
     }
 
-    /// Tells the balancer, if there is one, that the endpoint has answered.
-    pub(super) fn count_as_answered(&mut self) {
+    /// Tells the balancer, if there is one, how the request has ended.
+    pub(super) fn count_as(&mut self, outcome: Outcome) {
         if let Some(pending) = self.pending.take() {
-            pending.answered();
+            pending.end(outcome);
         }
     }
 
@@ -53,8 +56,10 @@ impl Body for ResponseBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let next = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if next.is_none() {
-            self.count_as_answered();
+        match next {
+            None => self.count_as(Outcome::Success),
+            Some(Err(_)) => self.count_as(Outcome::Error),
+            Some(Ok(_)) => {}
         }
         Poll::Ready(next)
     }

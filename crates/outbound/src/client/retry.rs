@@ -12,7 +12,7 @@ use super::{
     policy::{Action, RequestKind, RetryPolicy},
     replay::Replay,
 };
-use crate::balancer::Balancer;
+use crate::{balancer::Balancer, metrics};
 
 /// The time that an endpoint has to accept a connection, as long as there is another to try.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,13 +24,14 @@ impl HttpsClient {
         mut head: Parts,
         mut replay: Replay,
         balancer: Option<&Balancer>,
+        timeout: Duration,
     ) -> Result<Response<ResponseBody>, SendError> {
         let (mut policy, mut unreachable) = (RetryPolicy::default(), Vec::<Authority>::new());
         let mut body = replay.rewind().expect("nothing was read");
         let kind = if head.method.is_safe() && body.is_end_stream() { RequestKind::Read } else { RequestKind::Write };
         loop {
             let endpoint = balancer.zip(head.uri.authority());
-            let pending = endpoint.and_then(|(balancer, address)| balancer.begin(address));
+            let pending = endpoint.and_then(|(balancer, address)| balancer.begin(address, timeout));
             let endpoints = balancer.map_or(1, Balancer::len);
             let connect_timeout = policy.may_fail_over(endpoints).then_some(FAILOVER_TIMEOUT);
             let (pools, request) = (self.pools(), Request::from_parts(head.clone(), body));
@@ -41,20 +42,18 @@ impl HttpsClient {
                 }
                 Err(failed) => failed,
             };
-            drop(pending);
+            if let Some(pending) = pending {
+                pending.end(failure.outcome());
+            }
 
             let rewound = replay.rewind();
             match policy.decide(failure, if rewound.is_some() { kind } else { RequestKind::Spent }, endpoints) {
                 Action::Fail => return Err(error.expect("an attempt is called off only if another can follow")),
                 Action::Resend(Duration::ZERO) => {}
                 Action::Resend(pause) => sleep(pause).await,
-                Action::FailOver => {
-                    if let Some((balancer, address)) = endpoint {
-                        balancer.avoid(address);
-                        unreachable.push(address.clone());
-                    }
-                }
+                Action::FailOver => unreachable.extend(head.uri.authority().cloned()),
             }
+            metrics::resent(failure.label());
             body = rewound.expect("a spent request fails");
             if let Some(Ok(next)) = balancer.map(|balancer| balancer.pick_except(&unreachable)) {
                 retarget(&mut head, next);

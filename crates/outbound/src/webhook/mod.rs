@@ -275,7 +275,7 @@ impl Webhook {
             true => ClientSpan::begin(&hop.method, request.headers_mut(), &hop.url),
             false => ClientSpan::default(),
         };
-        let answer = tokio::time::timeout_at(deadline, self.exchange(hop, request)).await;
+        let answer = tokio::time::timeout_at(deadline, self.exchange(hop, request, deadline)).await;
         let answer =
             answer.unwrap_or_else(|_| Err(CallError::timeout(failed(hop.verb, &hop.url, "context deadline exceeded"))));
         metrics::sent(&hop.method, &self.shown_host, bytes, answer.as_ref().ok().map(Response::status));
@@ -295,7 +295,12 @@ impl Webhook {
     }
 
     /// Authenticates and routes a request, and waits for the response's head.
-    async fn exchange(&self, hop: &Hop, mut request: Request<Bytes>) -> Result<Response<OutboundBody>, CallError> {
+    async fn exchange(
+        &self,
+        hop: &Hop,
+        mut request: Request<Bytes>,
+        deadline: Instant,
+    ) -> Result<Response<OutboundBody>, CallError> {
         // Headers that identify the caller do not follow a redirect to another server.
         let is_own = hop.url.strip_prefix(&self.origin).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         let services = self.services.as_deref().filter(|_| is_own);
@@ -323,7 +328,7 @@ impl Webhook {
                 request.extensions_mut().insert(Direct);
             }
         }
-        let response = client.send_buffered(request, endpoints).await;
+        let response = client.send_buffered(request, endpoints, deadline - Instant::now()).await;
         let response = response.map_err(|error| CallError::of_transport(failed(hop.verb, &hop.url, &error), &error))?;
         if let Some(issued) = presented.issued.filter(|_| is_own && response.status() == StatusCode::UNAUTHORIZED) {
             issued.reject();

@@ -1,0 +1,113 @@
+//! The rules for choosing an endpoint, without a clock or I/O.
+//!
+//! 1. **Least requests.** A request goes to the endpoint with the lowest load. A failed request stays in the load until
+//!    its timeout, so that failing fast attracts no more requests than hanging does.
+//! 2. **Ejection,** as in Envoy's outlier detection. An endpoint that does not answer is avoided for a fixed time. It
+//!    then gets one request at a time, as in linkerd's probation. Any success ends both.
+//! 3. **Panic,** as in Envoy. If none of the others copes, no endpoint is avoided. Envoy's condition, that over half are
+//!    ejected, would give up on one good replica of three, and would not relieve one of two that is overloaded.
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+/// How long an endpoint that has not answered is avoided.
+pub(super) const AVOIDANCE: Duration = Duration::from_secs(25);
+/// The strikes at which an endpoint no longer copes. A single one may be its request's fault.
+const MAX_STRIKES: usize = 3;
+/// The failed requests that count towards one endpoint's load.
+const MAX_FAILED: usize = 4096;
+
+/// How a request has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Success,
+    /// An error status, or a broken response. The request itself may be the cause.
+    Error,
+    /// No connection, or no response in time.
+    Unanswered,
+    /// It says nothing about the endpoint.
+    Cancelled,
+}
+
+/// What is known about one endpoint.
+#[derive(Default)]
+pub(super) struct Health {
+    pending: usize,
+    /// The deadlines of the failed requests.
+    failed: VecDeque<Instant>,
+    /// When it last failed to answer, unless a request has succeeded since.
+    ejected_at: Option<Instant>,
+    /// The start of the newest request that has succeeded.
+    proven_at: Option<Instant>,
+    /// The consecutive requests that failed, or took more than a third of their time.
+    strikes: usize,
+}
+
+/// Returns the best of the `candidates`, which are indexes. The first wins a tie.
+pub(super) fn choose(
+    endpoints: &mut [impl AsMut<Health>],
+    candidates: impl Iterator<Item = usize>,
+    now: Instant,
+) -> Option<usize> {
+    let is_panic = !endpoints.iter_mut().any(|endpoint| endpoint.as_mut().copes());
+    candidates.min_by_key(|at| {
+        let health = endpoints[*at].as_mut();
+        let load = health.load(now);
+        let is_avoided = health.ejected_at.is_some_and(|at| now < at + AVOIDANCE || load > 0);
+        (is_avoided && !is_panic, load, is_avoided)
+    })
+}
+
+impl Health {
+    pub(super) fn begin(&mut self) {
+        self.pending += 1;
+    }
+
+    /// Notes the end of a request that began at `begun`, and had `timeout` to finish.
+    pub(super) fn end(&mut self, outcome: Outcome, begun: Instant, timeout: Duration, now: Instant) {
+        self.pending -= 1;
+        match outcome {
+            Outcome::Cancelled => {}
+            Outcome::Success => {
+                self.restore();
+                self.proven_at = self.proven_at.max(Some(begun));
+                self.strikes = if now - begun > timeout / 3 { self.strikes + 1 } else { 0 };
+            }
+            Outcome::Error | Outcome::Unanswered => {
+                self.strikes += 1;
+                if self.failed.len() < MAX_FAILED {
+                    self.failed.push_back(begun + timeout);
+                }
+                // If a later request has succeeded, the fault lies with this one.
+                if outcome == Outcome::Unanswered && self.proven_at <= Some(begun) {
+                    self.eject(now);
+                }
+            }
+        }
+    }
+
+    pub(super) fn eject(&mut self, now: Instant) {
+        self.ejected_at = Some(now);
+    }
+
+    pub(super) fn restore(&mut self) {
+        self.ejected_at = None;
+    }
+
+    pub(super) fn is_ejected(&self) -> bool {
+        self.ejected_at.is_some()
+    }
+
+    fn copes(&self) -> bool {
+        !self.is_ejected() && self.strikes < MAX_STRIKES
+    }
+
+    fn load(&mut self, now: Instant) -> usize {
+        while self.failed.front().is_some_and(|deadline| *deadline <= now) {
+            self.failed.pop_front();
+        }
+        self.pending + self.failed.len()
+    }
+}
