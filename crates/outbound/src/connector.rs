@@ -22,6 +22,7 @@ use crate::{
     failure::{EgressError, transport},
     forward_proxy::{Proxies, ProxyUrl, Scheme},
     hedge::hedged,
+    spares::{Route, Spares},
     tcp::{self, host_and_port, unbracketed},
     tls::server_name,
 };
@@ -52,18 +53,29 @@ pub(crate) struct Connector {
     pub(crate) alpn: &'static [&'static [u8]],
     /// Whether URLs without TLS are allowed.
     pub(crate) allows_plain: bool,
+    pub(crate) spares: Arc<Spares>,
 }
 
 impl Connector {
     /// Opens a connection for one request. A slow handshake is not repeated, which would multiply a burst's load.
     pub(crate) async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
-        let routed = hedged(MAX_DIALS, || self.route(uri)).await?;
-        self.handshake(uri, routed).await
+        let (this, target) = (self.clone(), uri.clone());
+        let dialing = async move { this.handshake(&target, hedged(MAX_DIALS, || this.route(&target)).await?).await };
+        self.spares.connect(self.route_to(uri), MAX_DIALS, Box::pin(dialing)).await
     }
 
     /// Opens a connection that many requests may wait for, and dials again if any step is slow.
     pub(crate) async fn connect_shared(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
-        hedged(MAX_SHARED_DIALS, || async move { self.handshake(uri, self.route(uri).await?).await }).await
+        let (this, target) = (self.clone(), uri.clone());
+        let dialing = async move {
+            hedged(MAX_SHARED_DIALS, || async { this.handshake(&target, this.route(&target).await?).await }).await
+        };
+        self.spares.connect(self.route_to(uri), MAX_SHARED_DIALS, Box::pin(dialing)).await
+    }
+
+    fn route_to(&self, uri: &Uri) -> Route {
+        let is_proxied = self.proxies.select(uri).is_some();
+        Route { scheme: uri.scheme().cloned(), server: uri.authority().cloned(), alpn: self.alpn, is_proxied }
     }
 
     /// Opens a byte stream to whoever reads a URL's requests: its server, or a forward proxy.

@@ -53,6 +53,7 @@ mod reloading;
 mod resolve;
 mod rotation;
 mod service;
+mod spares;
 mod tcp;
 mod tls;
 mod webhook;

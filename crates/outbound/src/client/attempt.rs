@@ -15,11 +15,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A failed attempt. It has no error if it was called off before anything was sent.
 pub(super) struct Failed(pub(super) Failure, pub(super) Option<SendError>);
 
-/// Sends a request, unless it has no connection within `connect_timeout`.
+/// Sends a request. While it has no connection, `call_off` is told the time that has passed, and may end it.
 pub(super) async fn attempt<F: Future<Output = Result<Response<ResponseBody>, SendError>>>(
     send: impl FnOnce(Request<OutboundBody>) -> F,
     mut request: Request<OutboundBody>,
-    connect_timeout: Option<Duration>,
+    call_off: impl Fn(Duration) -> Option<Failure>,
 ) -> Result<Response<ResponseBody>, Failed> {
     let attempt = Attempt { connection: capture_connection(&mut request), begun: Instant::now() };
     // hyper drops a request's extensions before it writes the first byte.
@@ -33,9 +33,7 @@ pub(super) async fn attempt<F: Future<Output = Result<Response<ResponseBody>, Se
             break outcome;
         }
         match attempt.activity() {
-            None if connect_timeout.is_some_and(|limit| attempt.begun.elapsed() >= limit) => {
-                return Err(Failed(Failure::Unreachable, None));
-            }
+            None if let Some(failure) = call_off(attempt.begun.elapsed()) => return Err(Failed(failure, None)),
             // A connection that ends fails the requests in its queue, but misses one that another thread is just adding.
             Some(activity) if activity.is_closed() && is_queued() => return Err(Failed(Failure::Stranded, None)),
             _ if is_queued() => {}

@@ -53,7 +53,7 @@ type Opening = BoxFuture<'static, Client<Dialed, OutboundBody>>;
 
 pub(super) struct Channel {
     client: OnceCell<Client<Dialed, OutboundBody>>,
-    /// The dials in progress. They last as long as any request waits, even if the one that started them times out.
+    /// The dials in progress. Once no request waits for them, they go on as a spare.
     opening: Mutex<Option<WeakShared<Opening>>>,
     pub(super) state: Arc<ConnectionState>,
     pub(super) created: Instant,

@@ -211,6 +211,76 @@ async fn failing_fast_attracts_no_requests() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn abandoned_dial_serves_next_request() {
+    let (client, _) = client_of(|stream, _, _| async {
+        sleep(7 * SECOND).await;
+        answer(stream).await;
+    });
+    let balancer = balancer_of("a");
+    for expect in [false, true, true] {
+        let (http1, http2) = tokio::join!(call(&client, &balancer, "https"), succeeds(&client));
+        assert_eq!([http1, http2], [expect; 2]);
+        sleep(20 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn spare_keeps_greeting_of_http2() {
+    let (client, _) = client_of(|stream, _, _| async {
+        sleep(7 * SECOND).await;
+        let Ok(stream) = acceptor().accept(stream).await else { return };
+        let service = service_fn(|_| async { io::Result::Ok(Response::new(String::new())) });
+        let mut server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        let _ = server.max_concurrent_streams(1).serve_connection(TokioIo::new(stream), service).await;
+    });
+    assert!(!succeeds(&client).await);
+    sleep(20 * SECOND).await;
+    let first = timeout(SECOND, client.send(request("POST", "https://server/"))).await.expect("a spare");
+    assert!(first.is_ok());
+    assert!(!succeeds(&client).await, "by the greeting's limit, a second request needs a dial");
+}
+
+#[tokio::test(start_paused = true)]
+async fn closed_spare_is_not_used() {
+    for (last_words, lingers) in [("", 0), ("HTTP/1.1 408 Timeout\r\ncontent-length: 0\r\n\r\n", 100)] {
+        let (client, _) = client_of(move |stream, number, _| async move {
+            if number > 0 {
+                return answer(stream).await;
+            }
+            sleep(7 * SECOND).await;
+            let mut stream = acceptor().accept(stream).await.expect("TLS");
+            stream.write_all(last_words.as_bytes()).await.expect("it is open");
+            sleep(lingers * SECOND).await;
+        });
+        let balancer = balancer_of("a");
+        assert!(!call(&client, &balancer, "https").await);
+        sleep(20 * SECOND).await;
+        assert!(call(&client, &balancer, "https").await, "{last_words:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_endpoint_to_connect_serves() {
+    server_local::Scope::default().enter();
+    // The milliseconds of each endpoint's handshake. At zero, it hangs up.
+    for handshakes in [[2300, 2300, 2300], [4500, 4500, 4500], [9000, 2300, 9000], [9000, 9000, 10], [3000, 0, 0]] {
+        let (client, _) = client_of(move |stream, _, address| async move {
+            if let time @ 1.. = handshakes[usize::from(address.as_bytes()[0] - b'a')] {
+                sleep(Duration::from_millis(time)).await;
+                answer(stream).await;
+            }
+        });
+        assert!(call(&client, &balancer_of("abc"), "https").await, "{handshakes:?}");
+    }
+    let registry = prometheus::Registry::new();
+    crate::register_requests(&registry);
+    let metrics = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).expect("text");
+    for count in [r#"{reason="slow_connection"} 11"#, r#"{reason="unreachable"} 2"#] {
+        assert!(metrics.contains(&format!("apiserver_outbound_resends_total{count}\n")), "{metrics}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_read_survives_idle_close() {
     // Each connection gives these replies, and then closes. The last request is the one that counts.
     let table: [(&[&str], &str, bool); 6] = [
@@ -269,7 +339,7 @@ async fn only_unwritten_request_is_stranded() {
             drop(client.pools().send(request).await);
             pending().await
         };
-        let outcome = timeout(SECOND, attempt::attempt(send, request("POST", url), None)).await;
+        let outcome = timeout(SECOND, attempt::attempt(send, request("POST", url), |_| None)).await;
         assert_eq!(matches!(outcome, Ok(Err(attempt::Failed(policy::Failure::Stranded, _)))), is_queued, "{url}");
     }
 }

@@ -205,6 +205,7 @@ pub(crate) fn build(
             server_name: name.clone(),
             alpn: &[HTTP1],
             allows_plain: plain,
+            spares: Arc::default(),
         };
         Arc::new(Pools::new(connector, &environment))
     };

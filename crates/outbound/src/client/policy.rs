@@ -17,6 +17,10 @@ const MAX_STALE: usize = 2 * MAX_IDLE;
 pub(super) enum Failure {
     /// No connection was made.
     Unreachable,
+    /// No connection has been made yet, and another endpoint may be quicker. The dial goes on.
+    SlowDial,
+    /// The same, but such an earlier dial has now succeeded.
+    Overtaken,
     /// The request was left in the queue of a connection that has ended.
     Stranded,
     /// The connection took no more requests, or the server refused the stream (RFC 9113, section 8.7).
@@ -34,6 +38,7 @@ impl Failure {
     pub(super) fn label(self) -> &'static str {
         match self {
             Failure::Unreachable => "unreachable",
+            Failure::SlowDial | Failure::Overtaken => "slow_connection",
             Failure::Stranded | Failure::Stale => "connection_closed",
             Failure::Refused => "stream_refused",
             Failure::Aborted | Failure::Broken => "stream_aborted",
@@ -43,8 +48,8 @@ impl Failure {
     /// Returns what it says about the endpoint.
     pub(super) fn outcome(self) -> Outcome {
         match self {
-            Failure::Unreachable => Outcome::Unanswered,
-            Failure::Stranded | Failure::Stale => Outcome::Cancelled,
+            Failure::Unreachable | Failure::SlowDial => Outcome::Unanswered,
+            Failure::Overtaken | Failure::Stranded | Failure::Stale => Outcome::Cancelled,
             Failure::Refused | Failure::Aborted | Failure::Broken => Outcome::Error,
         }
     }
@@ -65,6 +70,8 @@ pub(super) enum Action {
     Fail,
     /// Sends the request to another endpoint.
     FailOver,
+    /// Returns to an endpoint whose dial was slow.
+    FailBack,
     /// Sends the request again after a pause.
     Resend(Duration),
 }
@@ -73,6 +80,8 @@ pub(super) enum Action {
 #[derive(Default)]
 pub(super) struct RetryPolicy {
     failovers: usize,
+    /// The endpoints with a slow dial that it has not returned to.
+    slow_dials: usize,
     pauses: usize,
     stale: usize,
 }
@@ -86,9 +95,14 @@ impl RetryPolicy {
     pub(super) fn decide(&mut self, failure: Failure, request: RequestKind, endpoints: usize) -> Action {
         match (failure, request) {
             (_, RequestKind::Spent) => Action::Fail,
-            (Failure::Unreachable, _) if self.may_fail_over(endpoints) => {
+            (Failure::Unreachable | Failure::SlowDial, _) if self.may_fail_over(endpoints) => {
                 self.failovers += 1;
+                self.slow_dials += usize::from(failure == Failure::SlowDial);
                 Action::FailOver
+            }
+            (Failure::Unreachable | Failure::Overtaken, _) if self.slow_dials > 0 => {
+                self.slow_dials -= 1;
+                Action::FailBack
             }
             // It takes a while to notice this, so the caller's deadline bounds the attempts.
             (Failure::Stranded, _) => Action::Resend(Duration::ZERO),

@@ -161,6 +161,7 @@ impl Pools {
     /// Gives later requests to a server new connections. Those in progress finish on the old ones.
     pub(super) fn reconnect(&self, server: &Authority) {
         self.channels().by_server.remove(server);
+        self.connector.spares.close(server);
     }
 
     fn channels(&self) -> MutexGuard<'_, Channels> {

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::{
     HttpsClient, ResponseBody, SendError,
     attempt::{Failed, attempt},
-    policy::{Action, RequestKind, RetryPolicy},
+    policy::{Action, Failure, RequestKind, RetryPolicy},
     replay::Replay,
 };
 use crate::{balancer::Balancer, metrics};
@@ -27,15 +27,25 @@ impl HttpsClient {
         timeout: Duration,
     ) -> Result<Response<ResponseBody>, SendError> {
         let (mut policy, mut unreachable) = (RetryPolicy::default(), Vec::<Authority>::new());
+        let mut slow = Vec::<Authority>::new();
         let mut body = replay.rewind().expect("nothing was read");
         let kind = if head.method.is_safe() && body.is_end_stream() { RequestKind::Read } else { RequestKind::Write };
         loop {
             let endpoint = balancer.zip(head.uri.authority());
             let pending = endpoint.and_then(|(balancer, address)| balancer.begin(address, timeout));
             let endpoints = balancer.map_or(1, Balancer::len);
-            let connect_timeout = policy.may_fail_over(endpoints).then_some(FAILOVER_TIMEOUT);
             let (pools, request) = (self.pools(), Request::from_parts(head.clone(), body));
-            let Failed(failure, error) = match attempt(|request| pools.send(request), request, connect_timeout).await {
+            let is_connected = |address: &Authority| pools.connector.spares.has(address);
+            let call_off = |waited| {
+                if slow.iter().any(is_connected) {
+                    Some(Failure::Overtaken)
+                } else if waited >= FAILOVER_TIMEOUT && policy.may_fail_over(endpoints) {
+                    Some(Failure::SlowDial)
+                } else {
+                    None
+                }
+            };
+            let Failed(failure, error) = match attempt(|request| pools.send(request), request, call_off).await {
                 Ok(response) => {
                     replay.forget();
                     return Ok(response.map(|body| body.holding(replay, pending)));
@@ -47,15 +57,22 @@ impl HttpsClient {
             }
 
             let rewound = replay.rewind();
+            let mut next = None;
             match policy.decide(failure, if rewound.is_some() { kind } else { RequestKind::Spent }, endpoints) {
                 Action::Fail => return Err(error.expect("an attempt is called off only if another can follow")),
                 Action::Resend(Duration::ZERO) => {}
                 Action::Resend(pause) => sleep(pause).await,
-                Action::FailOver => unreachable.extend(head.uri.authority().cloned()),
+                Action::FailOver => {
+                    unreachable.extend(head.uri.authority().cloned());
+                    if failure == Failure::SlowDial {
+                        slow.extend(head.uri.authority().cloned());
+                    }
+                }
+                Action::FailBack => next = Some(slow.remove(slow.iter().position(is_connected).unwrap_or(0))),
             }
             metrics::resent(failure.label());
             body = rewound.expect("a spent request fails");
-            if let Some(Ok(next)) = balancer.map(|balancer| balancer.pick_except(&unreachable)) {
+            if let Some(next) = next.or_else(|| balancer?.pick_except(&unreachable).ok()) {
                 retarget(&mut head, next);
             }
         }
