@@ -53,6 +53,7 @@ mod reloading;
 mod resolve;
 mod rotation;
 mod service;
+mod small_frames;
 mod spares;
 mod tcp;
 mod tls;

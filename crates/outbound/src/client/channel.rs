@@ -32,6 +32,7 @@ use crate::{
     connector::{Connector, HTTP1, HTTP2},
     environment::Environment,
     failure::SharedError,
+    small_frames::Merging,
 };
 
 /// How long an idle connection is kept.
@@ -110,6 +111,7 @@ async fn open(
         Ok(Some((stream, Protocol::Http2))) => {
             let task = OneTask::spawn();
             let stream = Observed::http2(stream, state.clone(), task.cork.clone());
+            let stream = Merging::new(stream, state.small_frames.clone());
             let first = Connection::new(Box::new(stream), Protocol::Http2);
             (http2_builder(task, &environment), Some(first), Next::Fail(io::Error::other(Closed).into()))
         }

@@ -343,3 +343,27 @@ async fn only_unwritten_request_is_stranded() {
         assert_eq!(matches!(outcome, Ok(Err(attempt::Failed(policy::Failure::Stranded, _)))), is_queued, "{url}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn unread_small_frames_are_merged() {
+    const LINE: &str = "a short line of a paused log\n";
+    let (client, _) = client_of(|stream, _, _| async {
+        let mut connection =
+            h2::server::handshake(acceptor().accept(stream).await.expect("TLS")).await.expect("HTTP/2");
+        let (_, mut respond) = connection.accept().await.expect("more").expect("a request");
+        let mut body = respond.send_response(Response::new(()), false).expect("a stream");
+        for _ in 0..2000 {
+            body.send_data(Bytes::from(LINE), false).expect("it is taken");
+            let _ = timeout(SECOND / 100, connection.accept()).await;
+        }
+        connection.accept().await;
+    });
+    let mut body = client.send(request("GET", "https://server/")).await.expect("a response").into_body();
+    sleep(25 * SECOND).await;
+    let mut frames = Vec::new();
+    while let Ok(frame) = timeout(SECOND, body.frame()).await {
+        frames.push(frame.expect("more").expect("a frame").into_data().expect("data"));
+    }
+    assert!(frames.concat() == LINE.repeat(2000).as_bytes());
+    assert!(frames.len() <= 5 && frames.iter().all(|frame| frame.ends_with(b"\n")), "{} frames", frames.len());
+}

@@ -18,7 +18,7 @@ use tokio::{
 use traces::Stream;
 
 use super::one_task::Cork;
-use crate::failure::find;
+use crate::{failure::find, small_frames::SmallFrames};
 
 /// The streams on one HTTP/2 connection, unless the server allows fewer.
 pub(super) const MAX_STREAMS: usize = 500;
@@ -35,6 +35,7 @@ pub(super) struct ConnectionState {
     /// The streams that the server allows, or is assumed to.
     pub(super) streams: watch::Sender<usize>,
     pub(super) tls_error: OnceLock<rustls::Error>,
+    pub(super) small_frames: SmallFrames,
     has_limit: AtomicBool,
     is_closed: AtomicBool,
 }
@@ -42,7 +43,13 @@ pub(super) struct ConnectionState {
 impl ConnectionState {
     pub(super) fn new(streams: usize) -> Self {
         let streams = watch::Sender::new(streams);
-        ConnectionState { streams, tls_error: OnceLock::new(), has_limit: false.into(), is_closed: false.into() }
+        ConnectionState {
+            streams,
+            tls_error: OnceLock::new(),
+            small_frames: SmallFrames::default(),
+            has_limit: false.into(),
+            is_closed: false.into(),
+        }
     }
 
     pub(super) fn set_limit(&self, streams: usize) {

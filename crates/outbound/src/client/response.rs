@@ -15,11 +15,12 @@ use super::{channel::Channel, replay::Replay};
 use crate::{
     balancer::{Outcome, Pending},
     body::BoxError,
+    small_frames::Tracked,
 };
 
 /// The body of a response. It occupies one of its connection's streams until it is dropped.
 pub struct ResponseBody {
-    body: Incoming,
+    body: Tracked<Incoming>,
     is_http2: bool,
     _lease: Option<Arc<Channel>>,
     _request: Option<Replay>,
@@ -29,7 +30,17 @@ pub struct ResponseBody {
 impl ResponseBody {
     pub(super) fn of(response: Response<Incoming>, lease: Option<Arc<Channel>>) -> Response<Self> {
         let is_http2 = response.version() == Version::HTTP_2;
-        response.map(|body| ResponseBody { body, is_http2, _lease: lease, _request: None, pending: None })
+        let small_frames = match &lease {
+            Some(channel) if is_http2 => Some(channel.state.small_frames.clone()),
+            _ => None,
+        };
+        response.map(|body| ResponseBody {
+            body: Tracked::new(body, small_frames),
+            is_http2,
+            _lease: lease,
+            _request: None,
+            pending: None,
+        })
     }
 
     /// Lets the request's body go on streaming, and the request stay pending, for as long as this one lasts.

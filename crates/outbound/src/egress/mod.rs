@@ -16,7 +16,6 @@ use std::{
 use apimachinery::{Value, go_text::io_error};
 use bytes::Bytes;
 use http::{Request, Response};
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
@@ -319,7 +318,7 @@ impl Dialer {
             }
             Proxy::Konnectivity(path) => {
                 let stream = UnixStream::connect(path).await.map_err(|error| unix(error, path))?;
-                Reached::Tunnel(Box::new(tunnel::Tunnel::begin(TokioIo::new(stream), &self.metrics).await?))
+                Reached::Tunnel(Box::new(tunnel::Tunnel::begin(stream, &self.metrics).await?))
             }
         })
     }

@@ -401,3 +401,37 @@ async fn call_waits_for_konnectivity() {
     assert!(call.await.is_ok());
     assert_eq!(count(&metrics, "grpc", Some("connect")), 0);
 }
+
+#[tokio::test]
+async fn paused_tunnel_survives_small_packets() {
+    const PACKETS: usize = 20_000;
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("server");
+    let listener = UnixListener::bind(&socket).expect("a socket");
+    let server = tokio::spawn(async move {
+        let mut connection = h2::server::handshake(listener.accept().await.expect("a client").0).await.expect("HTTP/2");
+        let (mut request, mut respond) = connection.accept().await.expect("more").expect("a request");
+        let mut pings = connection.ping_pong().expect("the first call");
+        tokio::spawn(async move { connection.accept().await.is_some() });
+        let asked = request.body_mut().data().await.expect("more").expect("a frame");
+        let Some(Payload::DialRequest(asked)) = next(&mut asked.into()).and_then(|it| it.payload) else {
+            panic!("no dial")
+        };
+        let mut body = respond.send_response(Response::new(()), false).expect("a stream");
+        let mut send = |payload| body.send_data(frame(payload).into_data().expect("data"), false).expect("it is open");
+        send(Payload::DialResponse(DialResponse { error: String::new(), connect_id: 1, random: asked.random }));
+        for number in 0_usize..PACKETS {
+            send(Payload::Data(Data { connect_id: 1, error: String::new(), data: "0123456789".into() }));
+            if number.is_multiple_of(100) {
+                pings.ping(h2::Ping::opaque()).await.expect("the connection is open");
+            }
+        }
+        (request, body)
+    });
+    let (egress, _) = egress(Proxy::Konnectivity(socket));
+    let mut stream = egress.to(Network::Cluster).expect("a proxy")("a:1".to_owned()).await.expect("a connection");
+    let _open = server.await.expect("all is sent");
+    let mut received = vec![0; 10 * PACKETS];
+    stream.read_exact(&mut received).await.expect("all arrives");
+    assert!(received == b"0123456789".repeat(PACKETS));
+}

@@ -16,12 +16,14 @@ use tonic::{
     Streaming,
     transport::{Endpoint, Uri},
 };
+use tower::ServiceExt as _;
 
 use super::{
     EgressMetrics, Stream, failed,
     metrics::Connection,
     packet::{CloseDial, CloseRequest, Data, DialRequest, PROXY, Packet, PacketType, Payload},
 };
+use crate::small_frames::{Merging, SmallFrames, Tracked};
 
 /// The timeouts for the server to open and to close a connection.
 const DIAL: Duration = Duration::from_secs(30);
@@ -45,8 +47,9 @@ type DialFailure = (&'static str, String);
 
 impl Tunnel {
     /// Connects to the server.
-    pub(super) async fn begin(socket: TokioIo<UnixStream>, metrics: &EgressMetrics) -> io::Result<Self> {
-        let mut socket = Some(socket);
+    pub(super) async fn begin(socket: UnixStream, metrics: &EgressMetrics) -> io::Result<Self> {
+        let small_frames = SmallFrames::default();
+        let mut socket = Some(TokioIo::new(Merging::new(socket, small_frames.clone())));
         // The connector is called once: the stream lives as long as its connection.
         let connector = tower::service_fn(move |_: Uri| {
             let socket = socket.take().ok_or_else(|| io::Error::other("connection closed"));
@@ -59,7 +62,10 @@ impl Tunnel {
         let channel = channel.map_err(|error| unreachable(crate::root_cause(&error)))?;
         let (packets, waiting) = mpsc::channel::<Packet>(WAITING);
         let sent = stream::unfold(waiting, |mut waiting| async move { Some((waiting.recv().await?, waiting)) });
-        let mut client = tonic::client::Grpc::new(channel);
+        let track = move |response: http::Response<tonic::body::Body>| {
+            response.map(|body| Tracked::new(body, Some(small_frames)))
+        };
+        let mut client = tonic::client::Grpc::new(channel.map_response(track));
         client.ready().await.map_err(|error| unreachable(crate::root_cause(&error)))?;
         let call = async move {
             let codec: tonic_prost::ProstCodec<Packet, Packet> = tonic_prost::ProstCodec::default();
