@@ -11,11 +11,12 @@ use std::{
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::ClientConfig;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower::Service;
 use traces::{Dial, Stream};
+use x509::PeerName;
 
 use crate::{
     connection::{Connection, Protocol},
@@ -48,7 +49,7 @@ pub(crate) struct Connector {
     /// The TLS settings. As in Go, they also apply to a forward proxy.
     pub(crate) tls: Arc<ClientConfig>,
     /// The name required in certificates; `None` uses the host.
-    pub(crate) server_name: Option<ServerName<'static>>,
+    pub(crate) server_name: Option<PeerName>,
     /// The protocols offered to servers.
     pub(crate) alpn: &'static [&'static [u8]],
     /// Whether URLs without TLS are allowed.
@@ -143,7 +144,8 @@ impl Connector {
         };
         let mut config = ClientConfig::clone(&self.tls);
         config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
-        let handshake = timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(Arc::new(config)).connect(name, stream)).await;
+        let (config, name) = name.handshake(Arc::new(config));
+        let handshake = timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, stream)).await;
         let stream = handshake.map_err(|_| failed("net/http: TLS handshake timeout".to_owned()))??;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
         Ok((Box::new(stream), if is_http2 { Protocol::Http2 } else { Protocol::Http1 }))

@@ -188,8 +188,8 @@ pub fn root_cause(error: &(dyn Error + 'static)) -> String {
 #[error("{0}")]
 pub(crate) struct EgressError(pub(crate) String);
 
-/// Describes a transport error that occurred while reaching `address`.
-pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> String {
+/// Describes a transport error that occurred while reaching `address`. A failed lookup names its own host.
+pub fn transport(error: &(dyn Error + 'static), _host: &str, address: &str) -> String {
     if is_lost(error) {
         return "http2: client connection lost".to_owned();
     }
@@ -197,6 +197,9 @@ pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> St
     while let Some(error) = cause {
         if let Some(tls) = error.downcast_ref::<rustls::Error>() {
             return handshake(tls);
+        }
+        if let Some(lookup) = error.downcast_ref::<traces::dns::LookupError>() {
+            return format!("dial tcp: {lookup}");
         }
         if let Some(EgressError(why)) = error.downcast_ref() {
             return why.clone();
@@ -231,11 +234,7 @@ pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> St
         }
         cause = error.source();
     }
-    let text = root_cause(error);
-    if text.contains("lookup address information") {
-        return format!("dial tcp: lookup {host}: no such host");
-    }
-    text
+    root_cause(error)
 }
 
 fn handshake(error: &rustls::Error) -> String {

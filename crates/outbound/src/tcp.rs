@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use http::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::{HttpConnector, dns::Name};
 use tokio::net::TcpStream;
 use tower::ServiceExt as _;
 
@@ -15,7 +15,8 @@ const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration:
 /// Connects to `host:port`, racing the host's address families (RFC 8305).
 pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
     let uri: Uri = format!("http://{address}").parse().map_err(io::Error::other)?;
-    let mut tcp = HttpConnector::new();
+    let resolve = |name: Name| async move { traces::dns::lookup(name.as_str(), 0).await.map(Vec::into_iter) };
+    let mut tcp = HttpConnector::new_with_resolver(tower::service_fn(resolve));
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(TIMEOUT));
     tcp.set_keepalive(Some(KEEPALIVE.0));

@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use rustls::{ClientConfig, pki_types::ServerName, sign::SingleCertAndKey};
-use x509::{BundleError, Roots, ServerVerifier};
+use rustls::{ClientConfig, sign::SingleCertAndKey};
+use x509::{BundleError, PeerName, Roots, ServerVerifier};
 
 use crate::certificates::ServerCertificates;
 
@@ -50,8 +50,8 @@ pub enum ClientError {
 }
 
 /// Parses the name required in a certificate into a TLS server name.
-pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, ClientError> {
-    ServerName::try_from(name.to_owned()).map_err(|_| ClientError::ServerName(name.to_owned()))
+pub(crate) fn server_name(name: &str) -> Result<PeerName, ClientError> {
+    PeerName::parse(name).map_err(|_| ClientError::ServerName(name.to_owned()))
 }
 
 /// Builds a client TLS configuration with this trust and identity that records problems with the server's certificates.

@@ -18,7 +18,7 @@ use tonic::{
 };
 
 use crate::{
-    grpc,
+    dns, grpc,
     options::{Destination, ExportOptions},
     otlp::{self, Any, ExportRequest, ExportResponse, KeyValue, Resource, ResourceSpans, Scope, ScopeSpans},
     queue::{Ended, Losses},
@@ -154,7 +154,10 @@ impl Destination {
         Ok(match (self, dial) {
             (Destination::Tcp(address), Some(dial)) => return dial(address).await,
             (Destination::Tcp(address), None) => {
-                let stream = TcpStream::connect(address).await?;
+                let (host, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+                let addresses =
+                    dns::lookup(host.trim_matches(['[', ']']), port.parse().map_err(io::Error::other)?).await?;
+                let stream = TcpStream::connect(&*addresses).await?;
                 stream.set_nodelay(true)?;
                 Box::new(stream)
             }

@@ -19,13 +19,15 @@
 //! assert!(!traces::span("no span is current here", |_| {}).is_kept());
 //! ```
 //!
-//! As the lowest crate that calls other programs, this one also has what its callers share: [`Dial`] and [`grpc`].
+//! As the lowest crate that calls other programs, this one also has what its callers share: [`Dial`], [`dns`] and
+//! [`grpc`].
 //!
 //! The OTLP messages are defined here ([`otlp`]) and sent with the gRPC client used for etcd. The OpenTelemetry crates
 //! would add a second pipeline of attributes, processors and resources, plus eight more crates, to replace two hundred
 //! lines.
 
 mod context;
+pub mod dns;
 mod export;
 pub mod grpc;
 mod options;

@@ -15,6 +15,7 @@ use webpki::RawPublicKeyEntity;
 
 use super::{
     Certificate, Flaws, Purpose, Roots, RootsError, X509Error,
+    peer_name::unescaped,
     pem::{self, Pem, PemError},
 };
 
@@ -109,7 +110,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let judged = || self.judge(end_entity, intermediates, &server_name.to_str(), now);
+        let judged = || self.judge(end_entity, intermediates, unescaped(&server_name.to_str()), now);
         match &self.roots {
             Some(_) => judged().map_err(bad)?,
             // Unparsable certificates are accepted like any other.

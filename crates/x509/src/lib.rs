@@ -28,6 +28,7 @@ mod issue;
 mod key;
 mod key_exchange;
 mod names;
+mod peer_name;
 pub mod pem;
 mod request;
 mod signature;
@@ -42,6 +43,7 @@ pub use issue::{Issuer, IssuerError, Terms};
 pub use key::{KeyKind, SubjectKey};
 pub use key_exchange::provider;
 pub use names::AlternativeNames;
+pub use peer_name::PeerName;
 pub use request::CertificateRequest;
 
 /// A certificate error, with Go's message.

@@ -16,10 +16,10 @@ use std::{
 use apimachinery::{Value, go_text::io_error};
 use bytes::Bytes;
 use http::{Request, Response};
-use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 pub use traces::{Dial, Stream};
+use x509::PeerName;
 
 pub use self::metrics::EgressMetrics;
 use crate::{
@@ -212,7 +212,7 @@ fn failed(why: impl Into<String>) -> io::Error {
 
 struct Dialer {
     proxy: Proxy,
-    tls: Option<(ReloadingTls, ServerName<'static>)>,
+    tls: Option<(ReloadingTls, PeerName)>,
     metrics: EgressMetrics,
 }
 
@@ -305,7 +305,8 @@ impl Dialer {
                 let stream = tcp::connect(address).await.map_err(unreachable)?;
                 let stream: Box<dyn Stream> = match &self.tls {
                     Some((config, name)) => {
-                        let connecting = TlsConnector::from(config.current()).connect(name.clone(), stream);
+                        let (config, name) = name.handshake(config.current());
+                        let connecting = TlsConnector::from(config).connect(name, stream);
                         Box::new(connecting.await.map_err(unreachable)?)
                     }
                     None => Box::new(stream),

@@ -435,3 +435,21 @@ async fn paused_tunnel_survives_small_packets() {
     stream.read_exact(&mut received).await.expect("all arrives");
     assert!(received == b"0123456789".repeat(PACKETS));
 }
+
+#[tokio::test]
+async fn unusual_names_are_verified() {
+    for (certified, name, is_accepted) in [
+        ("node.1", "node.1", true),
+        ("node.1", "node.1.", true),
+        ("node.test", "node.test.", true),
+        ("node.1", "node.2", false),
+        ("node.1", "node.1.escaped.invalid", false),
+        ("node.1.escaped.invalid", "node.1", false),
+    ] {
+        let (address, identity) = tls_proxy(certified).await;
+        let tls = ProxyTls { bundle: identity.certificate.clone(), identity, server_name: Some(name.to_owned()) };
+        let (egress, _) = egress(Proxy::ConnectTcp { address, tls: Some(tls) });
+        let dialed = egress.to(Network::Cluster).expect("a proxy")(echo().await).await;
+        assert_eq!(dialed.is_ok(), is_accepted, "{name} with a certificate for {certified}");
+    }
+}

@@ -15,7 +15,7 @@ use etcd_client::{BalancedChannelBuilder, Channel, Client, ConnectOptions};
 use http::{Request, Response, Uri, uri};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::ClientConfig;
 use tokio::{
     net::{TcpSocket, TcpStream, UnixStream},
     sync::mpsc::{self, Sender},
@@ -75,8 +75,8 @@ impl Dialer {
         let mut stream = self.stream().await?;
         let tls = self.tls.as_ref().map(|tls| tls.config());
         if let Some(config) = &tls {
-            let name = ServerName::try_from(self.address.server_name().to_owned())?;
-            stream = Box::new(tokio_rustls::TlsConnector::from(config.clone()).connect(name, stream).await?);
+            let (config, name) = x509::PeerName::parse(self.address.server_name())?.handshake(config.clone());
+            stream = Box::new(tokio_rustls::TlsConnector::from(config).connect(name, stream).await?);
         }
         let (requests, driver) = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -132,7 +132,7 @@ impl Dialer {
 /// Connects to the first of a host's addresses that accepts.
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let mut failed = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in tokio::net::lookup_host((host, port)).await? {
+    for address in traces::dns::lookup(host, port).await? {
         match tokio::time::timeout(CONNECT_TIMEOUT, connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failed = error,

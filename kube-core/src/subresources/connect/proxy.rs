@@ -191,9 +191,9 @@ impl Proxy {
         if !is_port(port) {
             return Err(invalid());
         }
-        let resolved = tokio::net::lookup_host((kubelet.host.as_str(), 0)).await;
+        let resolved = traces::dns::lookup(kubelet.host.as_str(), 0).await;
         let addresses: Vec<IpAddr> =
-            resolved.map_err(|e| Status::bad_request(e.to_string()))?.map(|a| a.ip()).collect();
+            resolved.map_err(|e| Status::bad_request(e.to_string()))?.iter().map(|a| a.ip()).collect();
         // This also applies to the kubelet port, because a node reports its own address.
         if addresses.is_empty() || !addresses.into_iter().all(is_proxyable) {
             return Err(Status::bad_request("address not allowed"));
