@@ -6,11 +6,14 @@ use http::{Request, Response};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use tokio::time::{Instant, timeout};
 
-use super::{ResponseBody, SendError, SendErrorKind, policy::Failure};
+use super::{ResponseBody, SendError, SendErrorKind, policy::Failure, replay::Replay};
 use crate::{balancer::SUSPICIOUS_WAIT, body::OutboundBody, connection::Activity, failure::find};
 
 /// The interval at which a request that has not been written is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the body of a request that was sent is kept for a resend. A request to a pod has no timeout, and could
+/// otherwise hold the budget of all bodies for good.
+const REPLAY_TIME: Duration = Duration::from_secs(60);
 
 /// A failed attempt. It has no error if it was called off before anything was sent.
 pub(super) struct Failed(pub(super) Failure, pub(super) Option<SendError>);
@@ -19,6 +22,7 @@ pub(super) struct Failed(pub(super) Failure, pub(super) Option<SendError>);
 pub(super) async fn attempt<F: Future<Output = Result<Response<ResponseBody>, SendError>>>(
     send: impl FnOnce(Request<OutboundBody>) -> F,
     mut request: Request<OutboundBody>,
+    replay: &Replay,
     call_off: impl Fn(Duration) -> Option<Failure>,
 ) -> Result<Response<ResponseBody>, Failed> {
     let attempt = Attempt { connection: capture_connection(&mut request), begun: Instant::now() };
@@ -37,7 +41,13 @@ pub(super) async fn attempt<F: Future<Output = Result<Response<ResponseBody>, Se
             // A connection that ends fails the requests in its queue, but misses one that another thread is just adding.
             Some(activity) if activity.is_closed() && is_queued() => return Err(Failed(Failure::Stranded, None)),
             _ if is_queued() => {}
-            _ => break sending.await,
+            _ => {
+                if let Ok(outcome) = timeout(REPLAY_TIME, &mut sending).await {
+                    break outcome;
+                }
+                replay.free_budget();
+                break sending.await;
+            }
         }
     };
     outcome.map_err(|error| Failed(attempt.classify(&error), Some(error)))

@@ -339,7 +339,8 @@ async fn only_unwritten_request_is_stranded() {
             drop(client.pools().send(request).await);
             pending().await
         };
-        let outcome = timeout(SECOND, attempt::attempt(send, request("POST", url), |_| None)).await;
+        let outcome =
+            timeout(SECOND, attempt::attempt(send, request("POST", url), &Replay::new(full("")), |_| None)).await;
         assert_eq!(matches!(outcome, Ok(Err(attempt::Failed(policy::Failure::Stranded, _)))), is_queued, "{url}");
     }
 }
@@ -366,4 +367,16 @@ async fn unread_small_frames_are_merged() {
     }
     assert!(frames.concat() == LINE.repeat(2000).as_bytes());
     assert!(frames.len() <= 5 && frames.iter().all(|frame| frame.ends_with(b"\n")), "{} frames", frames.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn unanswered_upload_frees_its_budget() {
+    let (client, _) = client_of(|mut stream, _, _| async move { while reply(&mut stream, "").await {} });
+    for (seconds, is_kept) in [(50, true), (70, false)] {
+        let (pools, replay) = (client.pools(), Replay::new(full("body")));
+        let request = Request::post("http://server/").body(replay.rewind().expect("a body")).expect("a request");
+        let sending = attempt::attempt(|request| pools.send(request), request, &replay, |_| None);
+        assert!(timeout(seconds * SECOND, sending).await.is_err());
+        assert_eq!(replay.rewind().is_some(), is_kept);
+    }
 }

@@ -83,11 +83,18 @@ impl Replay {
         Some(Attempt { recording: shared.clone(), number: recording.attempt, start, left }.boxed_unsync())
     }
 
+    /// Gives up the copy of a streamed body, which can then not be sent again.
+    pub(super) fn free_budget(&self) {
+        if let Replay::Streamed(shared) = self {
+            lock(shared).kept = None;
+        }
+    }
+
     /// Frees what was kept. The current attempt goes on.
     pub(super) fn forget(&mut self) {
         match self {
             Replay::Whole(bytes) => *bytes = Bytes::new(),
-            Replay::Streamed(shared) => lock(shared).kept = None,
+            Replay::Streamed(_) => self.free_budget(),
         }
     }
 }

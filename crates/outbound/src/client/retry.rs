@@ -45,7 +45,8 @@ impl HttpsClient {
                     None
                 }
             };
-            let Failed(failure, error) = match attempt(|request| pools.send(request), request, call_off).await {
+            let Failed(failure, error) = match attempt(|request| pools.send(request), request, &replay, call_off).await
+            {
                 Ok(response) => {
                     replay.forget();
                     return Ok(response.map(|body| body.holding(replay, pending)));
