@@ -196,7 +196,7 @@ impl Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         let now = Instant::now();
-        let dropped = if now - self.begun >= SUSPICIOUS_WAIT { Outcome::Unanswered } else { Outcome::Cancelled };
+        let dropped = if now - self.begun >= SUSPICIOUS_WAIT { Outcome::Unanswered } else { Outcome::Inconclusive };
         let outcome = self.outcome.unwrap_or(dropped);
         let mut state = lock(&self.state);
         let Some(endpoint) = state.endpoints.iter_mut().find(|endpoint| endpoint.id == self.endpoint) else { return };

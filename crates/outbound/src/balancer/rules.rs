@@ -28,7 +28,7 @@ pub(crate) enum Outcome {
     /// No connection, or no response in time.
     Unanswered,
     /// It says nothing about the endpoint.
-    Cancelled,
+    Inconclusive,
 }
 
 /// What is known about one endpoint.
@@ -69,7 +69,7 @@ impl Health {
     pub(super) fn end(&mut self, outcome: Outcome, begun: Instant, timeout: Duration, now: Instant) {
         self.pending -= 1;
         match outcome {
-            Outcome::Cancelled => {}
+            Outcome::Inconclusive => {}
             Outcome::Success => {
                 self.restore();
                 self.proven_at = self.proven_at.max(Some(begun));

@@ -73,7 +73,7 @@ impl HttpsClient {
         let outcome = match response.status().as_u16() {
             429 | 500.. => Outcome::Error,
             // A misconfigured replica answers so too, which must not undo its failed probe.
-            400..500 => Outcome::Cancelled,
+            400..500 => Outcome::Inconclusive,
             _ => Outcome::Success,
         };
         // The body may be a watch, whose silence says nothing about its endpoint.

@@ -49,7 +49,7 @@ impl Failure {
     pub(super) fn outcome(self) -> Outcome {
         match self {
             Failure::Unreachable | Failure::SlowDial => Outcome::Unanswered,
-            Failure::Overtaken | Failure::Stranded | Failure::Stale => Outcome::Cancelled,
+            Failure::Overtaken | Failure::Stranded | Failure::Stale => Outcome::Inconclusive,
             Failure::Refused | Failure::Aborted | Failure::Broken => Outcome::Error,
         }
     }
