@@ -2,7 +2,8 @@
 //!
 //! `client` builds HTTPS clients on one `connector`, which reaches servers directly, through a `forward_proxy` (from
 //! the `environment` or a kubeconfig) or through configured `egress` proxies; `grpc` dials for gRPC clients. `resolve`
-//! finds services, and `balancer` chooses among their endpoints.
+//! finds services, and `balancer` chooses among their endpoints. `spares` finishes abandoned dials, and `small_frames`
+//! bounds the memory of unread HTTP/2 responses.
 //! `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
 //! error messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig`
 //! file, `webhook_users` selects the `authenticator` for other webhooks, and `backoff` schedules retries. `redirect`
