@@ -38,8 +38,7 @@ pub(super) fn describe(latencies: &Outcomes, limit: Duration, window: Duration) 
 
 fn is_slow(seen: &Summary) -> bool {
     // One stall delays everything that is in flight. The alerts wait for minutes to rule that out.
-    let is_lasting = seen.failing_seconds >= REPEATED || 2 * seen.failures > seen.calls;
-    is_lasting && seen.failures >= REPEATED && 100 * seen.failures > (100 - PERCENTILE) * seen.calls
+    seen.failing_seconds >= REPEATED && 100 * seen.failures > (100 - PERCENTILE) * seen.calls
 }
 
 #[cfg(test)]
@@ -49,7 +48,7 @@ mod tests {
     #[test]
     fn one_stall_is_not_slowness() {
         for (fast, slow, seconds_apart, expected) in
-            [(296, 3, 2, true), (297, 3, 2, false), (100, 20, 0, false), (1, 3, 0, true), (0, 2, 2, false)]
+            [(296, 3, 2, true), (297, 3, 2, false), (99, 105, 0, false), (0, 3, 2, true), (0, 2, 2, false)]
         {
             let (latencies, start) = (Outcomes::default(), Instant::now());
             (0..fast).for_each(|_| latencies.timed(start, SLOW_WRITE, SLOW_WRITE, String::new));
