@@ -2,12 +2,17 @@
 
 use std::{
     cell::RefCell,
+    fs::File,
+    os::unix::fs::FileExt as _,
+    path::Path,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
+use tokio::task::spawn_blocking;
 
 use crate::{
     client::Request,
@@ -38,7 +43,8 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
     }
     let (pods, rate) = (count(options.pods), options.pod_rate);
     println!("{pods} pods, {WATCHERS} watchers, and {rate} patches a second; then as many as the server takes.\n");
-    let paced = ["Server", "CPU µs per patch", "p50 ms", "p99 ms", "RSS MiB"];
+    let paced =
+        ["Server", "CPU µs per patch", "p50 ms", "p99 ms", "Longest ms", "The disk's longest sync, ms", "RSS MiB"];
     table(&[&paced[..], &["At full speed, CPU µs", "Per second"]].concat(), rows);
     Ok(())
 }
@@ -67,6 +73,10 @@ async fn measure(target: &Target, options: &Options) -> Result<Vec<String>> {
         writer.call(&Request::patch(&pods[tick * STRIDE % pods.len()], &labels)).await.map(drop)
     };
 
+    // Otherwise the kernel writes back what a build has left, and the first server's syncs wait behind that.
+    ensure!(Command::new("sync").arg("-f").arg(server.directory()).status()?.success(), "sync failed");
+    let (file, time) = (server.directory().join("probe"), options.time);
+    let disk = spawn_blocking(move || longest_sync(&file, time));
     let before = server.usage().await?;
     let latencies = at_rate(options.pod_rate, options.time, patch).await?;
     let paced = latencies.len();
@@ -82,9 +92,25 @@ async fn measure(target: &Target, options: &Options) -> Result<Vec<String>> {
             .map(|all| figure(all.as_secs_f64() * 1e6 / patches as f64));
         if target.etcd.is_some() { format!("{own} + {etcd}") } else { own }
     };
-    let [_, p50, p99, _] = percentiles(latencies);
+    let [_, p50, p99, longest] = percentiles(latencies);
     let (paced, unpaced) = (cpu(before, between, paced), cpu(between, after, unpaced));
-    Ok(vec![target.title.to_owned(), paced, p50, p99, figure(rss), unpaced, figure(per_second)])
+    let disk = figure(disk.await??.as_secs_f64() * 1e3);
+    Ok(vec![target.title.to_owned(), paced, p50, p99, longest, disk, figure(rss), unpaced, figure(per_second)])
+}
+
+/// Syncs a small file twenty times a second, to tell a pause of the disk from one of the server.
+fn longest_sync(path: &Path, time: Duration) -> Result<Duration> {
+    let file = File::create(path)?;
+    let end = Instant::now() + time;
+    let mut longest = Duration::ZERO;
+    while Instant::now() < end {
+        let start = Instant::now();
+        file.write_all_at(&[1; 4096], 0)?;
+        file.sync_data()?;
+        longest = longest.max(start.elapsed());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(longest)
 }
 
 /// Lets the namespace's default service account read and patch its pods.
