@@ -1,4 +1,4 @@
-//! Makes long responses, such as lists, take turns on the reactor.
+//! Makes long responses, such as lists and the initial events of watches, take turns on the reactor.
 //!
 //! Yielding alone is not enough: with fifty lists in the run queue, every step of every other request waits for fifty
 //! turns. A requester's responses therefore wait in a line of their own, and only a few of them are runnable. No
@@ -20,7 +20,9 @@ use thread_safe::lock;
 use tokio::{sync::Semaphore, task::yield_now, time::Instant};
 
 /// The length of a turn. It includes what the consumer does between two steps, such as compressing.
-const TURN: Duration = Duration::from_micros(500);
+const TURN: Duration = Duration::from_millis(1);
+/// The first turn is shorter, since it needs no waiting, and hundreds of responses may begin at once.
+const FIRST_TURN: Duration = Duration::from_micros(200);
 /// How long the oldest response keeps its privilege without using it. Its client may have stopped reading.
 const STALLED: Duration = Duration::from_millis(100);
 
@@ -39,15 +41,15 @@ pub(crate) struct Pace(Arc<Response>);
 struct Response {
     requester: Requester,
     begun: Instant,
-    /// The start of the current turn, from the first step on.
-    turn: Mutex<Option<Instant>>,
+    /// The end of the current turn, from the first step on.
+    turn_end: Mutex<Option<Instant>>,
     /// Most responses end within their first turn, and never look for their line.
     line: OnceLock<Arc<Line>>,
 }
 
 impl Pace {
     pub(crate) fn new(requester: Requester) -> Self {
-        Pace(Arc::new(Response { requester, begun: Instant::now(), turn: Mutex::default(), line: OnceLock::new() }))
+        Pace(Arc::new(Response { requester, begun: Instant::now(), turn_end: Mutex::default(), line: OnceLock::new() }))
     }
 
     pub(crate) fn user(&self) -> &str {
@@ -57,7 +59,7 @@ impl Pace {
     /// Precedes a short step of work. Waits for the next turn if this one is over.
     pub(crate) async fn step(&self) {
         let now = Instant::now();
-        if now < *lock(&self.0.turn).get_or_insert(now) + TURN {
+        if now < *lock(&self.0.turn_end).get_or_insert(now + FIRST_TURN) {
             return;
         }
         let line = self.0.line.get_or_init(|| Line::of(&self.0.requester));
@@ -68,7 +70,7 @@ impl Pace {
             // the line. It fails only if the runtime shuts down.
             let _ = tokio::spawn(line.clone().wait()).await;
         }
-        *lock(&self.0.turn) = Some(Instant::now());
+        *lock(&self.0.turn_end) = Some(Instant::now() + TURN);
     }
 }
 
@@ -88,7 +90,9 @@ impl Line {
         }
         let runnable = Semaphore::new(platform::capacity::cpus());
         let line = Arc::new(Line { runnable, oldest: Mutex::new((Weak::new(), Instant::now())) });
-        lines.retain(|_, line| line.strong_count() > 0);
+        if lines.len() == lines.capacity() {
+            lines.retain(|_, line| line.strong_count() > 0);
+        }
         lines.insert(requester.clone(), Arc::downgrade(&line));
         line
     }
@@ -126,7 +130,7 @@ mod tests {
     }
 
     async fn next_turn(pace: &Pace) {
-        *lock(&pace.0.turn) = Some(Instant::now() - TURN);
+        *lock(&pace.0.turn_end) = Some(Instant::now());
         pace.step().await;
     }
 

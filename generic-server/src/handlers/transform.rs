@@ -53,8 +53,8 @@ pub struct View {
     shown_as: Option<&'static str>,
     /// The namespace and name in the request's path.
     named: (Str, Str),
-    /// The turns of a list that has come through the pipeline.
-    pace: Option<Pace>,
+    /// The turns of a list, or of a watch's initial events, if the request has come through the pipeline.
+    pub(super) pace: Option<Pace>,
 }
 
 /// The metadata of a list.

@@ -250,6 +250,9 @@ fn events(
                 // The watch is over, outdated, too slow or cut off from the store; the client resumes or lists again.
                 _ => break (frames.last().await?, false),
             };
+            if is_initial && let Some(pace) = &frames.view.pace {
+                pace.step().await;
+            }
             if frames.view.webhook_version().is_some() {
                 Box::pin(watcher.convert_with(&event, &frames.lister, &frames.view, frames.selection.as_deref())).await;
             }

@@ -92,7 +92,7 @@ pub(super) async fn step(
     }
     let flow = reply.admitted.as_ref().and_then(|admitted| admitted.flow.as_ref());
     reply.requester = Requester { user: request.user.name.clone(), flow: flow.map(|flow| flow.names(request)) };
-    if matches!(request.info.verb, Verb::List | Verb::DeleteCollection) {
+    if matches!(request.info.verb, Verb::List | Verb::Watch | Verb::DeleteCollection) {
         let pace = Pace::new(reply.requester.clone());
         request.extensions.insert(pace.clone());
         reply.pace = Some(pace);

@@ -40,7 +40,7 @@ pub(super) struct Reply {
     pub(super) admitted: Option<Admitted>,
     /// In whose line a large response waits for its turns.
     pub(super) requester: Requester,
-    /// The turns of a list, which begin in its handler.
+    /// The turns of a list or a watch, which begin in its handler.
     pub(super) pace: Option<Pace>,
     /// The access that the request depends on.
     pub(super) grants: Grants,

@@ -73,9 +73,17 @@ impl Flood {
         let clients = (0..in_flight.div_ceil(STREAMS)).map(|_| scene.tenant("party")).collect::<Result<Vec<_>>>()?;
         let request = self.request();
         let [answered, errors] = [Cell::new(0_u32), Cell::new(0)];
+        let received = Cell::new(0);
+        let read = async |client: &Client| {
+            let mut body = client.open(&request).await?;
+            while body.has_more().await? {
+                received.set(received.get() + body.take_arrived().len());
+            }
+            anyhow::Ok(())
+        };
         let repeat = async |client: &Client| {
             loop {
-                let Err(error) = async { client.open(&request).await?.drain().await }.await else {
+                let Err(error) = read(client).await else {
                     answered.set(answered.get() + 1);
                     continue;
                 };
@@ -86,9 +94,14 @@ impl Flood {
                 sleep(Duration::from_secs(1)).await;
             }
         };
+        let before = scene.server.process.cpu()?;
         let _ = timeout(time, join_all((0..in_flight).map(|i| repeat(&clients[i / STREAMS])))).await;
-        let rate = figure(f64::from(answered.get()) / time.as_secs_f64());
-        Ok(Outcome { summary: format!("{rate} answers a second, {} errors", errors.get()), is_good: errors.get() == 0 })
+        let cpu = scene.server.process.cpu()? - before;
+        // The bytes include those of the abandoned responses.
+        let totals = [f64::from(answered.get()), received.get() as f64 / 1e6, cpu.as_secs_f64()];
+        let [answers, megabytes, cpus] = totals.map(|total| figure(total / time.as_secs_f64()));
+        let summary = format!("{answers} answers and {megabytes} MB a second, {cpus} CPUs, {} errors", errors.get());
+        Ok(Outcome { summary, is_good: errors.get() == 0 })
     }
 }
 
