@@ -3,6 +3,10 @@
 //! A supervised task enters its `tracing` span whenever it wakes, so a subscriber can make it panic there. The subscriber
 //! is the process's, which is why these tests have their own executable, and take turns.
 
+#[path = "../../tests/suite/withdrawal/signer.rs"]
+#[allow(dead_code, reason = "made for the tests of withdrawal")]
+mod signer;
+
 use std::{
     collections::BTreeSet,
     fmt::Debug,
@@ -14,7 +18,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use integration_tests::{Collector, Etcd, Issuer, Reply, Watch, binary, claims, free_port, raw};
+use integration_tests::{Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, raw};
 use kube_apiserver::ControlPlane;
 use serde_json::{Value, json};
 use storage::encrypt::{Encryption, EncryptionRules};
@@ -42,14 +46,13 @@ const FILES: [(&str, &str); 3] = [
     ),
 ];
 /// Tasks that both stores have. A name's first word is enough.
-const COMMON: [&str; 17] = [
+const COMMON: [&str; 16] = [
     "audit-batches",
     "audit-log",
     "audit-log-tidy",
     "certificate-renewal",
     "debug-socket",
     "decryption-retry",
-    "file-reload",
     "listener",
     "metrics-sweep",
     "rbac/bootstrap-roles",
@@ -104,6 +107,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(since.elapsed() < Duration::from_secs(180), "{what}; down: {:?}", tasks().down);
         std::thread::sleep(Duration::from_millis(100));
     }
+    println!("after {:.1?}: {what}", since.elapsed());
 }
 
 struct Server {
@@ -120,6 +124,8 @@ impl Server {
         INSTALL.call_once(|| tracing_subscriber::registry().with(Injector).with(spans).init());
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         *tasks() = Tasks::NONE;
+        // A task whose first notification is lost would start only after a minute.
+        tasks().panicked.insert("file-reload".to_owned());
 
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().to_str().expect("UTF-8");
@@ -326,7 +332,14 @@ fn tasks_that_call_peers_survive_panics() {
     let issuers = file("AuthenticationConfiguration", &format!("jwt:\n{}", issuer.configuration("oidc:")));
     let traces = format!("endpoint: 127.0.0.1:{}\nsamplingRatePerMillion: 1000000", collector.port());
     let traces = file("TracingConfiguration", &traces);
-    let server = Server::start(&[], &[("authentication-config", &issuers), ("tracing-config-file", &traces)]);
+    let sockets = tempfile::tempdir().expect("a directory");
+    let socket = sockets.path().join("signer");
+    let _signer = signer::Signer::start(&socket, &[TokenKey::new("own")]);
+    let endpoint = format!("--service-account-signing-endpoint={}", socket.display());
+    let server = Server::start(
+        &[&endpoint, "--service-account-issuer=https://issuer.test"],
+        &[("authentication-config", &issuers), ("tracing-config-file", &traces)],
+    );
 
     // A server would not become ready without the plugin, but the task polls it all the same.
     let plugin = format!("{{apiVersion: v2, name: away, endpoint: 'unix://{}'}}", server.file("kms.sock").display());
@@ -337,10 +350,16 @@ fn tasks_that_call_peers_survive_panics() {
     fs::write(server.file("kms"), keys).expect("written");
     let _encryption = Encryption::load(&server.file("kms"), EncryptionRules::default()).expect("a valid file");
 
-    server.recovers(&["kms-status", "oidc-provider", "trace-export"]);
+    server.recovers(&["external-signer-keys", "kms-status", "oidc-provider", "trace-export"]);
     let token = issuer.key().sign(&claims(&issuer.url(), "cluster", "jane"));
     until("the issuer's token is accepted", || server.ask(&token, "GET", "/api", "").status == 200);
     collector.wait(|_| true);
+
+    tasks().panicked.remove("file-reload");
+    fs::write(server.file("token-auth-file"), TOKENS).expect("written");
+    until("a reload panics", || tasks().panicked.contains("file-reload"));
+    fs::write(server.file("token-auth-file"), TOKENS.replace("bobtoken", "another")).expect("written");
+    until("the next one works", || server.ask("another", "GET", "/api", "").status == 200);
 }
 
 #[test]
