@@ -72,7 +72,10 @@ async fn withdrawn_key_is_noticed_unprompted() {
     let (issuers, _) = issuers(provider.config(SUB));
     let token = key.sign(&provider.claims());
     assert_eq!(judge(&issuers, &token).await, Ok(Some("ann".to_owned())));
-    provider.publish(&[&SigningKey::new("other")]);
+    provider.answer("/keys", &object! { "error" => "maintenance" });
+    judge(&issuers, &SigningKey::new("other").sign(&provider.claims())).await.expect_err("it causes a fetch");
+    assert!(judge(&issuers, &token).await.is_ok(), "an error page withdraws nothing");
+    provider.publish(&[]);
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(59)).await;
     tokio::time::resume();

@@ -96,9 +96,13 @@ impl RemoteKeys {
         }
         // The keys stay untyped, because one that cannot be used is skipped.
         let shape = object("jose.JSONWebKeySet", [list("keys", named("jose.JSONWebKey", Schema::default()))]);
-        let keys = unmarshal(&shape, &document.body)
-            .map_err(|e| e.to_string())
-            .and_then(|(set, _)| keys_of_set(&set).map_err(|e| e.to_string()));
+        let keys = unmarshal(&shape, &document.body).map_err(|e| e.to_string()).and_then(|(set, _)| {
+            // An error page with status 200 withdraws no key. An empty list does.
+            if set.get("keys").is_none_or(|keys| keys.is_null()) && !self.cached.load().keys.is_empty() {
+                return Err("the document has no list of keys".to_owned());
+            }
+            keys_of_set(&set).map_err(|e| e.to_string())
+        });
         let keys = keys.inspect_err(|_| self.metrics.keys_failed());
         let keys = keys.map_err(|why| format!("oidc: failed to decode keys: {why}"))?;
         self.metrics.keys_fetched(&document.body);
