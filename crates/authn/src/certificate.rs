@@ -116,7 +116,8 @@ impl ClientCertificates {
     /// Explains a chain that was refused, if it comes from one of these CAs.
     #[doc(hidden)]
     pub fn explain(&self, chain: &[CertificateDer<'_>]) -> Option<Refusal> {
-        let chain: Vec<_> = chain.iter().map_while(|der| Certificate::parse(der).ok()).collect();
+        // Any stranger gets here, so the work is limited to that for one intermediate.
+        let chain: Vec<_> = chain.iter().take(2).map_while(|der| Certificate::parse(der).ok()).collect();
         if !self.roots.load().is_origin_of(&chain) {
             return None;
         }

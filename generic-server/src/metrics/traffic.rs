@@ -160,6 +160,7 @@ impl TrafficGuard<'_> {
         if !code.is_server_error() {
             return self.record(elapsed, None);
         }
+        self.routed.take_if(|routed| routed.is_excused(response));
         let message = match (sent_status(response), response.extensions().get::<SentError>()) {
             _ if self.is_confidential => "the message is not shown, because it may quote credentials".into(),
             (Some(status), _) => status.message.as_str().into(),

@@ -153,7 +153,6 @@ fn planted_problems_are_named() {
         ["ServerErrors", "requests", "list things, got 503"],
         ["FailingAPI", "things in gone.example.com/v1", "got 503"],
         ["FailingAPI", "secrets in v1", "not shown"],
-        ["FailingAPI", "toys in example.com/v2", "Kind=Toy failed"],
         ["FailingAPI", "selfsubjectreviews", "got 504"],
         ["Backup", "--backup-dir", "No backup has succeeded"],
         ["Certificate", "kubelet-ca", "expired"],

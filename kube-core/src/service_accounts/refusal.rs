@@ -30,17 +30,18 @@ pub(super) fn explain(token: &Token<'_>, settings: &TokenSettings, lookup: &Look
     };
     let is_for_server =
         claims.audiences.is_empty() || settings.audiences.iter().any(|it| claims.audiences.contains(it));
+    let has_own_issuer = is_legacy || settings.issuers.contains(&claims.issuer);
+    let is_current = claims.validity.check(now).is_ok();
     let cause = match settings.keys.has_signed(token) {
         // Without the key, the account's UID is the evidence. No stranger knows it, and no other cluster has it.
-        None if has_account => {
-            "The token's signing key is not among those of --service-account-key-file or the external signer."
+        None if has_account && has_own_issuer && is_for_server && is_current => {
+            "The token cannot be verified, because its signing key is not among those of \
+             --service-account-key-file or the external signer."
         }
         None | Some(false) => return None,
-        Some(true) if !is_legacy && !settings.issuers.contains(&claims.issuer) => {
-            "The token's issuer is not among those of --service-account-issuer."
-        }
+        Some(true) if !has_own_issuer => "The token's issuer is not among those of --service-account-issuer.",
         Some(true) if !is_for_server => "The token's audience is not among those of --api-audiences.",
-        Some(true) if claims.validity.check(now).is_err() => "The token has expired, or a server's clock is wrong.",
+        Some(true) if !is_current => "The token has expired, or a server's clock is wrong.",
         Some(true) if !has_account => "The token's service account was deleted or replaced.",
         Some(true) => "The token's Secret or node was deleted, replaced or marked as invalid.",
     };

@@ -52,6 +52,7 @@ fn only_own_tokens_are_reported() {
     for token in ["", "garbage", "a.b.c", "abcdef.0000000000000000", &forged.sign(&good), &foreign, &of_ended_pod] {
         refuse(&server, None, token);
     }
+    refuse(&server, None, &unknown.sign(&with("/iss", json!("https://other.test"))));
     let review = json!({"spec": {"token": own.sign(&good), "audiences": ["other"]}});
     (0..3).for_each(|_| drop(server.made("/apis/authentication.k8s.io/v1/tokenreviews", review.clone())));
     expect(&server, &[]);
