@@ -44,5 +44,5 @@ fn builder(options: ExtensionsOptions<'_>) -> ExtensionsBuilder<'_> {
 /// `bare` is the result of the same round trip without pruning and defaults. All are in the version of `schema`.
 #[deprecated(note = "use `impact::round_trip`")]
 pub fn lost_by_webhook(schema: &Schema, before: &Value, bare: &Value, after: &Value) -> BTreeSet<String> {
-    lost_on_round_trip(schema, before, bare, after, &BTreeSet::new())
+    lost_on_round_trip(schema, before, bare, after, &[])
 }

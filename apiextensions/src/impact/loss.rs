@@ -24,10 +24,10 @@ struct States<'a> {
     /// What it is with pruning and defaults.
     after: Option<&'a Value>,
     schema: Option<&'a Schema>,
-    /// Whether it is a struct's field. No type omits the values of a map or the items of a list.
-    is_field: bool,
-    /// The fields that the other version's schema removed from the webhook's result.
-    pruned: &'a BTreeSet<String>,
+    /// Whether it is an optional field of a struct. No type omits the values of a map or the items of a list.
+    is_optional: bool,
+    /// The zeros that the other version's schema removed from the webhook's result, under whatever name.
+    pruned: &'a [Value],
 }
 
 /// Returns the fields of `before` that are gone or mean something else in `after`, with `[*]` for the items of a list.
@@ -37,10 +37,10 @@ pub(crate) fn lost_on_round_trip(
     before: &Value,
     bare: &Value,
     after: &Value,
-    pruned: &BTreeSet<String>,
+    pruned: &[Value],
 ) -> BTreeSet<String> {
     let mut lost = BTreeSet::new();
-    States { before, bare: Some(bare), after: Some(after), schema: Some(schema), is_field: false, pruned }
+    States { before, bare: Some(bare), after: Some(after), schema: Some(schema), is_optional: false, pruned }
         .compare(&Path::ROOT, &mut lost);
     // Webhooks keep data of their own here, so a value may change.
     for member in ["labels", "annotations"] {
@@ -49,6 +49,28 @@ pub(crate) fn lost_on_round_trip(
         lost.extend(gone.take(MAX_FIELDS).map(|key| format!("metadata.{member}[{key}]")));
     }
     lost
+}
+
+/// Adds to `zeros` each kind of zero that `returned` has in a place that `declared` lacks.
+pub(super) fn find_pruned_zeros(returned: &Value, declared: Option<&Value>, zeros: &mut Vec<Value>) {
+    match returned {
+        Value::Object(members) if !members.is_empty() => {
+            for (name, member) in members {
+                find_pruned_zeros(member, declared.and_then(|declared| declared.get(name)), zeros);
+            }
+        }
+        Value::Array(items) if !items.is_empty() => {
+            let declared = declared.and_then(Value::as_array).unwrap_or_default();
+            for (i, item) in items.iter().enumerate() {
+                find_pruned_zeros(item, declared.get(i), zeros);
+            }
+        }
+        leaf => {
+            if declared.is_none() && (leaf.as_object().is_some() || is_zero(leaf, None)) && !zeros.contains(leaf) {
+                zeros.push(leaf.clone());
+            }
+        }
+    }
 }
 
 impl States<'_> {
@@ -61,14 +83,14 @@ impl States<'_> {
             (before, Some(after)) if before == after => true,
             (before, after) if self.is_omitted() => {
                 is_zero(before, self.schema)
-                    && after.map_or(self.is_field, |after| is_zero(after, self.schema))
-                    && !self.pruned.contains(&at.to_string())
+                    && after.map_or(self.is_optional, |after| is_zero(after, self.schema))
+                    && !self.pruned.contains(before)
             }
             (Value::Object(before), Some(Value::Object(after))) => {
                 for (name, before) in before.iter().filter(|(name, _)| !at.is_root() || name.as_str() != "metadata") {
-                    let (schema, is_field) = member(self.schema, name);
+                    let (schema, is_optional) = member(self.schema, name);
                     let bare = self.bare.and_then(|bare| bare.get(name));
-                    States { before, bare, after: after.get(name), schema, is_field, ..self }
+                    States { before, bare, after: after.get(name), schema, is_optional, ..self }
                         .compare(&at.field(name), lost);
                 }
                 true
@@ -80,7 +102,7 @@ impl States<'_> {
                 };
                 let bare = self.bare.and_then(Value::as_array).unwrap_or_default();
                 for (i, before) in before.iter().enumerate() {
-                    States { before, bare: bare.get(i), after: after.get(i), schema, is_field: false, ..self }
+                    States { before, bare: bare.get(i), after: after.get(i), schema, is_optional: false, ..self }
                         .compare(&at.key("*"), lost);
                 }
                 true
@@ -93,15 +115,15 @@ impl States<'_> {
     }
 }
 
-/// Returns a member's schema, and whether it can be a struct's field.
+/// Returns a member's schema, and whether it is known to be an optional field.
 fn member<'a>(parent: Option<&'a Schema>, name: &str) -> (Option<&'a Schema>, bool) {
     match parent.map(|parent| &parent.shape) {
         Some(Shape::Map(values)) => (Some(&**values), false),
         Some(Shape::Object(object)) => match object.field(name) {
-            Some(field) => (Some(&field.schema), true),
-            None => (object.additional.as_deref(), object.additional.is_none()),
+            Some(field) => (Some(&field.schema), !field.required),
+            None => (object.additional.as_deref(), false),
         },
-        _ => (None, true),
+        _ => (None, false),
     }
 }
 
@@ -150,7 +172,10 @@ mod tests {
 
     use super::*;
 
-    const SCHEMA: &str = r#"{"type":"object","properties":{"amount":{"x-kubernetes-int-or-string":true},
+    const SCHEMA: &str = r#"{"type":"object","required":["needed"],"properties":{
+        "a":{},"b":{},"c":{},"d":{},"e":{"type":"object","properties":{"f":{}}},"g":{},"needed":{},
+        "list":{"type":"array","items":{"type":"object","properties":{"c":{}}}},
+        "amount":{"x-kubernetes-int-or-string":true},
         "map":{"type":"object","additionalProperties":{"type":"string"}}}}"#;
 
     /// Takes the members of the three objects.
@@ -160,7 +185,7 @@ mod tests {
         let [one, two, three] =
             [before, bare, after].map(|text| json::decode(format!("{{{text}}}").as_bytes()).unwrap());
         assert_eq!(
-            Vec::from_iter(lost_on_round_trip(&schema, &one, &two, &three, &BTreeSet::new())).join(" "),
+            Vec::from_iter(lost_on_round_trip(&schema, &one, &two, &three, &[])).join(" "),
             expected,
             "{before}"
         );
@@ -170,7 +195,7 @@ mod tests {
     fn respelling_is_no_loss() {
         for (before, after) in [
             (r#""a":false,"b":0,"c":"","d":[],"e":{"f":0},"g":null,"map":{}"#, r#""e":{}"#),
-            (r#""a":[{"b":"90s","c":false}]"#, r#""a":[{"b":"1m30s","new":1}]"#),
+            (r#""list":[{"b":"90s","c":false}]"#, r#""list":[{"b":"1m30s","new":1}]"#),
             (r#""a":"1024Mi","b":"0.5","c":2,"amount":"1.0""#, r#""a":"1Gi","b":"500m","c":"2","amount":"1""#),
             (r#""a":"2026-01-01T01:00:00.000+01:00","b":2.0"#, r#""a":"2026-01-01T00:00:00Z","b":2"#),
             (r#""a":[],"b":null"#, r#""a":null,"b":0"#),
@@ -184,6 +209,7 @@ mod tests {
         for (before, after, lost) in [
             (r#""a":true,"b":{"c":1},"d":[0],"map":{"k":""}"#, "", "a b d map"),
             (r#""a":{},"b":{"c":false},"d":{}"#, r#""d":null"#, "a b d"),
+            (r#""a":{"free":false},"needed":0"#, r#""a":{}"#, "a.free needed"),
             (r#""a":[0,1],"map":{"k":""}"#, r#""a":[1],"map":{}"#, "a map.k"),
             (r#""a":[{"b":"90s"}],"c":"1G""#, r#""a":[{"b":"1m"}],"c":"1Gi""#, "a[*].b c"),
             (r#""a":"1.10","b":"007","c":"2","d":false"#, r#""a":"1.1","b":"7","c":2,"d":true"#, "a b c d"),

@@ -8,7 +8,7 @@ use apimachinery::{Value, meta::status::Status, schema};
 use generic_server::offload;
 use registry::resource::{RemoteConversion, Resource};
 
-use super::{loss::lost_on_round_trip, lost_fields};
+use super::loss::{find_pruned_zeros, lost_on_round_trip};
 
 /// What becomes of an object in another version.
 #[non_exhaustive]
@@ -50,8 +50,9 @@ pub async fn round_trip(
         let (stored, read) = &objects[i];
         let mut declared = returned[i].clone();
         let undeclared = schema::prune(&other.schema, &mut declared);
-        let removed = lost_fields(&returned[i], &declared);
-        let lost = |before: &Value, after: &Value| lost_on_round_trip(&own.schema, before, &bare[i], after, &removed);
+        let mut zeros = Vec::new();
+        find_pruned_zeros(&returned[i], Some(&declared), &mut zeros);
+        let lost = |before: &Value, after: &Value| lost_on_round_trip(&own.schema, before, &bare[i], after, &zeros);
         let back = pruned(own, &back[i]);
         let on_read = lost(&pruned(own, stored), &back);
         // The next write through the object's own version adds that version's defaults.

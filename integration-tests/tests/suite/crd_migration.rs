@@ -261,15 +261,13 @@ const ZEROS: [&str; 6] = ["bool", "int", "list", "map", "struct", "text"];
 
 #[test]
 fn pruned_zero_is_lost() {
-    let without = |old| [old, json!({"v": {"type": "object"}})];
-    check_zeros(without, |spec, _| spec.clone(), &ZEROS);
-    // It is no excuse that the webhook would have omitted it on the way back.
-    check_zeros(without, |spec, is_up| if is_up { spec.clone() } else { json!({"v": {}}) }, &ZEROS);
+    check_zeros(|old| [old, json!({"v": {"type": "object"}})], |spec, _| spec.clone(), &ZEROS);
 }
 
 #[test]
 fn renamed_and_pruned_zero_is_lost() {
-    let rename = |spec: &Value, is_up| if is_up { json!({"w": spec["v"]}) } else { json!({"v": spec["w"]}) };
+    // It is no excuse that the webhook would have omitted it on the way back.
+    let rename = |spec: &Value, is_up| if is_up { json!({"w": spec["v"]}) } else { json!({"v": {}}) };
     check_zeros(|old| [old, json!({"w": {"type": "object"}})], rename, &ZEROS);
 }
 
