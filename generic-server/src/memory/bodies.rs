@@ -22,6 +22,8 @@ const SLOW: Duration = Duration::from_secs(1);
 static BODIES: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW));
 /// A budget of the same size for the bodies that nothing reads yet, so that a queue cannot starve the requests that run.
 static UNREAD: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
+/// The same for the bodies of long-running requests, which a backend may never read.
+static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
 
 /// One body's place in the budget, given up on drop.
 pub(crate) struct Buffered {
@@ -66,6 +68,24 @@ impl Buffered {
         let body = UNREAD.begin(user);
         body.grow_to(bytes)?;
         Ok(body)
+    }
+
+    /// Reserves room for a body that cannot be evicted, because a backend may have acted on a part of it. A user therefore
+    /// holds no more than it leaves free.
+    ///
+    /// # Errors
+    /// 429 if there is no room.
+    pub(crate) fn streamed(user: &str, bytes: usize) -> Result<Self, Status> {
+        let body = STREAMED.begin(user);
+        let mut state = STREAMED.state();
+        let own: usize = state.all.values().filter(|other| other.user == user).map(|other| other.bytes).sum();
+        let has_room = state.used + own + 2 * bytes <= STREAMED.budget;
+        if has_room {
+            state.used += bytes;
+            state.all.entry(body.id).and_modify(|body| body.bytes = bytes);
+        }
+        drop(state);
+        has_room.then_some(body).ok_or_else(refused)
     }
 
     /// Grows the body to this many bytes, evicting others if necessary.

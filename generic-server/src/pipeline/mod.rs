@@ -130,6 +130,7 @@ impl Pipeline {
         not_ready::step(self, &request)?;
         Upload::of(&request).during(pin!(concurrency::step(self, &mut request, recorder, reply))).await?;
         Upload::of(&request).during(pin!(authorize::step(authorizer, &request, recorder))).await?;
+        upload::step(&mut request)?;
         reply.grants.permissions = tracked.map(TrackedAuthorizer::into_grants).unwrap_or_default();
         if request.extensions.get::<OnUpgrade>().is_some() {
             request.extensions.insert(reply.grants.clone());

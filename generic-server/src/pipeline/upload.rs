@@ -1,4 +1,4 @@
-//! Bounds the bodies that arrive while their requests wait in a step.
+//! Bounds the bodies that arrive while their requests wait in a step, or for a backend.
 //!
 //! An HTTP/2 client may fill a stream's window before anything reads it, and a connection has room for all its streams.
 //! So a request that has to wait reserves that much. Over HTTP/1.1, such a body stays in the socket.
@@ -38,4 +38,15 @@ impl Upload {
         let reserved = Buffered::unread(&user.name, bytes)?;
         unless_evicted(&mut Some(reserved), step).await?
     }
+}
+
+/// Reserves room for the body of a long-running request, which neither a seat nor a deadline bounds.
+pub(super) fn step(request: &mut Request) -> Result<(), Stop> {
+    if request.deadline.is_none()
+        && let Upload(Some((user, bytes))) = Upload::of(request)
+        && let Some(body) = &mut request.body
+    {
+        body.hold(Box::new(Buffered::streamed(&user.name, bytes)?));
+    }
+    Ok(())
 }

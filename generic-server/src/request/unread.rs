@@ -2,6 +2,7 @@
 //! unread bodies are read and discarded first.
 
 use std::{
+    panic::AssertUnwindSafe,
     pin::Pin,
     sync::{
         Arc, Mutex, PoisonError,
@@ -38,6 +39,8 @@ pub struct RequestBody {
     whole: Bytes,
     /// An optional counter of bytes read.
     read: Option<Arc<AtomicU64>>,
+    /// Its place in a budget, which is only ever dropped.
+    _reserved: Option<AssertUnwindSafe<Box<dyn Send + Sync>>>,
 }
 
 /// The unread remainder of a body.
@@ -57,17 +60,31 @@ impl RequestBody {
     /// Wraps a body. Also returns the slot for its unread remainder, if there can be one.
     pub(crate) fn new(incoming: Incoming) -> (Self, Option<Arc<Rest>>) {
         let rest = (!incoming.is_end_stream()).then(Arc::<Rest>::default);
-        (RequestBody { incoming: Some(incoming), rest: rest.clone(), whole: Bytes::new(), read: None }, rest)
+        (
+            RequestBody {
+                incoming: Some(incoming),
+                rest: rest.clone(),
+                whole: Bytes::new(),
+                read: None,
+                _reserved: None,
+            },
+            rest,
+        )
     }
 
     /// Wraps an in-memory body.
     pub(crate) fn whole(bytes: Bytes) -> Self {
-        RequestBody { incoming: None, rest: None, whole: bytes, read: None }
+        RequestBody { incoming: None, rest: None, whole: bytes, read: None, _reserved: None }
     }
 
     /// Counts the bytes that are read from now on.
     pub(crate) fn count_into(&mut self, read: Arc<AtomicU64>) {
         self.read = Some(read);
+    }
+
+    /// Keeps a reservation for as long as the body exists.
+    pub(crate) fn hold(&mut self, reserved: Box<dyn Send + Sync>) {
+        self._reserved = Some(AssertUnwindSafe(reserved));
     }
 
     fn count(&self, frame: &Frame<Bytes>) {

@@ -11,7 +11,7 @@ use hyper::{
     client::conn::http2::{Builder, SendRequest},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use integration_tests::{Server, Watch, WebSocket, tls_config};
+use integration_tests::{Server, Watch, WebSocket, own_address, tls_config};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -196,4 +196,25 @@ async fn queued_uploads_are_bounded_and_block_no_stream() {
         assert_eq!(ask(sender, "/api/v1/namespaces/default/secrets?dryRun=All", secret.clone()).await.status(), 201);
     }
     assert!(uploads.next().now_or_never().is_none(), "the others still wait");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs a network address"]
+async fn uploads_to_silent_backend_are_bounded() {
+    /// One user's half of the budget, in windows of a stream.
+    const ROOM: usize = 192;
+    let server = start(&[]);
+    let backend = std::net::TcpListener::bind((own_address(), 0)).expect("a port");
+    let status = json!({"addresses": [{"type": "InternalIP", "address": own_address()}]});
+    server.made("/api/v1/nodes", json!({"metadata": {"name": "n"}, "status": status}));
+    // The handshake is never answered, so no body is read.
+    let path = format!("/api/v1/nodes/https:n:{}/proxy/upload", backend.local_addr().expect("an address").port());
+    let body = Bytes::from(vec![b' '; 256 << 10]);
+    let connections = [http2(&server).await, http2(&server).await];
+    let senders = connections.iter().cycle().take(ROOM + 1);
+    let mut uploads: FuturesUnordered<_> = senders.map(|sender| ask(sender, &path, body.clone())).collect();
+    assert_eq!(uploads.next().await.expect("a response").status(), 429);
+    drop(backend);
+    assert_ne!(uploads.next().await.expect("a response").status(), 429);
+    assert_ne!(ask(&connections[0], &path, body.clone()).await.status(), 429, "its room is free again");
 }
