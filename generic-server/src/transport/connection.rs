@@ -39,7 +39,7 @@ use super::{
     interim::Interim,
     long_target,
     refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
-    socket::Socket,
+    socket::{Congestion, Socket},
     stall::{self, OnStall},
     tls::explain_invalid_server_name,
     turn::Turns,
@@ -139,6 +139,8 @@ pub struct PeerInfo {
     pub(crate) guest: Option<Guest>,
     /// The grant of the certificate, once a request has used it.
     pub(crate) grant: ArcSwapOption<Grant>,
+    /// How long its link has held up writes.
+    pub(crate) congestion: Congestion,
 }
 
 impl Peer {
@@ -267,8 +269,10 @@ where
     SockRef::from(&stream).set_tcp_keepalive(&keep_alive)?;
     let local = stream.local_addr()?;
     let local = SocketAddr::new(local.ip().to_canonical(), local.port());
+    let congestion = Congestion::default();
     // Boxed because the handshake state is large and not needed afterward.
-    let handshake = Box::pin(timeout(HANDSHAKE_TIMEOUT, shake_hands(tls, stream, guest.clone()))).await;
+    let handshake =
+        Box::pin(timeout(HANDSHAKE_TIMEOUT, shake_hands(tls, stream, guest.clone(), congestion.clone()))).await;
     let failed = |why: BodyError| {
         HANDSHAKE_ERRORS.get().inc();
         why
@@ -291,12 +295,18 @@ where
         http2: session.alpn_protocol() == Some(b"h2"),
         guest: Some(guest),
         grant: ArcSwapOption::empty(),
+        congestion,
     });
     if peer.http2 { speak_http2(server, stream, peer).await } else { speak_http1(server, stream, peer, hold).await }
 }
 
 /// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
-async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest) -> io::Result<Option<Secured>> {
+async fn shake_hands(
+    tls: Arc<ServerConfig>,
+    mut stream: TcpStream,
+    guest: Guest,
+    congestion: Congestion,
+) -> io::Result<Option<Secured>> {
     const METHODS: [&[u8; 5]; 5] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO"];
     let mut start = [0; 5];
     let got = stream.peek(&mut start).await?;
@@ -314,7 +324,8 @@ async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest
         }
         return Ok(None);
     }
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(Socket::new(stream), guest.clone()));
+    let hello =
+        LazyConfigAcceptor::new(Acceptor::default(), Counted::new(Socket::new(stream, congestion), guest.clone()));
     let hello = hello.await.inspect_err(explain_invalid_server_name)?;
     guest.set_in_handshake(true);
     let stream = hello.into_stream(tls).await?;
@@ -464,6 +475,7 @@ where
     S: Fn(Request<Incoming>) -> F,
     F: Future<Output = Response<Body>>,
 {
+    let congestion = peer.congestion.clone();
     long_target::restore(&mut request);
     let head = request.method() == Method::HEAD;
     let mut response = if server.lifecycle.refuse_requests().is_cancelled() && !is_probe(request.uri().path()) {
@@ -487,7 +499,7 @@ where
     match response.extensions_mut().remove::<OnStall>() {
         // A stalled watch no longer keeps its connection from being closed as idle.
         Some(on_stall) if response.body().size_hint().exact().is_none() => {
-            response.map(|body| stall::guard(body.used_by(in_use), on_stall))
+            response.map(|body| stall::guard(body.used_by(in_use), on_stall, congestion))
         }
         _ => response.map(|body| body.used_by(in_use)),
     }

@@ -6,18 +6,34 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
+    sync::{Arc, Mutex},
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use socket2::SockRef;
+use thread_safe::lock;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The total time for which a connection's writes were blocked before they succeeded. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Congestion(Arc<Mutex<Duration>>);
+
+impl Congestion {
+    pub(super) fn total(&self) -> Duration {
+        *lock(&self.0)
+    }
+
+    pub(super) fn add(&self, blocked: Duration) {
+        *lock(&self.0) += blocked;
+    }
+}
 
 pub(super) struct Socket {
     stream: TcpStream,
@@ -25,11 +41,20 @@ pub(super) struct Socket {
     retry: Option<Pin<Box<Sleep>>>,
     /// Whether writes have succeeded since the last retry, so that there may be room for more.
     has_room: bool,
+    blocked_since: Option<Instant>,
+    congestion: Congestion,
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream) -> Self {
-        Socket { stream, retry: None, has_room: false }
+    pub(super) fn new(stream: TcpStream, congestion: Congestion) -> Self {
+        Socket { stream, retry: None, has_room: false, blocked_since: None, congestion }
+    }
+
+    fn unblocked(&mut self, written: io::Result<usize>) -> Poll<io::Result<usize>> {
+        if let Some(since) = self.blocked_since.take() {
+            self.congestion.add(since.elapsed());
+        }
+        Poll::Ready(written)
     }
 }
 
@@ -52,15 +77,16 @@ impl AsyncWrite for Socket {
         if let Poll::Ready(written) = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs) {
             self.retry = None;
             self.has_room = false;
-            return Poll::Ready(written);
+            return self.unblocked(written);
         }
+        self.blocked_since.get_or_insert_with(Instant::now);
         loop {
             if self.has_room {
                 ready!(tokio::task::coop::poll_proceed(cx)).made_progress();
                 let written = SockRef::from(&self.stream).send_vectored(bufs);
                 match written {
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.has_room = false,
-                    written => return Poll::Ready(written),
+                    written => return self.unblocked(written),
                 }
             }
             ready!(self.retry.get_or_insert_with(|| Box::pin(sleep(RETRY_INTERVAL))).as_mut().poll(cx));

@@ -21,6 +21,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
+use super::socket::Congestion;
 use crate::body::{Body, BodyError};
 
 /// How long data may wait for a client that makes no progress.
@@ -42,19 +43,26 @@ pub(crate) enum OnStall {
 
 /// Since when a client has left data waiting, if it has. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Progress(Arc<Mutex<Option<Instant>>>);
+pub(crate) struct Progress {
+    /// When the wait began, and the total of `congestion` then.
+    waiting: Arc<Mutex<Option<(Instant, Duration)>>>,
+    /// This time does not count: many streams may share a slow link that never stops.
+    congestion: Congestion,
+}
 
 impl Progress {
     fn begin_waiting(&self) {
-        lock(&self.0).get_or_insert_with(Instant::now);
+        lock(&self.waiting).get_or_insert_with(|| (Instant::now(), self.congestion.total()));
     }
 
     fn end_waiting(&self) {
-        *lock(&self.0) = None;
+        *lock(&self.waiting) = None;
     }
 
     fn time_left(&self) -> Duration {
-        lock(&self.0).map_or(MAX_STALL, |since| MAX_STALL.saturating_sub(since.elapsed()))
+        let Some((since, congestion)) = *lock(&self.waiting) else { return MAX_STALL };
+        let excused = self.congestion.total().saturating_sub(congestion);
+        MAX_STALL.saturating_sub(since.elapsed().saturating_sub(excused))
     }
 
     /// Waits until the client has stalled.
@@ -71,9 +79,9 @@ impl Progress {
 }
 
 /// Drops a watch's body, with all that it holds, once its client has stalled.
-pub(super) fn guard(body: Body, on_stall: OnStall) -> Body {
+pub(super) fn guard(body: Body, on_stall: OnStall, congestion: Congestion) -> Body {
     let body = Arc::new(Mutex::new(body));
-    let progress = Progress::default();
+    let progress = Progress { waiting: Arc::default(), congestion };
     progress.begin_waiting();
     let task = tokio::spawn(end_when_stalled(Arc::downgrade(&body), progress.clone(), on_stall));
     Body::wrap(Guarded { body, rest: Bytes::new(), progress, _task: AbortOnDropHandle::new(task) })
@@ -191,7 +199,7 @@ mod tests {
         let token = CancellationToken::new();
         for (on_stall, rest) in [(OnStall::Abort, None), (OnStall::Cancel(token.clone()), Some(EVENT - SLICE + 4))] {
             let (body, held) = watch(&token);
-            let mut body = guard(body, on_stall);
+            let mut body = guard(body, on_stall, Congestion::default());
             body.frame().await.expect("a frame").expect("no error");
             sleep(MAX_STALL + MOMENT).await;
             assert_eq!(held.strong_count(), 0);
@@ -202,7 +210,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn slow_and_quiet_watches_stay() {
         let (body, held) = watch(&CancellationToken::new());
-        let mut body = guard(body, OnStall::Abort);
+        let congestion = Congestion::default();
+        let mut body = guard(body, OnStall::Abort, congestion.clone());
+        // Other streams get all of a slow link for a while.
+        for _ in 0..100 {
+            sleep(MOMENT).await;
+            congestion.add(MOMENT);
+        }
         for _ in 0..EVENT / SLICE {
             sleep(MAX_STALL - MOMENT).await;
             body.frame().await.expect("a frame").expect("no error");
