@@ -210,7 +210,8 @@ proptest! {
     fn light_flow_gets_next_free_seat(limit in 48_u64..200, runs in proptest::collection::vec(500_u64..1500, 200)) {
         let list = |runs: &u64| Request { at: 0, flow: 1, work: Work::seats(8), runs: runs * MILLISECOND };
         let light: Vec<Request> = steady(2, 100 * MILLISECOND + 1, 1_600 * MILLISECOND, 4).collect();
-        let outcomes = Simulation::run(queues(64, 1, 1_000), limit, runs.iter().map(list).chain(light.clone()).collect());
+        let all = runs.iter().map(list).chain(light.clone()).collect();
+        let outcomes = Simulation::run(queues(64, 1, 1_000), limit, all);
         let (flood, served) = outcomes.split_at(runs.len());
         for (request, outcome) in light.iter().zip(served) {
             let ends = flood.iter().filter_map(|list| match list {
