@@ -123,7 +123,9 @@ impl Controller {
     }
 
     async fn try_sync(self: &Arc<Self>, name: &str) -> bool {
-        let failure = self.reconcile(name).await.err();
+        let task = format!("crd-sync {name}");
+        let reconciled = supervisor::catch(&task, self.reconcile(name)).await;
+        let failure = reconciled.map_err(Status::internal_error).flatten().err();
         if let Some(status) = &failure {
             tracing::warn!(
                 crd = name,
@@ -267,8 +269,9 @@ impl Controller {
         }
         // Another server may have finished the cleanup while this one still accepted objects.
         let cleanup = Cleanup::new(self.definitions.clone(), Some(&old), name, old.uid(), self.protects_all);
+        let task = format!("crd-cleanup {name}");
         self.spawn(async move {
-            cleanup.run().await;
+            supervisor::supervise(task, || cleanup.run()).await;
             old.stop();
         });
     }

@@ -62,7 +62,7 @@ class Deployment:
                 flags += ["--encryption-provider-config=keys.json", "--encryption-provider-config-automatic-reload"]
             if not is_go:
                 flags += [f"--data-dir={name}", *(["--controllers=*"] if topology.controllers == "built-in" else [])]
-                flags += ["--watch-cache-check-interval=3s"]
+                flags += ["--watch-cache-check-interval=5s"]
             program = peers / "kube-apiserver" if is_go else binary
             self.servers.append(ApiServer(name, directory, program, flags, is_go=is_go))
         self.ours = [server for server in self.servers if not server.endpoint.is_go]

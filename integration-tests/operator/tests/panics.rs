@@ -287,7 +287,7 @@ fn tasks_on_the_embedded_store_survive_panics() {
     server.inject("listener", || server.write());
     backups_resume(&server);
     deletes_a_definition(&server);
-    server.recovers(&["crd-cleanup"]);
+    server.recovers(&["crd-cleanup", "crd-sync"]);
 }
 
 fn deletes_a_definition(server: &Server) {

@@ -188,8 +188,9 @@ impl<K: Key> Queue<K> {
         loop {
             let key = self.take().await;
             let mut guard = Working { queue: &self, key: Some(key.clone()) };
-            let result = match OneTask::spawn(work(key)).await {
-                Ok(result) => result,
+            let result = match OneTask::spawn(supervisor::catch(self.0.name, work(key))).await {
+                Ok(Ok(result)) => result,
+                Ok(Err(panic)) => Err(Status::internal_error(panic)),
                 Err(error) => Err(Status::internal_error(error)),
             };
             if let Some(key) = guard.key.take() {
