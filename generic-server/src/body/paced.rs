@@ -9,11 +9,10 @@ use super::{Body, BodyError, Kind, Source, piece::LIMIT};
 use crate::pace::Pace;
 
 impl Body {
-    /// Makes each piece a step of `pace`. If the body will be compressed, a large piece takes several steps.
+    /// Makes each piece a step of `pace`, and a large piece several, so that compressing the body takes turns.
     #[must_use]
-    pub(crate) fn paced(mut self, pace: Pace, will_compress: bool) -> Self {
+    pub(crate) fn paced(mut self, pace: Pace) -> Self {
         let Kind::Pieces(pieces) = &mut self.kind else { return self };
-        let most = if will_compress { LIMIT } else { usize::MAX };
         let source = std::mem::replace(&mut pieces.source, Source::Done);
         let steps = stream::try_unfold((source, Bytes::new(), pace), move |(mut source, mut rest, pace)| async move {
             pace.step().await;
@@ -21,7 +20,7 @@ impl Body {
                 let Some(piece) = poll_fn(|cx| source.poll(cx)).await else { return Ok::<_, BodyError>(None) };
                 rest = piece?;
             }
-            let piece = if rest.len() > most { rest.split_to(most) } else { std::mem::take(&mut rest) };
+            let piece = if rest.len() > LIMIT { rest.split_to(LIMIT) } else { std::mem::take(&mut rest) };
             Ok(Some((piece, (source, rest, pace))))
         });
         pieces.source = Source::Stream(Box::pin(steps));
@@ -44,7 +43,7 @@ mod tests {
     async fn large_piece_takes_turns() {
         let text: Bytes = (0..3 * LIMIT + 1).map(|i| (i % 251) as u8).collect();
         let length = Some(text.len() as u64);
-        let mut body = Body::chunks([text.clone()], length).paced(Pace::new(Requester::default()), true);
+        let mut body = Body::chunks([text.clone()], length).paced(Pace::new(Requester::default()));
         assert_eq!(body.size_hint().exact(), length);
         let first = body.frame().now_or_never().flatten().expect("at once").expect("no error");
         assert!(first.into_data().expect("data") == text[..LIMIT]);

@@ -97,12 +97,9 @@ impl Reply {
         if let Some(notes) = &self.token_notes {
             response = response::add_warnings(response, &notes.warnings);
         }
-        if (self.may_compress || self.pace.is_some()) && compress::is_large(&response) {
+        if self.may_compress && compress::is_large(&response) {
             let pace = self.pace.clone().unwrap_or_else(|| Pace::new(self.requester.clone()));
-            response = response.map(|body| body.paced(pace, self.may_compress));
-        }
-        if self.may_compress {
-            response = compress::compress(response);
+            response = compress::compress(response.map(|body| body.paced(pace)));
         }
         let headers = response.headers_mut();
         if let Ok(value) = HeaderValue::from_bytes(self.audit_id.as_bytes()) {
