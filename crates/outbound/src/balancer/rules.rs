@@ -4,8 +4,8 @@
 //!    its timeout, so that failing fast attracts no more requests than hanging does.
 //! 2. **Ejection,** as in Envoy's outlier detection. An endpoint that does not answer is avoided for a fixed time. It
 //!    then gets one request at a time, as in linkerd's probation. Any success ends both.
-//! 3. **Panic,** as in Envoy. If none of the others copes, no endpoint is avoided. Envoy's condition, that over half are
-//!    ejected, would give up on one good replica of three, and would not relieve one of two that is overloaded.
+//! 3. **Panic,** as in Envoy. If every endpoint is ejected or overloaded, none is avoided. Envoy's condition, that over
+//!    half are ejected, would give up on one good replica of three, and would not relieve an overloaded one of two.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +14,7 @@ use std::{
 
 /// How long an endpoint that has not answered is avoided.
 pub(super) const AVOIDANCE: Duration = Duration::from_secs(25);
-/// The strikes at which an endpoint no longer copes. A single one may be its request's fault.
+/// The strikes at which an endpoint is overloaded. A single one may be its request's fault.
 const MAX_STRIKES: usize = 3;
 /// The failed requests that count towards one endpoint's load.
 const MAX_FAILED: usize = 4096;
@@ -41,7 +41,9 @@ pub(super) struct Health {
     ejected_at: Option<Instant>,
     /// The start of the newest request that has succeeded.
     proven_at: Option<Instant>,
-    /// The consecutive requests that failed, or took more than a third of their time.
+    /// The least time of the consecutive successes that took over a sixth of their timeout.
+    slow_floor: Option<Duration>,
+    /// The consecutive successes that suggest a growing queue.
     strikes: usize,
 }
 
@@ -73,10 +75,9 @@ impl Health {
             Outcome::Success => {
                 self.restore();
                 self.proven_at = self.proven_at.max(Some(begun));
-                self.strikes = if now - begun > timeout / 3 { self.strikes + 1 } else { 0 };
+                self.note_latency(now - begun, timeout);
             }
             Outcome::Error | Outcome::Unanswered => {
-                self.strikes += 1;
                 if self.failed.len() < MAX_FAILED {
                     self.failed.push_back(begun + timeout);
                 }
@@ -98,6 +99,14 @@ impl Health {
 
     pub(super) fn is_ejected(&self) -> bool {
         self.ejected_at.is_some()
+    }
+
+    /// An endpoint that is only slow is not overloaded: its latency must have doubled, while other requests wait.
+    /// Errors prove nothing, since any client can cause them.
+    fn note_latency(&mut self, latency: Duration, timeout: Duration) {
+        let floor = self.slow_floor.map_or(latency, |floor| floor.min(latency));
+        self.slow_floor = (latency > timeout / 6).then_some(floor);
+        self.strikes = if latency > 2 * floor && self.pending > 1 { self.strikes + 1 } else { 0 };
     }
 
     fn copes(&self) -> bool {

@@ -91,6 +91,28 @@ async fn panic_spreads_the_load() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_overload_shares_load_with_avoided_endpoint() {
+    for (outcome, growth, is_shared) in [
+        (Outcome::Error, TIMEOUT / 6, false),
+        (Outcome::Success, TIMEOUT / 17, false),
+        (Outcome::Success, TIMEOUT / 6, true),
+    ] {
+        let balancer = balancer_of("ab");
+        let [a, b] = addresses(&balancer);
+        balancer.avoid(&a);
+        begin(&balancer, &b).end(Outcome::Success);
+        let _waiting = [begin(&balancer, &b), begin(&balancer, &b)];
+        let requests = [(); 5].map(|()| begin(&balancer, &b));
+        advance(TIMEOUT / 4).await;
+        for request in requests {
+            request.end(outcome);
+            advance(growth).await;
+        }
+        assert_eq!(burst(&balancer).contains('a'), is_shared, "{outcome:?}, slower by {growth:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn gauge_names_avoided_endpoints() {
     server_local::Scope::default().enter();
     let registry = Registry::new();
