@@ -133,7 +133,7 @@ async fn apply(client: &Client, manifest: &Manifest) -> Result<Vec<String>, Stat
     // Only the server knows the scope of a custom or an aggregated kind.
     if manifest.lacks_namespace() && client.is_namespaced(object).await? {
         return Err(Status::bad_request(
-            "it is withheld, because it has no namespace, and the kustomization that sets one does not list it; set \
+            "it is withheld, because it has no namespace, and the kustomization that may set one does not list it; set \
              metadata.namespace, or remove the manifest",
         ));
     }

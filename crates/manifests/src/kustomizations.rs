@@ -31,6 +31,8 @@ const INERT: [&str; 10] = [
     "resources",
     "sortOptions",
 ];
+/// The fields that can set the namespace of all resources.
+const NAMESPACING: [&str; 3] = ["namespace", "components", "transformers"];
 /// The size of a kustomization file in bytes.
 const MAX_FILE: u64 = 16 << 20;
 
@@ -46,7 +48,7 @@ pub(crate) struct Withheld {
     pub(crate) remarks: Vec<Remark>,
     /// Whether one of them could not be opened.
     pub(crate) is_incomplete: bool,
-    /// Whether the one at the top sets a namespace. Any other file may be a resource that it has commented out, and that
+    /// Whether the one at the top may set a namespace. Any other file may be a resource that it has commented out, and that
     /// was never meant for `default`.
     pub(crate) sets_namespace: bool,
 }
@@ -63,7 +65,7 @@ impl Withheld {
             match kustomization {
                 Ok(Some(Kustomization { changes, inputs })) if is_any_unknown || !changes.is_empty() => {
                     withheld.sets_namespace |=
-                        directory == top && changes.iter().any(|field| field.eq_ignore_ascii_case("namespace"));
+                        directory == top && changes.iter().any(|field| NAMESPACING.contains(&&*field.to_lowercase()));
                     if !changes.is_empty() {
                         let message = format!(
                             "none of this kustomization's resources is applied, because it would change them ({}); \

@@ -91,6 +91,11 @@ fn unlisted_objects_get_no_default_namespace() {
     let reported = problems(&server);
     assert!(["b.yaml:", "more/c.yaml:", "widget.yaml:"].iter().all(|file| reported.contains(file)), "{reported}");
 
+    for field in ["components", "transformers"] {
+        write(&server, "kustomization.yaml", &format!("{field}: [elsewhere]"));
+        write(&server, "new.yaml", &map(field, "a"));
+        server.in_the_end(field, || problems(&server).contains(&format!("ConfigMap {field}: it is withheld")));
+    }
     fs::remove_file(directory(&server).join("kustomization.yaml")).expect("removed");
     becomes(&server, "bare", "a");
     server.in_the_end("no problems", || problems(&server).is_empty());
