@@ -32,7 +32,9 @@ pub(super) fn explain(token: &Token<'_>, settings: &TokenSettings, lookup: &Look
         claims.audiences.is_empty() || settings.audiences.iter().any(|it| claims.audiences.contains(it));
     let has_own_issuer = is_legacy || settings.issuers.contains(&claims.issuer);
     let is_current = claims.validity.check(now).is_ok();
-    let cause = match settings.keys.has_signed(token) {
+    // Old tokens name no key, so theirs may be a missing one.
+    let is_signed = settings.keys.has_signed(token).filter(|is_signed| *is_signed || !token.key_id().is_empty());
+    let cause = match is_signed {
         // Without the key, the account's UID is the evidence. No stranger knows it, and no other cluster has it.
         None if has_account && has_own_issuer && is_for_server && is_current => {
             "The token cannot be verified, because its signing key is not among those of \
