@@ -192,7 +192,7 @@ fn revoke_users(
         }
         let (time, count) = (listing::time(cutoff), own.len());
         report.push(format!("the certificates of {user:?} that were issued up to {time} ({count} on record)"));
-        if own.is_empty() {
+        if own.is_empty() && spared.iter().all(|spared| spared.user != *user) {
             warnings.push(format!("no certificate of {user:?} is on record; check that the name is spelled correctly"));
         }
         if cutoff > clock + 1 {
