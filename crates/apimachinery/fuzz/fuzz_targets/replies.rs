@@ -29,7 +29,7 @@ mod subresources {
     }
 }
 
-// These two stand for what `observed` needs only for writes and TLS errors.
+// These stand for what `observed` needs only for writes, bodies and TLS errors.
 mod one_task {
     pub struct Cork;
 
@@ -38,6 +38,10 @@ mod one_task {
             ().into()
         }
     }
+}
+
+mod small_frames {
+    pub type SmallFrames = ();
 }
 
 mod failure {
