@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     config::{list, named, object, unmarshal},
-    schema::Schema,
+    schema::{Field, Schema},
 };
 use arc_swap::ArcSwap;
 use auth::single_flight::{Budget, Flight};
@@ -95,7 +95,8 @@ impl RemoteKeys {
             return Err(format!("oidc: get keys failed: {}", document.said()));
         }
         // The keys stay untyped, because one that cannot be used is skipped.
-        let shape = object("jose.JSONWebKeySet", [list("keys", named("jose.JSONWebKey", Schema::default()))]);
+        let keys = Field { keep: true, ..list("keys", named("jose.JSONWebKey", Schema::default())) };
+        let shape = object("jose.JSONWebKeySet", [keys]);
         let keys = unmarshal(&shape, &document.body).map_err(|e| e.to_string()).and_then(|(set, _)| {
             // An error page with status 200 withdraws no key. An empty list does.
             if set.get("keys").is_none_or(|keys| keys.is_null()) && !self.cached.load().keys.is_empty() {
