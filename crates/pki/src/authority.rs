@@ -232,7 +232,10 @@ pub(super) fn is_altered(der: &[u8]) -> bool {
     // The signature does not cover the second copy of its algorithm, which precedes its own three bytes of header.
     let before_signature = &der[..der.len().saturating_sub(certificate.signature_value.data.len() + 3)];
     let mut signed = certificate.tbs_certificate.as_ref().windows(ALGORITHM);
-    let is_signed = signed.any(|algorithm| before_signature.ends_with(algorithm)) && has_signed(der, der);
+    // Nor does it cover its own count of unused bits, which parses whenever the signature happens to end in zeros.
+    let is_signed = signed.any(|algorithm| before_signature.ends_with(algorithm))
+        && certificate.signature_value.unused_bits == 0
+        && has_signed(der, der);
     is_self_issued && !names_signer && certificate.public_key().raw.len() == GENERATED_KEY && !is_signed
 }
 

@@ -424,6 +424,18 @@ fn flipped_ca_is_detected() {
 }
 
 #[test]
+fn unused_signature_bits_are_damage() {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let sign = || rcgen::CertificateParams::default().self_signed(&key).expect("a certificate").der().to_vec();
+    let mut der = std::iter::repeat_with(sign).find(|der| der[der.len() - 1] % 2 == 0).expect("half of them do");
+    assert!(!crate::authority::is_altered(&der));
+    let signature = x509_parser::parse_x509_certificate(&der).expect("valid").1.signature_value.data.len();
+    let unused_bits = der.len() - signature - 1;
+    der[unused_bits] = 1;
+    assert!(crate::authority::is_altered(&der));
+}
+
+#[test]
 fn failed_renewal_keeps_the_pair() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = options(dir.path(), &[]);
