@@ -13,16 +13,27 @@ use std::{
     fs,
     path::PathBuf,
     process::Command,
-    sync::{Mutex, MutexGuard, Once, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
     time::{Duration, Instant},
 };
 
 use futures_util::FutureExt as _;
+use generic_server::{
+    ApiServer, Options,
+    auth::Mode,
+    authn::StaticTokens,
+    logging::{self, Logging},
+};
 use integration_tests::{Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, raw};
 use kube_apiserver::ControlPlane;
 use serde_json::{Value, json};
-use storage::encrypt::{Encryption, EncryptionRules};
+use storage::{
+    embedded::EmbeddedOptions,
+    encrypt::{Encryption, EncryptionRules},
+};
 use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
 use tracing::{Level, field::Field, span};
 use tracing_subscriber::{Layer, Registry, filter::Targets, layer::Context, prelude::*};
 
@@ -101,6 +112,16 @@ impl Layer<Registry> for Injector {
     }
 }
 
+/// Waits for the other tests. From then on, every task panics once.
+fn take_turn() -> MutexGuard<'static, ()> {
+    static INSTALL: Once = Once::new();
+    let spans = Targets::new().with_target("supervisor", Level::TRACE);
+    INSTALL.call_once(|| tracing_subscriber::registry().with(Injector).with(spans).init());
+    let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    *tasks() = Tasks::NONE;
+    turn
+}
+
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let since = Instant::now();
     while !holds() {
@@ -119,11 +140,7 @@ struct Server {
 impl Server {
     /// Starts a server whose tasks all panic once. `DIR` in a flag stands for a temporary directory.
     fn start(flags: &[&str], files: &[(&str, &str)]) -> Self {
-        static INSTALL: Once = Once::new();
-        let spans = Targets::new().with_target("supervisor", Level::TRACE);
-        INSTALL.call_once(|| tracing_subscriber::registry().with(Injector).with(spans).init());
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        *tasks() = Tasks::NONE;
+        let turn = take_turn();
         // A task whose first notification is lost would start only after a minute.
         tasks().panicked.insert("file-reload".to_owned());
 
@@ -285,9 +302,30 @@ fn tasks_on_the_embedded_store_survive_panics() {
     server.create(MAPS, &json!({"metadata": {"name": "audited"}}));
     until("it is audited", || fs::read_to_string(server.file("audit.log")).is_ok_and(|log| log.contains("audited")));
     server.inject("listener", || server.write());
+    ends_a_watch_without_its_binding(&server);
     backups_resume(&server);
     deletes_a_definition(&server);
     server.recovers(&["crd-cleanup", "crd-sync"]);
+}
+
+fn ends_a_watch_without_its_binding(server: &Server) {
+    let rules = json!([{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["podtemplates"]}]);
+    server.create(&format!("{RBAC}/roles"), &json!({"metadata": {"name": "watcher"}, "rules": rules}));
+    let binding = json!({"metadata": {"name": "watcher"}, "roleRef": {"kind": "Role", "name": "watcher"},
+        "subjects": [{"kind": "User", "name": "bob"}]});
+    server.create(&format!("{RBAC}/rolebindings"), &binding);
+    let templates = "/api/v1/namespaces/default/podtemplates";
+    until("bob is allowed", || server.ask("another", "GET", templates, "").status == 200);
+    let request = format!(
+        "GET {templates}?watch=true HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer another\r\nConnection: close\r\n\r\n"
+    );
+    let port = server.plane.address().port();
+    let watch = std::thread::spawn(move || raw(port, request.as_bytes()));
+    let is_open = |line: &str| line.starts_with("apiserver_longrunning_requests") && line.contains("podtemplates");
+    until("the watch is open", || server.get("/metrics").text().lines().any(is_open));
+    assert_eq!(server.ask("admintoken", "DELETE", &format!("{RBAC}/rolebindings/watcher"), "").status, 200);
+    assert_eq!(watch.join().expect("no panic").expect("the server ends it").status, 200);
+    server.recovers(&["watch-reauthorization"]);
 }
 
 fn deletes_a_definition(server: &Server) {
@@ -360,6 +398,54 @@ fn tasks_that_call_peers_survive_panics() {
     until("a reload panics", || tasks().panicked.contains("file-reload"));
     fs::write(server.file("token-auth-file"), TOKENS.replace("bobtoken", "another")).expect("written");
     until("the next one works", || server.ask("another", "GET", "/api", "").status == 200);
+}
+
+#[test]
+fn tasks_of_a_library_server_survive_panics() {
+    let cluster = Server::start(&[], &[]);
+    logging::start(&Logging { split: true, buffer: 1024, flush_every: Duration::from_secs(1), ..Logging::default() });
+    let kubeconfig = format!("--kubeconfig={}", cluster.plane.kubeconfig_path().display());
+    let mut options = Options::parse(["--bind-address=127.0.0.1", "--secure-port=0", &kubeconfig]).expect("flags");
+    options.serving.cert_dir = cluster.file("certificates");
+    let builder = ApiServer::builder("library")
+        .options(options)
+        .authenticator(Arc::new(StaticTokens::parse("tokens", TOKENS, Arc::new([])).expect("tokens")))
+        .authorizer(Arc::new(Mode::AlwaysAllow))
+        .admission_plugins(admission::FromCluster);
+    let runtime = Runtime::new().expect("a runtime");
+    let server = runtime.block_on(builder.start()).expect("it starts");
+    cluster.recovers(&["cluster-watch", "log-flush"]);
+    runtime.block_on(server.ready()).expect("it becomes ready");
+}
+
+#[test]
+fn tasks_of_the_etcd_server_survive_panics() {
+    let _turn = take_turn();
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = etcd_server::Config {
+        data_dir: dir.path().to_owned(),
+        from_snapshot: None,
+        store: EmbeddedOptions::default(),
+        limits: etcd_server::database::Limits { txn_ops: 128, request_bytes: 1 << 20, quota: 0 },
+        listen: vec![etcd_server::Listen { address: "127.0.0.1:0".into(), tls: false, metrics_only: false }],
+        tls: None,
+        name: "default".into(),
+        peer_urls: Vec::new(),
+        client_urls: Vec::new(),
+        progress_interval: Duration::from_secs(600),
+        retention: Some(etcd_server::Retention::Time(Duration::from_secs(1))),
+    };
+    let runtime = Runtime::new().expect("a runtime");
+    let server = runtime.block_on(etcd_server::Server::start(config)).expect("it starts");
+    let url = format!("http://{}", server.addresses()[0]);
+    runtime.spawn(server.run(CancellationToken::new()));
+    let mut client = runtime.block_on(etcd_client::Client::connect([url], None)).expect("a client");
+    until("the first revision is compacted", || {
+        runtime.block_on(client.put("key", "value", None)).expect("written");
+        let read = runtime.block_on(client.get("key", Some(etcd_client::GetOptions::new().with_revision(1))));
+        matches!(read, Err(etcd_client::Error::GRpcStatus(status)) if status.code() == tonic::Code::OutOfRange)
+    });
+    assert!(["auto-compaction", "listener"].iter().all(|task| tasks().panicked.contains(*task)));
 }
 
 #[test]

@@ -109,7 +109,7 @@ pub(super) fn note_outdated(bytes: usize) {
     UNCHECKED.store(0, Relaxed);
     let check = move || {
         let queues = lock(&QUEUES).values().filter_map(Weak::upgrade).collect();
-        let responses = evict(queues, budget);
+        let responses = supervisor::catch_blocking("evict-unsent", || evict(queues, budget)).unwrap_or(0);
         IS_CHECKING.store(false, Relaxed);
         if responses > 0 {
             tracing::warn!(responses, budget, "ended lists or watches whose slow clients kept old objects in memory");
