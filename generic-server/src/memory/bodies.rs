@@ -18,12 +18,14 @@ const BUDGET: usize = 96 << 20;
 
 /// The time after which a body that is still arriving counts as slow.
 const SLOW: Duration = Duration::from_secs(1);
+/// The time without a response after which the body of a long-running request can be evicted.
+const UNANSWERED: Duration = Duration::from_secs(60);
 
 static BODIES: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW));
 /// A budget of the same size for the bodies that nothing reads yet, so that a queue cannot starve the requests that run.
 static UNREAD: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
 /// The same for the bodies of long-running requests, which a backend may never read.
-static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
+static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), UNANSWERED));
 
 /// One body's place in the budget, given up on drop.
 pub(crate) struct Buffered {
@@ -31,6 +33,9 @@ pub(crate) struct Buffered {
     id: u64,
     evicted: oneshot::Receiver<()>,
 }
+
+/// Gets a message if a streamed body is evicted. Once it is dropped, the body stays.
+pub(crate) type Eviction = oneshot::Receiver<()>;
 
 struct Bodies {
     budget: usize,
@@ -51,7 +56,7 @@ struct Body {
     /// When it began to arrive; `None` once it is complete.
     arriving: Option<Instant>,
     /// Tells the request when it is dropped.
-    _evict: oneshot::Sender<()>,
+    evict: oneshot::Sender<()>,
 }
 
 impl Buffered {
@@ -70,22 +75,13 @@ impl Buffered {
         Ok(body)
     }
 
-    /// Reserves room for a body that cannot be evicted, because a backend may have acted on a part of it. A user therefore
-    /// holds no more than it leaves free.
+    /// Reserves room for a body that a backend reads. The backend may have acted on a part of it, so eviction is the last
+    /// resort, and a user holds no more than it leaves free.
     ///
     /// # Errors
     /// 429 if there is no room.
-    pub(crate) fn streamed(user: &str, bytes: usize) -> Result<Self, Status> {
-        let body = STREAMED.begin(user);
-        let mut state = STREAMED.state();
-        let own: usize = state.all.values().filter(|other| other.user == user).map(|other| other.bytes).sum();
-        let has_room = state.used + own + 2 * bytes <= STREAMED.budget;
-        if has_room {
-            state.used += bytes;
-            state.all.entry(body.id).and_modify(|body| body.bytes = bytes);
-        }
-        drop(state);
-        has_room.then_some(body).ok_or_else(refused)
+    pub(crate) fn streamed(user: &str, bytes: usize) -> Result<(Self, Eviction), Status> {
+        STREAMED.streamed(user, bytes).ok_or_else(refused)
     }
 
     /// Grows the body to this many bytes, evicting others if necessary.
@@ -144,30 +140,58 @@ impl Bodies {
     }
 
     fn begin(&'static self, user: &str) -> Buffered {
-        let (_evict, evicted) = oneshot::channel();
+        let (evict, evicted) = oneshot::channel();
         let mut state = self.state();
         let id = state.next_id;
         state.next_id += 1;
-        state.all.insert(id, Body { user: user.into(), bytes: 0, arriving: Some(Instant::now()), _evict });
+        state.all.insert(id, Body { user: user.into(), bytes: 0, arriving: Some(Instant::now()), evict });
         Buffered { bodies: self, id, evicted }
+    }
+
+    fn streamed(&'static self, user: &str, bytes: usize) -> Option<(Buffered, Eviction)> {
+        let mut body = self.begin(user);
+        let eviction = std::mem::replace(&mut body.evicted, oneshot::channel().1);
+        let mut state = self.state();
+        let own = state.held()[user] + bytes;
+        while state.used + bytes + own > self.budget {
+            let held = state.held();
+            let can_end = |other: &Body| !other.evict.is_closed() && other.is_slow(self.slow);
+            let (&victim, _) = state.all.iter().find(|(_, other)| can_end(other) && held[other.user.as_str()] > own)?;
+            // The response may have begun just now.
+            let _ = state.remove(victim)?.evict.send(());
+        }
+        state.used += bytes;
+        state.all.entry(body.id).and_modify(|body| body.bytes = bytes);
+        Some((body, eviction))
+    }
+}
+
+impl Body {
+    fn is_slow(&self, slow: Duration) -> bool {
+        self.arriving.is_some_and(|since| since.elapsed() >= slow)
     }
 }
 
 impl State {
-    fn remove(&mut self, id: u64) {
-        self.used -= self.all.remove(&id).map_or(0, |body| body.bytes);
+    fn remove(&mut self, id: u64) -> Option<Body> {
+        self.all.remove(&id).inspect(|body| self.used -= body.bytes)
+    }
+
+    /// Returns the bytes of each user.
+    fn held(&self) -> HashMap<&str, usize> {
+        let mut held: HashMap<&str, usize> = HashMap::new();
+        self.all.values().for_each(|body| *held.entry(&body.user).or_default() += body.bytes);
+        held
     }
 
     /// Chooses the body that makes room for `more` bytes of the body `id`.
     fn victim(&self, id: u64, more: usize, slow: Duration) -> Option<u64> {
-        let mut held: HashMap<&str, usize> = HashMap::new();
-        self.all.values().for_each(|body| *held.entry(&body.user).or_default() += body.bytes);
+        let held = self.held();
         let own = held[self.all.get(&id)?.user.as_str()];
         let of_user = |body: &Body| held[body.user.as_str()];
         let others = || self.all.iter().filter(|(other, _)| **other != id);
-        let is_slow = |body: &Body| body.arriving.is_some_and(|since| since.elapsed() >= slow);
         let of_heaviest = others().max_by_key(|(_, body)| of_user(body)).filter(|(_, body)| of_user(body) > own + more);
-        of_heaviest.or_else(|| others().find(|(_, body)| is_slow(body) && of_user(body) >= own)).map(|(id, _)| *id)
+        of_heaviest.or_else(|| others().find(|(_, body)| body.is_slow(slow) && of_user(body) >= own)).map(|(id, _)| *id)
     }
 }
 
@@ -196,6 +220,20 @@ mod tests {
         assert!(held[2].grow_to(11).is_err() && sent(&BODIES, "b", 10).is_none());
         drop((held, other));
         assert_eq!(BODIES.state().used, 0);
+    }
+
+    #[test]
+    fn unanswered_upload_yields_to_a_lighter_user() {
+        static OLD: Bodies = Bodies::new(60, Duration::ZERO);
+        static RECENT: Bodies = Bodies::new(60, Duration::MAX);
+        for (bodies, evicts) in [(&OLD, true), (&RECENT, false)] {
+            let (_answered, _) = bodies.streamed("a", 10).expect("room");
+            let mut held = ["a", "a", "b", "c"].map(|user| bodies.streamed(user, 10).expect("room"));
+            assert!(bodies.streamed("a", 10).is_none());
+            assert_eq!(bodies.streamed("d", 10).is_some(), evicts);
+            assert_eq!(held.each_mut().map(|(_, eviction)| eviction.try_recv().is_ok()), [evicts, false, false, false]);
+        }
+        assert_eq!(OLD.state().used, 0);
     }
 
     #[test]

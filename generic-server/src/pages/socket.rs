@@ -34,6 +34,8 @@ const CONNECTIONS: usize = 16;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(32);
 /// The request timeout, slightly longer than the longest profile.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(360);
+/// The time for a connection's one request, and for reading its response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(480);
 
 /// The listening debug socket.
 pub struct DebugSocket {
@@ -91,8 +93,9 @@ async fn connection(stream: UnixStream, verbosity: Arc<Verbosity>) {
         async move { Ok::<_, Infallible>(answer(request, &verbosity).await) }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).keep_alive(false);
+    let serving = http.serve_connection(TokioIo::new(stream), service);
+    if let Ok(Err(error)) = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await {
         tracing::debug!(%error, "debug socket connection closed with an error");
     }
 }

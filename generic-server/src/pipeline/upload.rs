@@ -5,12 +5,13 @@
 
 use std::{pin::Pin, sync::Arc, task::Poll};
 
+use apimachinery::meta::status::Status;
 use auth::User;
 use http_body::Body as _;
 
 use super::Stop;
 use crate::{
-    memory::{Buffered, unless_evicted},
+    memory::{Buffered, Eviction, unless_evicted},
     request::Request,
     transport::{Peer, STREAM_WINDOW},
 };
@@ -41,12 +42,28 @@ impl Upload {
 }
 
 /// Reserves room for the body of a long-running request, which neither a seat nor a deadline bounds.
-pub(super) fn step(request: &mut Request) -> Result<(), Stop> {
+pub(super) fn step(request: &mut Request) -> Result<Option<Eviction>, Stop> {
     if request.deadline.is_none()
         && let Upload(Some((user, bytes))) = Upload::of(request)
         && let Some(body) = &mut request.body
     {
-        body.hold(Box::new(Buffered::streamed(&user.name, bytes)?));
+        let (reserved, eviction) = Buffered::streamed(&user.name, bytes)?;
+        body.hold(Box::new(reserved));
+        return Ok(Some(eviction));
     }
-    Ok(())
+    Ok(None)
+}
+
+/// Runs a handler until its body is evicted. The outcome is then unknown, so the error invites no retry.
+pub(super) async fn enforce<T>(
+    eviction: Option<Eviction>,
+    handler: Pin<&mut impl Future<Output = Result<T, Status>>>,
+) -> Result<T, Status> {
+    let Some(eviction) = eviction else { return handler.await };
+    tokio::select! {
+        served = handler => served,
+        Ok(()) = eviction => {
+            Err(Status::service_unavailable("the backend has not answered this upload, and other uploads need its room"))
+        }
+    }
 }
