@@ -13,7 +13,12 @@ mod port;
 mod portable;
 mod process;
 
-use std::{ffi::OsStr, io, os::unix::net::UnixDatagram};
+use std::{
+    ffi::OsStr,
+    io,
+    os::{fd::BorrowedFd, unix::net::UnixDatagram},
+    time::{Duration, Instant},
+};
 
 #[cfg(target_os = "linux")]
 use linux as os;
@@ -24,7 +29,10 @@ pub use port::reserve_port;
 #[cfg(not(target_os = "linux"))]
 use portable as os;
 pub use process::process_collector;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
 
 /// Makes jemalloc the allocator of the executable that calls this macro, which must depend on `tikv-jemallocator`.
 ///
@@ -41,6 +49,19 @@ macro_rules! use_jemalloc {
         #[unsafe(export_name = "_rjem_malloc_conf")]
         static JEMALLOC_OPTIONS: &u8 = &$crate::JEMALLOC_OPTIONS.to_bytes_with_nul()[0];
     };
+}
+
+/// The bytes that a pipe or a socket takes without blocking, once it [is writable](wait_until_writable).
+pub const PIPE_BUF: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
+
+/// Waits until a write would not block, and returns false after the timeout. A write that would fail does not block.
+pub fn wait_until_writable(file: BorrowedFd<'_>, timeout: Duration) -> bool {
+    let begun = Instant::now();
+    let wait = || {
+        let left = Timespec::try_from(timeout.saturating_sub(begun.elapsed())).ok();
+        poll(&mut [PollFd::new(&file, PollFlags::OUT)], left.as_ref())
+    };
+    rustix::io::retry_on_intr(wait) != Ok(0)
 }
 
 /// Returns the host name, exactly as the kernel has it.

@@ -2,6 +2,7 @@
 
 mod errors;
 mod json;
+mod lossy;
 mod stream;
 mod text;
 

@@ -10,6 +10,8 @@ use std::{
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::lossy::Lossy;
+
 /// The log buffer, if buffering is enabled.
 static KEPT: OnceLock<Buffer> = OnceLock::new();
 
@@ -31,7 +33,7 @@ impl Streams {
             (false, _) => Streams::One,
             (true, 0) => Streams::Two,
             (true, size) => {
-                let buffer = KEPT.get_or_init(|| Buffer::new(io::stdout(), size)).clone();
+                let buffer = KEPT.get_or_init(|| Buffer::new(Lossy::Stdout, size)).clone();
                 let flushed = buffer.clone();
                 // Use a dedicated thread, because logging starts before the runtime and outlives it.
                 let flush = move || loop {
@@ -54,14 +56,14 @@ impl<'a> MakeWriter<'a> for Streams {
     type Writer = Box<dyn Write + 'a>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        Box::new(io::stderr())
+        Box::new(Lossy::Stderr)
     }
 
     fn make_writer_for(&'a self, meta: &tracing::Metadata<'_>) -> Self::Writer {
         match self {
-            Streams::Two if *meta.level() != Level::ERROR => Box::new(io::stdout()),
+            Streams::Two if *meta.level() != Level::ERROR => Box::new(Lossy::Stdout),
             Streams::Buffered(buffer) if *meta.level() != Level::ERROR => Box::new(buffer.clone()),
-            _ => Box::new(io::stderr()),
+            _ => Box::new(Lossy::Stderr),
         }
     }
 }
