@@ -99,11 +99,13 @@ impl Grant {
 pub(crate) struct Grants {
     pub(crate) certificate: Option<Arc<Grant>>,
     pub(crate) permissions: Vec<Arc<Grant>>,
+    /// The room for its body.
+    pub(crate) upload: Option<Arc<Grant>>,
 }
 
 impl Grants {
     fn all(&self) -> impl Iterator<Item = &Arc<Grant>> {
-        self.certificate.iter().chain(&self.permissions)
+        self.certificate.iter().chain(&self.permissions).chain(&self.upload)
     }
 
     fn cutoff(self) -> Cutoff {

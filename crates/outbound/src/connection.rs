@@ -7,7 +7,7 @@ use std::{
     io,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -44,6 +44,10 @@ struct History {
     /// The time of the last read, or else of the opening.
     heard: Instant,
     is_closed: bool,
+    /// Whether writes fail instead of waiting.
+    is_abandoned: bool,
+    /// The task that last waited to write.
+    writer: Option<Waker>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,6 +82,26 @@ impl Activity {
         self.history().is_closed
     }
 
+    /// Ends the connection if it is blocked in a write, now or later.
+    pub(crate) fn abandon(&self) {
+        let mut history = self.history();
+        history.is_abandoned = true;
+        if let Some(writer) = &history.writer {
+            writer.wake_by_ref();
+        }
+    }
+
+    fn unless_abandoned<T>(&self, written: Poll<io::Result<T>>, cx: &Context<'_>) -> Poll<io::Result<T>> {
+        if written.is_pending() {
+            let mut history = self.history();
+            if history.is_abandoned {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+            }
+            history.writer = Some(cx.waker().clone());
+        }
+        written
+    }
+
     fn record_read(&self) {
         let mut history = self.history();
         (history.phase, history.heard) = (Phase::Answered, Instant::now());
@@ -97,7 +121,8 @@ impl Activity {
 
 impl Connection {
     pub(crate) fn new(stream: Box<dyn Stream>, protocol: Protocol) -> Self {
-        let history = History { phase: Phase::New, heard: Instant::now(), is_closed: false };
+        let history =
+            History { phase: Phase::New, heard: Instant::now(), is_closed: false, is_abandoned: false, writer: None };
         Connection { stream, protocol, activity: Activity(Arc::new(Mutex::new(history))) }
     }
 }
@@ -136,15 +161,18 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.activity.record_write();
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.activity.unless_abandoned(written, cx)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let written = Pin::new(&mut self.stream).poll_flush(cx);
+        self.activity.unless_abandoned(written, cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let written = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.activity.unless_abandoned(written, cx)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -157,6 +185,7 @@ impl AsyncWrite for Connection {
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.activity.record_write();
-        Pin::new(&mut self.stream).poll_write_vectored(cx, pieces)
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, pieces);
+        self.activity.unless_abandoned(written, cx)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -13,19 +13,21 @@ use apimachinery::{Str, meta::status::Status};
 use platform::capacity;
 use tokio::sync::oneshot;
 
+use crate::grants::{Grant, Withdrawal};
+
 /// The smallest budget, in bytes: 32 bodies of the maximum size.
 const BUDGET: usize = 96 << 20;
 
 /// The time after which a body that is still arriving counts as slow.
 const SLOW: Duration = Duration::from_secs(1);
-/// The time without a response after which the body of a long-running request can be evicted.
-const UNANSWERED: Duration = Duration::from_secs(60);
+/// The time after which the body of a long-running request can be evicted.
+const SLOW_STREAM: Duration = Duration::from_secs(60);
 
 static BODIES: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW));
 /// A budget of the same size for the bodies that nothing reads yet, so that a queue cannot starve the requests that run.
 static UNREAD: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
 /// The same for the bodies of long-running requests, which a backend may never read.
-static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), UNANSWERED));
+static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW_STREAM));
 
 /// One body's place in the budget, given up on drop.
 pub(crate) struct Buffered {
@@ -33,9 +35,6 @@ pub(crate) struct Buffered {
     id: u64,
     evicted: oneshot::Receiver<()>,
 }
-
-/// Gets a message if a streamed body is evicted. Once it is dropped, the body stays.
-pub(crate) type Eviction = oneshot::Receiver<()>;
 
 struct Bodies {
     budget: usize,
@@ -56,7 +55,9 @@ struct Body {
     /// When it began to arrive; `None` once it is complete.
     arriving: Option<Instant>,
     /// Tells the request when it is dropped.
-    evict: oneshot::Sender<()>,
+    _evict: oneshot::Sender<()>,
+    /// Ends the request of a streamed body, which outlives that body.
+    withdrawal: Option<Arc<Withdrawal>>,
 }
 
 impl Buffered {
@@ -80,7 +81,7 @@ impl Buffered {
     ///
     /// # Errors
     /// 429 if there is no room.
-    pub(crate) fn streamed(user: &str, bytes: usize) -> Result<(Self, Eviction), Status> {
+    pub(crate) fn streamed(user: &str, bytes: usize) -> Result<(Self, Grant), Status> {
         STREAMED.streamed(user, bytes).ok_or_else(refused)
     }
 
@@ -140,29 +141,31 @@ impl Bodies {
     }
 
     fn begin(&'static self, user: &str) -> Buffered {
-        let (evict, evicted) = oneshot::channel();
+        let (_evict, evicted) = oneshot::channel();
         let mut state = self.state();
         let id = state.next_id;
         state.next_id += 1;
-        state.all.insert(id, Body { user: user.into(), bytes: 0, arriving: Some(Instant::now()), evict });
+        state
+            .all
+            .insert(id, Body { user: user.into(), bytes: 0, arriving: Some(Instant::now()), _evict, withdrawal: None });
         Buffered { bodies: self, id, evicted }
     }
 
-    fn streamed(&'static self, user: &str, bytes: usize) -> Option<(Buffered, Eviction)> {
-        let mut body = self.begin(user);
-        let eviction = std::mem::replace(&mut body.evicted, oneshot::channel().1);
+    fn streamed(&'static self, user: &str, bytes: usize) -> Option<(Buffered, Grant)> {
+        let body = self.begin(user);
         let mut state = self.state();
         let own = state.held()[user] + bytes;
         while state.used + bytes + own > self.budget {
             let held = state.held();
-            let can_end = |other: &Body| !other.evict.is_closed() && other.is_slow(self.slow);
-            let (&victim, _) = state.all.iter().find(|(_, other)| can_end(other) && held[other.user.as_str()] > own)?;
-            // The response may have begun just now.
-            let _ = state.remove(victim)?.evict.send(());
+            let can_end = |other: &Body| other.is_slow(self.slow) && held[other.user.as_str()] > own;
+            let (&victim, _) = state.all.iter().find(|(_, other)| can_end(other))?;
+            state.remove(victim)?.withdrawal?.withdraw();
         }
         state.used += bytes;
-        state.all.entry(body.id).and_modify(|body| body.bytes = bytes);
-        Some((body, eviction))
+        let entry = state.all.get_mut(&body.id).expect("a new body is not evicted");
+        entry.bytes = bytes;
+        let withdrawal = entry.withdrawal.insert(Arc::default()).clone();
+        Some((body, Grant::new(withdrawal, ())))
     }
 }
 
@@ -223,15 +226,14 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_upload_yields_to_a_lighter_user() {
-        static OLD: Bodies = Bodies::new(60, Duration::ZERO);
-        static RECENT: Bodies = Bodies::new(60, Duration::MAX);
+    fn old_upload_yields_to_a_lighter_user() {
+        static OLD: Bodies = Bodies::new(50, Duration::ZERO);
+        static RECENT: Bodies = Bodies::new(50, Duration::MAX);
         for (bodies, evicts) in [(&OLD, true), (&RECENT, false)] {
-            let (_answered, _) = bodies.streamed("a", 10).expect("room");
-            let mut held = ["a", "a", "b", "c"].map(|user| bodies.streamed(user, 10).expect("room"));
+            let held = ["b", "a", "a", "c"].map(|user| bodies.streamed(user, 10).expect("room"));
             assert!(bodies.streamed("a", 10).is_none());
             assert_eq!(bodies.streamed("d", 10).is_some(), evicts);
-            assert_eq!(held.each_mut().map(|(_, eviction)| eviction.try_recv().is_ok()), [evicts, false, false, false]);
+            assert_eq!(held.map(|(_, grant)| grant.is_withdrawn()), [false, evicts, false, false]);
         }
         assert_eq!(OLD.state().used, 0);
     }

@@ -22,7 +22,7 @@ use async_trait::async_trait;
 use platform::capacity;
 use registry::Change;
 
-pub(crate) use self::bodies::{Buffered, Eviction, unless_evicted};
+pub(crate) use self::bodies::{Buffered, unless_evicted};
 use self::leases::{Lease, Leases};
 use crate::request::Request;
 

@@ -130,7 +130,7 @@ impl Pipeline {
         not_ready::step(self, &request)?;
         Upload::of(&request).during(pin!(concurrency::step(self, &mut request, recorder, reply))).await?;
         Upload::of(&request).during(pin!(authorize::step(authorizer, &request, recorder))).await?;
-        let eviction = upload::step(&mut request)?;
+        reply.grants.upload = upload::step(&mut request)?;
         reply.grants.permissions = tracked.map(TrackedAuthorizer::into_grants).unwrap_or_default();
         if request.extensions.get::<OnUpgrade>().is_some() {
             request.extensions.insert(reply.grants.clone());
@@ -138,7 +138,7 @@ impl Pipeline {
         let deadline = request.deadline;
         let mut routed = |request: &Request, handler| recorder.routed(request, handler);
         let handler = pin!(self.front.dispatch(request, &mut routed));
-        let handler = pin!(upload::enforce(eviction, handler));
+        let handler = pin!(upload::enforce(reply.grants.upload.clone(), handler));
         let served = reply.grants.unless_revoked(pin!(deadline::enforce(deadline, handler))).await;
         served.unwrap_or_else(|| Err(Status::unauthorized("Unauthorized"))).map_err(Stop::Status)
     }

@@ -11,7 +11,8 @@ use http_body::Body as _;
 
 use super::Stop;
 use crate::{
-    memory::{Buffered, Eviction, unless_evicted},
+    grants::{Grant, Grants},
+    memory::{Buffered, unless_evicted},
     request::Request,
     transport::{Peer, STREAM_WINDOW},
 };
@@ -42,27 +43,30 @@ impl Upload {
 }
 
 /// Reserves room for the body of a long-running request, which neither a seat nor a deadline bounds.
-pub(super) fn step(request: &mut Request) -> Result<Option<Eviction>, Stop> {
+pub(super) fn step(request: &mut Request) -> Result<Option<Arc<Grant>>, Stop> {
     if request.deadline.is_none()
         && let Upload(Some((user, bytes))) = Upload::of(request)
         && let Some(body) = &mut request.body
     {
-        let (reserved, eviction) = Buffered::streamed(&user.name, bytes)?;
+        let (reserved, grant) = Buffered::streamed(&user.name, bytes)?;
         body.hold(Box::new(reserved));
-        return Ok(Some(eviction));
+        return Ok(Some(Arc::new(grant)));
     }
     Ok(None)
 }
 
 /// Runs a handler until its body is evicted. The outcome is then unknown, so the error invites no retry.
 pub(super) async fn enforce<T>(
-    eviction: Option<Eviction>,
+    upload: Option<Arc<Grant>>,
     handler: Pin<&mut impl Future<Output = Result<T, Status>>>,
 ) -> Result<T, Status> {
-    let Some(eviction) = eviction else { return handler.await };
+    if upload.is_none() {
+        return handler.await;
+    }
+    let evicted = Box::pin(Grants { upload, ..Grants::default() }.withdrawn());
     tokio::select! {
         served = handler => served,
-        Ok(()) = eviction => {
+        () = evicted => {
             Err(Status::service_unavailable("the backend has not answered this upload, and other uploads need its room"))
         }
     }

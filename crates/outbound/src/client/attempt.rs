@@ -6,7 +6,7 @@ use http::{Request, Response};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use tokio::time::{Instant, timeout};
 
-use super::{ResponseBody, SendError, SendErrorKind, policy::Failure, replay::Replay};
+use super::{ResponseBody, SendError, SendErrorKind, policy::Failure, replay::Replay, upload::Upload};
 use crate::{balancer::SUSPICIOUS_WAIT, body::OutboundBody, connection::Activity, failure::find};
 
 /// The interval at which a request that has not been written is checked.
@@ -26,6 +26,7 @@ pub(super) async fn attempt<F: Future<Output = Result<Response<ResponseBody>, Se
     call_off: impl Fn(Duration) -> Option<Failure>,
 ) -> Result<Response<ResponseBody>, Failed> {
     let attempt = Attempt { connection: capture_connection(&mut request), begun: Instant::now() };
+    let upload = Upload::of(&mut request, &attempt.connection);
     // hyper drops a request's extensions before it writes the first byte.
     let marker = Arc::new(());
     request.extensions_mut().insert(marker.clone());
@@ -50,7 +51,8 @@ pub(super) async fn attempt<F: Future<Output = Result<Response<ResponseBody>, Se
             }
         }
     };
-    outcome.map_err(|error| Failed(attempt.classify(&error), Some(error)))
+    let response = outcome.map_err(|error| Failed(attempt.classify(&error), Some(error)))?;
+    Ok(response.map(|body| body.answering(upload)))
 }
 
 struct Attempt {

@@ -10,6 +10,7 @@ mod pools;
 mod replay;
 mod response;
 mod retry;
+mod upload;
 
 use std::{fmt, sync::Arc, time::Duration};
 

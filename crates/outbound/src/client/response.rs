@@ -11,7 +11,7 @@ use http::{Response, Version};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 
-use super::{channel::Channel, replay::Replay};
+use super::{channel::Channel, replay::Replay, upload::Upload};
 use crate::{
     balancer::{Outcome, Pending},
     body::BoxError,
@@ -23,6 +23,7 @@ pub struct ResponseBody {
     body: Tracked<Incoming>,
     is_http2: bool,
     _lease: Option<Arc<Channel>>,
+    _upload: Option<Upload>,
     _request: Option<Replay>,
     pending: Option<Pending>,
 }
@@ -38,9 +39,14 @@ impl ResponseBody {
             body: Tracked::new(body, small_frames),
             is_http2,
             _lease: lease,
+            _upload: None,
             _request: None,
             pending: None,
         })
+    }
+
+    pub(super) fn answering(self, upload: Option<Upload>) -> Self {
+        ResponseBody { _upload: upload.map(Upload::answered), ..self }
     }
 
     /// Lets the request's body go on streaming, and the request stay pending, for as long as this one lasts.

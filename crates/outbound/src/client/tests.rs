@@ -253,3 +253,33 @@ async fn announced_stream_limit_is_followed() {
     let watches = [burst().await, burst().await];
     assert!(watches.iter().flatten().all(|watch| watch.version() == Version::HTTP_2));
 }
+
+#[tokio::test]
+async fn abandoned_upload_closes_its_connection() {
+    static CHUNK: [u8; 1 << 20] = [0; 1 << 20];
+    for reply in ["", "HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n"] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let frames = futures_util::stream::repeat_with(|| Ok(http_body::Frame::data(Bytes::from_static(&CHUNK))));
+        let body: OutboundBody = StreamBody::new(frames).boxed_unsync();
+        let request = Request::post(format!("http://{}/", listener.local_addr().expect("bound"))).body(body);
+        let sending = tokio::spawn(async move {
+            let _response = plain_client(None).expect("a client").send(request.expect("a request")).await;
+            std::future::pending::<()>().await;
+        });
+        let (mut peer, _) = listener.accept().await.expect("a connection");
+        peer.read_u8().await.expect("the request begins");
+        peer.write_all(reply.as_bytes()).await.expect("written");
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        sending.abort();
+        // A closed socket answers with a reset.
+        let reset = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                if peer.write_all(b"x").await.is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), reset).await.expect("the client closes it");
+    }
+}
