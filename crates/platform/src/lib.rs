@@ -31,6 +31,7 @@ use portable as os;
 pub use process::process_collector;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
+    fs::FileType,
     process::{Resource, Rlimit, getrlimit, setrlimit},
 };
 
@@ -51,8 +52,20 @@ macro_rules! use_jemalloc {
     };
 }
 
-/// The bytes that a pipe or a socket takes without blocking, once it [is writable](wait_until_writable).
-pub const PIPE_BUF: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
+/// Returns how many of `length` bytes a file takes without blocking, once it [is writable](wait_until_writable). It
+/// assumes buffers of the default size.
+pub fn writable_length(file: BorrowedFd<'_>, length: usize) -> usize {
+    const PIPE_BUF: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
+    if length <= PIPE_BUF {
+        return length;
+    }
+    let is_nearly_empty = || rustix::io::ioctl_fionread(file).is_ok_and(|unread| unread <= 3 * PIPE_BUF as u64);
+    match rustix::fs::fstat(file).map(|stat| FileType::from_raw_mode(stat.st_mode)) {
+        Ok(FileType::Fifo) if !is_nearly_empty() => PIPE_BUF,
+        Ok(FileType::Fifo | FileType::Socket) => length.min(8 * PIPE_BUF),
+        _ => length,
+    }
+}
 
 /// Waits until a write would not block, and returns false after the timeout. A write that would fail does not block.
 pub fn wait_until_writable(file: BorrowedFd<'_>, timeout: Duration) -> bool {

@@ -65,7 +65,7 @@ impl Gap {
             let (chunk, later) = if is_stalled && self.is_torn {
                 (&b"\n"[..], rest)
             } else {
-                rest.split_at(rest.len().min(platform::PIPE_BUF))
+                rest.split_at(platform::writable_length(file, rest.len()))
             };
             let stream = stream.get_or_insert_with(&lock);
             stream.write_all(chunk)?;
