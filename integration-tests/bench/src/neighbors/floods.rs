@@ -101,7 +101,7 @@ impl Flood {
         let totals = [f64::from(answered.get()), received.get() as f64 / 1e6, cpu.as_secs_f64()];
         let [answers, megabytes, cpus] = totals.map(|total| figure(total / time.as_secs_f64()));
         let summary = format!("{answers} answers and {megabytes} MB a second, {cpus} CPUs, {} errors", errors.get());
-        Ok(Outcome { summary, is_good: errors.get() == 0 })
+        Ok(Outcome { summary, is_good: errors.get() == 0 && received.get() > 0 })
     }
 }
 
