@@ -151,7 +151,7 @@ async fn write_until_steady(scene: &Scene, gap: Duration) -> Result<Outcome> {
         }
     }
     let summary = format!("{failures} writes failed, the last after {} s", figure(last.as_secs_f64()));
-    Ok(Outcome { summary, is_good: last < OUTAGE })
+    Ok(Outcome { summary, is_good: failures > 0 && last < OUTAGE })
 }
 
 /// Sends a request after every `gap`, outside flow control. Yields whether each got its status.
