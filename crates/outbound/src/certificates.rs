@@ -40,12 +40,20 @@ pub(crate) fn register(registry: &Registry) {
 pub struct ServerCertificates {
     asker: Asker,
     pub(crate) shown: Arc<Flaws>,
+    /// The label under which their expiry is reported, if it is.
+    pub(crate) host: Option<String>,
 }
 
 impl ServerCertificates {
     /// Creates an instance that has seen no certificates.
     pub fn new(asker: Asker) -> Self {
-        ServerCertificates { asker, shown: Arc::default() }
+        ServerCertificates { asker, shown: Arc::default(), host: None }
+    }
+
+    /// Also reports when the certificates expire, in metrics with this `host` label.
+    #[must_use]
+    pub fn with_expiry(self, host: String) -> Self {
+        ServerCertificates { host: Some(host), ..self }
     }
 
     /// Records a response, and reports problems with the server's certificates as audit annotations.

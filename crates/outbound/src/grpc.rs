@@ -68,6 +68,7 @@ fn dialer(egress: Option<&Dial>, tls: ReloadingTls, with_tls: bool) -> Dial {
             server_name: None,
             alpn: &[HTTP2],
             allows_plain: false,
+            expiry: None,
             spares: Arc::default(),
         };
         Box::pin(async move {

@@ -7,7 +7,7 @@
 //! `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
 //! error messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig`
 //! file, `webhook_users` selects the `authenticator` for other webhooks, and `backoff` schedules retries. `redirect`
-//! follows redirects, and `answer` decodes responses.
+//! follows redirects, and `answer` decodes responses. `connector::expiry` reports when the servers' certificates expire.
 //!
 //! ```
 //! use std::{cell::Cell, time::Duration};

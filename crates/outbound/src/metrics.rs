@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use server_local::ServerLocal;
 
-use crate::{balancer, certificates};
+use crate::{balancer, certificates, connector::expiry};
 
 /// The metric families.
 struct Families {
@@ -63,6 +63,7 @@ pub fn register_requests(registry: &Registry) {
     let _ = registry.register(Box::new(resends.clone()));
     balancer::report::register(registry);
     certificates::register(registry);
+    expiry::register(registry);
 }
 
 /// Returns the guard that keeps a host's series.

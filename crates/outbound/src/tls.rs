@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use rustls::{ClientConfig, sign::SingleCertAndKey};
+use rustls::{ClientConfig, crypto::CryptoProvider, sign::SingleCertAndKey};
 use x509::{BundleError, PeerName, Roots, ServerVerifier};
 
 use crate::certificates::ServerCertificates;
@@ -62,11 +62,7 @@ pub(crate) fn tls_config(
 ) -> Result<ClientConfig, ClientError> {
     let provider = Arc::new(x509::provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
-    let verifier = match trust {
-        Trust::Anybody => ServerVerifier::insecure(&provider),
-        Trust::System => ServerVerifier::new(SYSTEM.clone(), &provider),
-        Trust::Bundle(pem) => ServerVerifier::new(Arc::new(Roots::from_bundle(pem)?), &provider),
-    };
+    let verifier = verifier(trust, &provider)?;
     let verifier = match certificates {
         Some(certificates) => verifier.noting(certificates.shown.clone()),
         None => verifier,
@@ -79,6 +75,14 @@ pub(crate) fn tls_config(
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
         }
         None => builder.with_no_client_auth(),
+    })
+}
+
+pub(crate) fn verifier(trust: Trust<'_>, provider: &CryptoProvider) -> Result<ServerVerifier, ClientError> {
+    Ok(match trust {
+        Trust::Anybody => ServerVerifier::insecure(provider),
+        Trust::System => ServerVerifier::new(SYSTEM.clone(), provider),
+        Trust::Bundle(pem) => ServerVerifier::new(Arc::new(Roots::from_bundle(pem)?), provider),
     })
 }
 

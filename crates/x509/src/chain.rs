@@ -179,7 +179,7 @@ impl Roots {
         false
     }
 
-    fn issuers(&self, subject: &[u8]) -> impl Iterator<Item = &Certificate> {
+    pub(super) fn issuers(&self, subject: &[u8]) -> impl Iterator<Item = &Certificate> {
         self.by_subject.get(subject).into_iter().flatten().map(|at| &self.all[*at])
     }
 }

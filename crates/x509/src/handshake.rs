@@ -73,6 +73,23 @@ impl ServerVerifier {
         ServerVerifier { flaws: Some(flaws), ..self }
     }
 
+    /// Returns the validity period, in Unix seconds, of the certificate whose expiry ends the trust in a server: its
+    /// own, an intermediate or a root. Returns `None` if the chain is not trusted now, or if any chain is.
+    pub fn limiting_validity(&self, chain: &[CertificateDer<'_>], name: &ServerName<'_>) -> Option<(i64, i64)> {
+        // Each attempt is a whole search, and the server chooses the intermediates.
+        const ATTEMPTS: usize = 4;
+        let roots = self.roots.as_ref()?;
+        let chain: Vec<Certificate> = chain.iter().map(|der| Certificate::parse(der).ok()).collect::<Option<_>>()?;
+        let (leaf, others) = chain.split_first()?;
+        let name = name.to_str();
+        let trusted_until = |time: i64| roots.verify(leaf, others, Purpose::Server(unescaped(&name)), time).ok();
+        // When one path ends, another may go on, through a renewed or cross-signed CA.
+        let ends = std::iter::successors(trusted_until(seconds(UnixTime::now())), |end| trusted_until(end + 1));
+        let end = ends.take(ATTEMPTS).last()?;
+        let issuers = chain.iter().flat_map(|certificate| roots.issuers(&certificate.raw_issuer));
+        chain.iter().chain(issuers).map(Certificate::validity).find(|validity| validity.1 == end)
+    }
+
     /// Verifies the certificates a server presents.
     fn judge(
         &self,

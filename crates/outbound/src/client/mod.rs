@@ -30,7 +30,7 @@ use crate::{
     balancer::{Balancer, Outcome},
     body::OutboundBody,
     certificates::ServerCertificates,
-    connector::{Connector, HTTP1},
+    connector::{Connector, HTTP1, expiry::ExpiryTracker},
     environment::Environment,
     rotation::Rotating,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
@@ -196,6 +196,10 @@ pub(crate) fn build(
     Kind { plain, certificates, environment }: Kind<'_>,
 ) -> Result<HttpsClient, ClientError> {
     let config = tls_config(trust, identity, certificates)?;
+    let expiry = match certificates.and_then(|certificates| certificates.host.as_deref()) {
+        Some(host) => ExpiryTracker::of(host, name.as_deref(), trust)?,
+        None => None,
+    };
     let name = name.as_deref().map(server_name).transpose()?;
     let (dial, environment) = (dial.cloned(), environment.unwrap_or_else(Environment::current));
     let build = move |config: ClientConfig| {
@@ -207,6 +211,7 @@ pub(crate) fn build(
             alpn: &[HTTP1],
             allows_plain: plain,
             spares: Arc::default(),
+            expiry: expiry.clone(),
         };
         Arc::new(Pools::new(connector, &environment))
     };

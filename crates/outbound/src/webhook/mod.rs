@@ -118,6 +118,7 @@ impl Webhook {
         Webhook {
             balancer: None,
             _series: metrics::owner(&shown_host),
+            certificates: ServerCertificates::new(Asker::Webhooks).with_expiry(shown_host.clone()),
             shown_host,
             target,
             origin,
@@ -130,7 +131,6 @@ impl Webhook {
             last_call: health::LastCall::default(),
             outcomes: Default::default(),
             user_agent: "kube-apiserver-admission",
-            certificates: ServerCertificates::new(Asker::Webhooks),
         }
     }
 

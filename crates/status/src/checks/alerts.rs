@@ -30,6 +30,7 @@ mod tests {
         let share = |kind| Check(kind, format!("> {FAILING_SHARE}"));
         let slow = |kind, limit: Duration| Check(kind, format!("> {}", limit.as_secs_f64()));
         let plain = |kind, comparison: &str| Check(kind, comparison.to_owned());
+        let expiring = |kind| Check(kind, format!("< {} * 86400", gauges::EXPIRING_SECONDS / 86_400));
         let space =
             format!(r#"< 2 * apiserver_storage_size_bytes{{job="apiserver"}} + {} * 1024^2"#, stores::RESERVE >> 20);
         BTreeMap::from([
@@ -51,7 +52,8 @@ mod tests {
             ("ConversionWebhookFailing", plain("ConversionWebhook", "> 0")),
             ("APIServiceUnavailable", plain("APIService", "== 1")),
             ("APIServiceErrors", share("FailingAPI")),
-            ("CertificateExpiring", Check("Certificate", format!("< {} * 86400", gauges::EXPIRING_SECONDS / 86_400))),
+            ("CertificateExpiring", expiring("Certificate")),
+            ("ExtensionCertificateExpiring", expiring("ExtensionCertificate")),
             ("ClientCertificateExpiring", Gap(CLIENT_CERTIFICATES)),
             ("BackupFailing", plain("Backup", "> 0")),
             ("BackupOverdue", plain("Backup", "> 2 *")),

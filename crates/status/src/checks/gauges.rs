@@ -1,5 +1,7 @@
 //! Backups, certificates, file descriptors and avoided endpoints, from their metrics.
 
+use std::collections::HashMap;
+
 use prometheus::proto::{Metric, MetricFamily};
 
 use crate::{
@@ -14,27 +16,47 @@ pub(super) const LAG_SECONDS: i64 = 90;
 /// The share of the allowed file descriptors that may be in use.
 pub(super) const DESCRIPTOR_SHARE: f64 = 0.8;
 
+/// For the server's own certificates and for those of the servers that it calls: the metrics, the problem, and its remedy.
+const CERTIFICATES: [(&str, &str, &str); 2] = [
+    (
+        "apiserver_certificate",
+        "Certificate",
+        "Replace its file. If the server generated it, the log says why it was not renewed.",
+    ),
+    (
+        "apiserver_outbound_certificate",
+        "ExtensionCertificate",
+        "Renew the certificate on each replica of this webhook or aggregated server, or its CA if that expires first.",
+    ),
+];
+
 pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
     let series =
         |name: &str| families.iter().find(|family| family.name() == name).map_or(&[][..], |family| family.get_metric());
     backups(|name| series(&format!("apiserver_backup_{name}")).first().map(value), now, report);
     descriptors(["process_open_fds", "process_max_fds"].map(|name| series(name).first().map(value)), report);
     series("apiserver_service_endpoint_avoided").iter().for_each(|metric| report.add(avoided(metric)));
-    for metric in series("apiserver_certificate_expiration_timestamp_seconds") {
-        let name = metric.get_label().first().map_or("", |label| label.value());
-        let seconds_left = value(metric) - now;
-        let mut lifetimes = series("apiserver_certificate_lifetime_seconds").iter();
-        let lifetime = lifetimes.find(|other| other.get_label() == metric.get_label()).map_or(i64::MAX, value);
-        if seconds_left < (lifetime / 4).clamp(0, EXPIRING_SECONDS) {
-            let time = duration(seconds_left.abs());
-            let message =
-                if seconds_left < 0 { format!("It expired {time} ago.") } else { format!("It expires in {time}.") };
-            let step = "Replace its file. If the server generated it, the log says why it was not renewed.";
-            report.add(Problem::new("Certificate", name, message, step));
+    for (prefix, kind, step) in CERTIFICATES {
+        let lifetimes: HashMap<&str, i64> =
+            series(&format!("{prefix}_lifetime_seconds")).iter().map(|it| (first_label(it), value(it))).collect();
+        for metric in series(&format!("{prefix}_expiration_timestamp_seconds")) {
+            let name = first_label(metric);
+            let seconds_left = value(metric) - now;
+            let lifetime = lifetimes.get(name).copied().unwrap_or(i64::MAX);
+            if seconds_left < (lifetime / 4).clamp(0, EXPIRING_SECONDS) {
+                let time = duration(seconds_left.abs());
+                let message =
+                    if seconds_left < 0 { format!("It expired {time} ago.") } else { format!("It expires in {time}.") };
+                report.add(Problem::new(kind, name, message, step));
+            }
+            report.certificates.push(Certificate { name: name.to_owned(), seconds_left });
         }
-        report.certificates.push(Certificate { name: name.to_owned(), seconds_left });
     }
     report.certificates.sort_by_key(|certificate| certificate.seconds_left);
+}
+
+fn first_label(metric: &Metric) -> &str {
+    metric.get_label().first().map_or("", |label| label.value())
 }
 
 /// Returns the value of a gauge or a counter.

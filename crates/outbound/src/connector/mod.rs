@@ -1,6 +1,8 @@
 //! Opens connections to other servers. The layers are those of Go's transport: a dialer (TCP or an egress proxy), an
 //! optional forward proxy, and TLS.
 
+pub(crate) mod expiry;
+
 use std::{
     io,
     sync::Arc,
@@ -11,13 +13,14 @@ use std::{
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
+use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower::Service;
 use traces::{Dial, Stream};
 use x509::PeerName;
 
+use self::expiry::ExpiryTracker;
 use crate::{
     connection::{Connection, Protocol},
     failure::{EgressError, transport},
@@ -40,6 +43,8 @@ const MAX_SHARED_DIALS: usize = 16;
 pub(crate) const HTTP1: &[u8] = b"http/1.1";
 pub(crate) const HTTP2: &[u8] = b"h2";
 
+type TlsStream = tokio_rustls::client::TlsStream<Box<dyn Stream>>;
+
 /// The way to a set of servers.
 #[derive(Clone)]
 pub(crate) struct Connector {
@@ -55,6 +60,8 @@ pub(crate) struct Connector {
     /// Whether URLs without TLS are allowed.
     pub(crate) allows_plain: bool,
     pub(crate) spares: Arc<Spares>,
+    /// Where the servers' certificates are recorded.
+    pub(crate) expiry: Option<Arc<ExpiryTracker>>,
 }
 
 impl Connector {
@@ -98,7 +105,11 @@ impl Connector {
         routed: (Box<dyn Stream>, Protocol),
     ) -> io::Result<(Box<dyn Stream>, Protocol)> {
         if uri.scheme_str() == Some("https") {
-            self.secure(routed.0, host_and_port(uri).0, self.alpn).await
+            let (stream, name) = self.start_tls(routed.0, host_and_port(uri).0, self.offering(self.alpn)).await?;
+            if let Some(expiry) = &self.expiry {
+                expiry.record(self, uri, &name, stream.get_ref().1);
+            }
+            Ok(with_protocol(stream))
         } else {
             Ok(routed)
         }
@@ -138,18 +149,44 @@ impl Connector {
         host: &str,
         alpn: &[&[u8]],
     ) -> io::Result<(Box<dyn Stream>, Protocol)> {
+        Ok(with_protocol(self.start_tls(stream, host, self.offering(alpn)).await?.0))
+    }
+
+    /// Connects without resuming a session, so that the server presents its current certificate.
+    pub(crate) async fn full_handshake(&self, uri: &Uri) -> io::Result<(TlsStream, ServerName<'static>)> {
+        // Go logs an error for an HTTP/2 connection that ends without a preface.
+        let mut config = self.offering(&[]);
+        config.resumption = Resumption::disabled();
+        self.start_tls(self.tunnel(uri).await?, host_and_port(uri).0, config).await
+    }
+
+    fn offering(&self, alpn: &[&[u8]]) -> ClientConfig {
+        let mut config = ClientConfig::clone(&self.tls);
+        config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
+        config
+    }
+
+    /// Returns the stream, and the name that its certificate was verified for.
+    async fn start_tls(
+        &self,
+        stream: Box<dyn Stream>,
+        host: &str,
+        config: ClientConfig,
+    ) -> io::Result<(TlsStream, ServerName<'static>)> {
         let name = match &self.server_name {
             Some(name) => name.clone(),
             None => server_name(unbracketed(host)).map_err(io::Error::other)?,
         };
-        let mut config = ClientConfig::clone(&self.tls);
-        config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
         let (config, name) = name.handshake(Arc::new(config));
-        let handshake = timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, stream)).await;
+        let handshake = timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name.clone(), stream)).await;
         let stream = handshake.map_err(|_| failed("net/http: TLS handshake timeout".to_owned()))??;
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
-        Ok((Box::new(stream), if is_http2 { Protocol::Http2 } else { Protocol::Http1 }))
+        Ok((stream, name))
     }
+}
+
+fn with_protocol(stream: TlsStream) -> (Box<dyn Stream>, Protocol) {
+    let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
+    (Box::new(stream), if is_http2 { Protocol::Http2 } else { Protocol::Http1 })
 }
 
 fn failed(why: String) -> io::Error {
