@@ -35,7 +35,9 @@ use storage::cache::Object;
 pub(crate) use tables::Tables;
 
 use self::{generation::ServedGeneration, schemas::Schemas, webhook::Webhook};
-use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, has_bad_ca_bundle, is_true};
+use crate::definition::{
+    Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, condition, has_bad_ca_bundle, is_true,
+};
 
 /// The storage paths of built-in resources that have the form of a custom resource's.
 const BUILT_IN_PATHS: [&str; 2] =
@@ -104,6 +106,7 @@ impl Served {
         let lister = Lister::of_schemas(stored.clone(), &rows, &schemas.fingerprint(), &dependencies.backing);
         let generation = ServedGeneration::new(crd, &schemas, &lister, dependencies);
         lister.set_generation(generation.clone());
+        lister.set_migrated(is_migrated(view));
         if let Some(previous) = previous {
             previous.generation.replaced.cancel();
             previous.registry.mark_outdated();
@@ -141,6 +144,7 @@ impl Served {
     /// Applies a change that left the CRD's spec alone. Returns whether the rows changed.
     pub(crate) fn update(&mut self, view: Definition<'_>, text: &Bytes, dependencies: &Dependencies) -> bool {
         self.share(text);
+        self.registry.set_migrated(is_migrated(view));
         let (names, terminating) = (view.accepted_names(), is_terminating(view));
         if names == self.names && terminating == self.terminating && visibility(view) == self.visibility {
             return false;
@@ -196,6 +200,11 @@ fn visibility(definition: Definition<'_>) -> Visibility {
     } else {
         Visibility::Unlisted
     }
+}
+
+/// Returns whether `--migrate-custom-resources` has ever begun on a CRD, on any replica.
+fn is_migrated(definition: Definition<'_>) -> bool {
+    condition(definition.0, "StorageMigrated").is_some()
 }
 
 fn is_terminating(definition: Definition<'_>) -> bool {

@@ -1,6 +1,9 @@
 //! Tracks field ownership in `managedFields`, connecting writes to the apply engine.
 
-use std::{cell::RefCell, sync::Mutex};
+use std::{
+    cell::RefCell,
+    sync::{Mutex, atomic::Ordering::SeqCst},
+};
 
 use apimachinery::{
     Str, Value,
@@ -31,9 +34,11 @@ use crate::{
 ///
 /// The engine is pure, but a conversion may need a remote call. The engine then sees a failure, and is rerun once the
 /// result is available.
+#[derive(Default)]
 struct Siblings<'a> {
     rows: &'a [Resource],
     subresource: &'a str,
+    is_migrated: bool,
     answers: &'a [Answer],
     asked: RefCell<Option<Question>>,
 }
@@ -63,6 +68,10 @@ impl Siblings<'_> {
 impl Versions for Siblings<'_> {
     fn schema(&self, version: &str) -> Option<&Schema> {
         self.row(version).map(|row| &*row.schema)
+    }
+
+    fn is_migrated(&self) -> bool {
+        self.is_migrated
     }
 
     /// For a custom resource, upstream knows only those of the status in other versions.
@@ -110,8 +119,13 @@ fn as_typed(row: &Resource, object: Value) -> Value {
 async fn with_answers<T>(registry: &Registry, subresource: &str, mut run: impl FnMut(&Siblings<'_>) -> T) -> T {
     let mut answers: Vec<Answer> = Vec::new();
     loop {
-        let siblings =
-            Siblings { rows: registry.versions(), subresource, answers: &answers, asked: RefCell::default() };
+        let siblings = Siblings {
+            rows: registry.versions(),
+            subresource,
+            is_migrated: registry.lister().is_migrated.load(SeqCst),
+            answers: &answers,
+            asked: RefCell::default(),
+        };
         let result = run(&siblings);
         let Some(question) = siblings.asked.into_inner() else { return result };
         if answers.len() == MAX_QUESTIONS {
@@ -195,7 +209,7 @@ pub(crate) async fn track(
 
 /// Records the managed fields of a virtual object (a review), which is returned but not stored.
 pub fn track_virtual(row: &Resource, options: &WriteOptions, new: &mut Value) {
-    let alone = Siblings { rows: &[], subresource: "", answers: &[], asked: RefCell::default() };
+    let alone = Siblings::default();
     with_write(row, &alone, &options.field_manager, "", |w| apply::track_update(None, new, &row.schema, w));
     omit_zero_times(new);
 }

@@ -67,6 +67,18 @@ pub trait Versions {
         false
     }
 
+    /// Returns whether a migration may have moved the objects' managers, or stored defaults that their versions lack.
+    /// An entry then holds whatever fields its version lacks, and outlasts that version. Differs: upstream fails such an
+    /// apply, and drops such entries.
+    fn is_migrated(&self) -> bool {
+        false
+    }
+
+    /// Returns whether clients may still write in a version, so that [`MovedManagers`] must not disturb them.
+    fn has_clients(&self, _version: &str) -> bool {
+        false
+    }
+
     /// Returns whether the write's [`ResetFields`] also hold for the managers of another version than the request's.
     fn resets_in(&self, _version: &str) -> bool {
         true

@@ -3,15 +3,17 @@
 //! An entry in another version is dropped with that version, and fails applies once the object has a field that the
 //! version lacks. Differs: upstream leaves each entry in the version in which its manager last wrote.
 
+mod early;
+
 use std::collections::{BTreeMap, HashMap};
 
 use super::{
     ConvertError, Versions,
     compare::compare,
-    field_set::{FieldSet, children, has_children, is_member, node},
+    field_set::{FieldSet, children, has_children, node},
     managers::{Entry, Identity, Managers, without_managers},
     of_value::field_set,
-    reconcile::{child_type, reconcile},
+    reconcile::{declared_fields, reconcile},
     set_managers,
     translate::{Translator, Version},
     types::Type,
@@ -22,13 +24,14 @@ use crate::{Map, Str, Value};
 /// The fields that an object's managers of other versions own in the object's version.
 #[derive(Debug, Default)]
 pub struct MovedManagers {
-    /// Each entry of another version, with its fields after the move; `None` if that version no longer exists.
-    moves: HashMap<Identity, (Entry, Option<FieldSet>)>,
+    /// Each entry of another version, and what becomes of it.
+    moves: HashMap<Identity, (Entry, Entry)>,
 }
 
 impl MovedManagers {
     /// Finds the fields, which takes a few conversions for each that has another path or value in the two versions.
-    /// `original` is the state that `object` was converted from, or the object itself.
+    /// `original` is the state that `object` was converted from, or the object itself. The entries of a version that
+    /// [has clients](Versions::has_clients) stay in it if those could notice the move.
     ///
     /// # Errors
     /// The object does not convert or does not fit its type, or too many of its fields differ.
@@ -41,15 +44,14 @@ impl MovedManagers {
         }
         let mut moves = HashMap::new();
         for (from, entries) in by_version {
-            let sets = match versions.schema(&from) {
+            let moved = match versions.schema(&from) {
                 Some(schema) => {
                     let between = Between { versions, object: &bare, from: (from.as_str(), schema), to };
                     between.moved(&entries, &without_managers(original))?
                 }
-                None => Vec::new(),
+                None => entries.clone(),
             };
-            let mut sets = sets.into_iter();
-            moves.extend(entries.into_iter().map(|entry| (entry.identity(), (entry, sets.next()))));
+            moves.extend(entries.into_iter().zip(moved).map(|(entry, moved)| (entry.identity(), (entry, moved))));
         }
         Ok(MovedManagers { moves })
     }
@@ -62,13 +64,12 @@ impl MovedManagers {
             if known.version != entry.version || known.set != entry.set {
                 return None;
             }
-            if let Some(set) = moved {
-                (entry.set, entry.version, is_changed) = (set.clone(), version.into(), true);
+            if moved.version != entry.version || moved.set != entry.set {
+                (entry.set, entry.version, is_changed) = (moved.set.clone(), moved.version.clone(), true);
             }
         }
         let mut object = object.clone();
         if is_changed {
-            managers.0.retain(|entry| !entry.set.is_empty());
             // Entries are stored by time, and a merged one takes the time of its first part.
             managers.0.reverse();
             managers.merge_repeated();
@@ -88,26 +89,17 @@ struct Between<'a> {
 }
 
 impl Between<'_> {
-    /// Returns the fields of each entry in the version `to`.
-    fn moved(&self, entries: &[Entry], original: &Value) -> Result<Vec<FieldSet>, ConvertError> {
-        let (from, to) = (Type::root(self.from.1), Type::root(self.to.1));
-        validate(self.object, to, true)
+    /// Returns what becomes of each entry.
+    fn moved(&self, entries: &[Entry], original: &Value) -> Result<Vec<Entry>, ConvertError> {
+        let from = Type::root(self.from.1);
+        validate(self.object, Type::root(self.to.1), true)
             .map_err(|why| failure(format!("it does not fit the schema of {}: {why}", self.to.0)))?;
         let source = self.versions.convert(self.object, self.to.0, self.from.0)?;
-        let (in_source, in_target) = (all_fields(&source, from)?, all_fields(self.object, to)?);
-        let (source_values, target_values) = (field_set(&source, from), field_set(self.object, to));
-
-        // A value that has the same path in both versions is taken to be the same field.
-        let differing = compare(&source, self.object, from).map_or_else(|_| in_source.clone(), |found| found.modified);
-        let same_values = source_values.intersection(&target_values).difference(&differing);
-        let containers =
-            FieldSet(Map::from_entries(parents(&in_source.0))).union(&in_source.difference(&source_values));
-        let same = same_values.union(&containers.intersection(&in_target));
 
         // Managers share a field by sending the same value. Once the conversion has respelled or omitted it, each
         // one's apply would conflict with the others. So they give it up, and get it back with their next apply.
         let mut sets: Vec<FieldSet> = entries.iter().map(|entry| reconcile(&entry.set, from, None)).collect();
-        let mut unchanged = in_source.clone();
+        let mut unchanged = all_fields(&source, from)?;
         if version_of(original) == self.from.0 {
             unchanged = unchanged.difference(&compare(original, &source, from).map_err(failure)?.modified);
         }
@@ -116,13 +108,36 @@ impl Between<'_> {
             *set = set.difference(&given_up);
         }
 
+        let (version, sets) = match self.corresponding(&sets, &source) {
+            moved if !self.versions.has_clients(self.from.0) => (self.to.0, moved?),
+            Ok(moved) if self.is_unnoticeable(entries, &sets, &moved, &source) => (self.to.0, moved),
+            _ => (self.from.0, sets),
+        };
+        Ok(entries
+            .iter()
+            .zip(sets)
+            .map(|(entry, set)| Entry { set, version: version.into(), ..entry.clone() })
+            .collect())
+    }
+
+    /// Returns each set in the version `to`. `source` is the object in the version `from`.
+    fn corresponding(&self, sets: &[FieldSet], source: &Value) -> Result<Vec<FieldSet>, ConvertError> {
+        let (from, to) = (Type::root(self.from.1), Type::root(self.to.1));
+        let (in_source, in_target) = (all_fields(source, from)?, all_fields(self.object, to)?);
+        let (source_values, target_values) = (field_set(source, from), field_set(self.object, to));
+
+        // A value that has the same path in both versions is taken to be the same field.
+        let differing = compare(source, self.object, from).map_or_else(|_| in_source.clone(), |found| found.modified);
+        let same_values = source_values.intersection(&target_values).difference(&differing);
+        let same = same_values.union(&containers(&in_source, &source_values).intersection(&in_target));
+
         let others: Vec<FieldSet> = sets.iter().map(|set| set.intersection(&source_values).difference(&same)).collect();
         let moved = sets.iter().zip(self.translated(&others)?).map(|(set, found)| {
             // An applied `{}` is no longer a value once it has defaults.
             let filled = found.intersection(set).difference(&FieldSet(Map::from_entries(parents(&found.0))));
             let translated = found.intersection(&target_values).union(&filled).difference(&same_values);
             // An omitted zero keeps its owner.
-            let omitted = FieldSet(Map::from_entries(declared(&set.difference(&in_source).0, to)));
+            let omitted = declared_fields(&set.difference(&in_source), to);
             reconcile(&set.intersection(&same).union(&translated).union(&omitted), to, None)
         });
         Ok(moved.collect())
@@ -180,19 +195,15 @@ fn all_fields(object: &Value, ty: Type<'_>) -> Result<FieldSet, ConvertError> {
     Ok(compare(&Value::object(), object, ty).map_err(failure)?.added)
 }
 
+/// Returns those of an object's fields that only hold others.
+fn containers(all: &FieldSet, values: &FieldSet) -> FieldSet {
+    FieldSet(Map::from_entries(parents(&all.0))).union(&all.difference(values))
+}
+
 /// Returns the children of a set without their leaves.
 fn parents(set: &Map) -> Vec<(Str, Value)> {
     let inner = children(set).filter(|(_, below)| has_children(below));
     inner.filter_map(|(key, below)| Some((key.clone(), node(true, parents(below))?))).collect()
-}
-
-/// Returns the children of a set that a type can have.
-fn declared(set: &Map, ty: Type<'_>) -> Vec<(Str, Value)> {
-    let kept = |(key, below): (&Str, &Map)| {
-        let inner = declared(below, child_type(ty, key)?);
-        Some((key.clone(), node(is_member(below), inner)?))
-    };
-    children(set).filter_map(kept).collect()
 }
 
 fn version_of(object: &Value) -> &str {

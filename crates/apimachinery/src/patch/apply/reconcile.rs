@@ -56,6 +56,19 @@ fn reconcile_node(set: &Map, ty: Type<'_>, written: Option<&Map>) -> Option<Valu
     }
 }
 
+/// Returns the part of a set that a type can have.
+pub(super) fn declared_fields(set: &FieldSet, ty: Type<'_>) -> FieldSet {
+    FieldSet(Map::from_entries(declared(&set.0, ty)))
+}
+
+fn declared(set: &Map, ty: Type<'_>) -> Vec<(Str, Value)> {
+    let kept = |(key, below): (&Str, &Map)| {
+        let inner = declared(below, child_type(ty, key)?);
+        Some((key.clone(), node(is_member(below), inner)?))
+    };
+    children(set).filter_map(kept).collect()
+}
+
 /// Returns the type of the child at a path element.
 pub(super) fn child_type<'s>(ty: Type<'s>, key: &str) -> Option<Type<'s>> {
     static LIST: LazyLock<Value> = LazyLock::new(|| Value::Array(Arc::default()));

@@ -68,6 +68,11 @@ impl<'s> Type<'s> {
         Type { kind, preserve: schema.preserve_unknown_fields }
     }
 
+    /// Returns the type that also allows undeclared members.
+    pub(super) fn preserving(self) -> Self {
+        Type { preserve: true, ..self }
+    }
+
     fn of(schema: &'s Schema, preserve: bool) -> Self {
         let kind = if schema.embedded_resource { Kind::Whole(schema) } else { Kind::Schema(schema) };
         Type { kind, preserve: preserve || schema.preserve_unknown_fields }

@@ -10,7 +10,7 @@ use super::{
     managers::{Entry, Managers},
     merge::merge,
     of_value::field_set,
-    reconcile::{reconcile, with_named_members},
+    reconcile::{declared_fields, reconcile, with_named_members},
     remove::remove,
     translate::Translator,
     types::Type,
@@ -109,8 +109,13 @@ impl<'a> Updater<'a> {
         Type::root(self.schema)
     }
 
-    /// Returns the type in a version; none if the version no longer exists.
+    /// Returns the type that the object must fit in a version; none if the version no longer exists.
     fn at(&self, version: &str) -> Option<Type<'a>> {
+        let ty = self.declared_at(version)?;
+        Some(if version != self.version && self.versions.is_migrated() { ty.preserving() } else { ty })
+    }
+
+    fn declared_at(&self, version: &str) -> Option<Type<'a>> {
         // As in upstream, versions of another group are unknown here (Events have two groups).
         match version {
             _ if version == self.version => Some(self.ty()),
@@ -153,15 +158,24 @@ impl<'a> Updater<'a> {
         if !super::is_custom(self.schema) {
             return managers.0.iter().all(|entry| group(&entry.version) == group(self.version));
         }
-        let fits =
-            |entry: &Entry| self.at(&entry.version).is_some_and(|ty| reconcile(&entry.set, ty, None) == entry.set);
+        let fits = |entry: &Entry| {
+            self.declared_at(&entry.version).is_some_and(|ty| reconcile(&entry.set, ty, None) == entry.set)
+        };
         managers.0.iter().all(fits)
     }
 
     /// Reconciles all sets with the current types, dropping entries of removed versions. `changed` holds the fields
     /// that the write changes, if they are known already.
     fn reconcile(&self, managers: &mut Managers, changed: Option<&FieldSet>) {
-        managers.0.retain_mut(|entry| match self.at(&entry.version) {
+        let is_removed = |entry: &Entry| self.declared_at(&entry.version).is_none();
+        if self.versions.is_migrated() && managers.0.iter().any(is_removed) {
+            for entry in managers.0.iter_mut().filter(|entry| is_removed(entry)) {
+                entry.set = declared_fields(&entry.set, self.ty());
+                entry.version = self.version.into();
+            }
+            managers.merge_repeated();
+        }
+        managers.0.retain_mut(|entry| match self.declared_at(&entry.version) {
             Some(ty) => {
                 entry.set = reconcile(&entry.set, ty, changed.filter(|_| entry.version == self.version));
                 true
@@ -357,6 +371,10 @@ impl<'a> Updater<'a> {
             Some(last) if is_whole => {
                 let (managers, last) = self.translated(live, managers, last);
                 self.prune(&merged, &managers, &last)
+            }
+            // On the way through the managers' versions, a webhook may omit a zero that is being applied.
+            Some(last) if self.versions.is_migrated() => {
+                self.prune(&merged, managers, last).and_then(|pruned| Ok(merge(&pruned, config, self.ty())?))
             }
             Some(last) => self.prune(&merged, managers, last),
             None => Ok(merged),

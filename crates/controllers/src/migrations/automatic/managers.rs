@@ -11,6 +11,8 @@ use apimachinery::{
 use registry::{Lister, resource::Resource};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::kinds::StoredKind;
+
 /// A conversion that the search waits for.
 struct Request {
     object: Value,
@@ -21,13 +23,15 @@ struct Request {
 /// A resource's versions, for a thread that may block.
 struct BlockingVersions {
     lister: Arc<Lister>,
+    served: Vec<Str>,
     requests: mpsc::Sender<Request>,
 }
 
 /// Finds what the managers of `object`, which is in the storage version, own there. It was converted from `original`.
-pub(super) async fn find(lister: &Arc<Lister>, object: &Value, original: &Value) -> Result<MovedManagers, Status> {
+pub(super) async fn find(kind: &StoredKind, object: &Value, original: &Value) -> Result<MovedManagers, Status> {
+    let lister = &kind.lister;
     let (requests, mut received) = mpsc::channel(1);
-    let versions = BlockingVersions { lister: lister.clone(), requests };
+    let versions = BlockingVersions { lister: lister.clone(), served: kind.versions.clone(), requests };
     let states = (object.clone(), original.clone());
     let search = tokio::task::spawn_blocking(move || MovedManagers::find(&states.0, &states.1, &versions));
     while let Some(Request { object: probe, to, reply }) = received.recv().await {
@@ -54,6 +58,10 @@ pub(super) fn row_of<'a>(lister: &'a Lister, api_version: &str) -> Result<&'a Re
 impl Versions for BlockingVersions {
     fn schema(&self, version: &str) -> Option<&Schema> {
         row_of(&self.lister, version).ok().map(|row| &*row.schema)
+    }
+
+    fn has_clients(&self, version: &str) -> bool {
+        row_of(&self.lister, version).is_ok_and(|row| self.served.contains(&row.version))
     }
 
     fn convert(&self, object: &Value, _from: &str, to: &str) -> Result<Value, ConvertError> {

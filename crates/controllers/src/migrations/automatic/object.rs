@@ -59,7 +59,7 @@ pub(super) async fn migrate(client: &Client, kind: &StoredKind, mut value: KeyVa
         let mut result = offload::once(size, || moved.applied_to(&object));
         if result.is_none() {
             let served = if is_old { object.clone() } else { read(kind, &value)? };
-            moved = managers::find(lister, &served, &original).await?;
+            moved = managers::find(kind, &served, &original).await?;
             result = offload::once(size, || moved.applied_to(&object));
         }
         let object = result.ok_or_else(|| Status::unknown_error("its managedFields are malformed"))?;
