@@ -27,7 +27,7 @@ use registry::{
 use self::scan::{judge, scan};
 use crate::{
     definition::{Definition, PROTECT, UNPROTECT},
-    impact::CrdChange,
+    impact::{CrdChange, Webhooks},
     serving::{Dependencies, idle_lister, unserved_webhook},
 };
 
@@ -138,12 +138,13 @@ impl Guard {
             return Ok(());
         }
         // A warning is not worth making every update of the CRD wait for its webhook.
-        let (limit, webhook) = if is_protected {
-            (MAX_PROTECTION_TIME, offload::once(usize::MAX, || unserved_webhook(Definition(new), &self.dependencies)))
+        let (limit, webhooks) = if is_protected {
+            let of = |crd| offload::once(usize::MAX, || unserved_webhook(Definition(crd), &self.dependencies));
+            (MAX_PROTECTION_TIME, of(new).map(|new| Webhooks { old: of(old), new }))
         } else {
             (MAX_WARNING_TIME, None)
         };
-        let impact = judge(&lister, &a.user.name, limit, &change, webhook.as_deref()).await;
+        let impact = judge(&lister, &a.user.name, limit, &change, webhooks.as_ref()).await;
         if is_protected && (impact.loses_data() || !impact.is_complete()) {
             let harm = if impact.loses_data() { "the change loses data" } else { "not all of them could be checked" };
             let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use apimachinery::{Value, meta::status::Status};
 use generic_server::offload;
-use registry::{Lister, resource::RemoteConversion};
+use registry::Lister;
 use storage::KeyValue;
 use tokio::time::{Instant, timeout};
 
-use crate::impact::{CrdChange, Impact, StoredPages, decode_stored};
+use crate::impact::{CrdChange, Impact, StoredPages, Webhooks, decode_stored};
 
 /// How long a scan keeps a CPU before other requests get their turn.
 const TURN: Duration = Duration::from_millis(50);
@@ -35,13 +35,13 @@ pub(super) async fn scan(
     timeout(limit, all).await.map_err(|_| late(limit))?
 }
 
-/// Finds what a change does to the objects. With a `webhook`, that includes the versions which only it can reach.
+/// Finds what a change does to the objects. With `webhooks`, that includes the versions which only they reach.
 pub(super) async fn judge(
     lister: &Lister,
     user: &str,
     limit: Duration,
     change: &CrdChange,
-    webhook: Option<&dyn RemoteConversion>,
+    webhooks: Option<&Webhooks>,
 ) -> Impact {
     let mut impact = Impact::default();
     let all = async {
@@ -50,13 +50,13 @@ pub(super) async fn judge(
             for batch in page.chunks(page.len().div_ceil(BATCHES_PER_PAGE)) {
                 let mut judged = Vec::new();
                 let mut visit = |stored: Option<Value>| match stored {
-                    Some(stored) if webhook.is_some() => judged.push((stored.clone(), change.effects(&stored))),
+                    Some(stored) if webhooks.is_some() => judged.push((stored.clone(), change.effects(&stored))),
                     Some(stored) => impact.add(&stored, change.effects(&stored)),
                     None => impact.add_unreadable(),
                 };
                 visit_all(batch, user, &mut visit).await?;
-                if let Some(webhook) = webhook {
-                    change.ask_webhook(webhook, &mut judged).await?;
+                if let Some(webhooks) = webhooks {
+                    change.ask_webhook(webhooks, &mut judged).await?;
                     judged.into_iter().for_each(|(stored, effects)| impact.add(&stored, effects));
                 }
             }

@@ -15,6 +15,7 @@ use registry::{
     resource::{Resource, WriteContext},
 };
 
+pub(crate) use self::webhook::Webhooks;
 use super::difference::{Difference, lost_fields};
 use crate::{definition::Definition, serving::unserved_rows};
 

@@ -13,7 +13,7 @@ use apimachinery::{
 };
 
 /// The most fields that are named for one object.
-const MAX_FIELDS: usize = 100;
+pub(super) const MAX_FIELDS: usize = 100;
 
 /// The states of a value on its way to the storage version and back.
 #[derive(Clone, Copy)]
@@ -116,7 +116,7 @@ impl States<'_> {
 }
 
 /// Returns a member's schema, and whether it is known to be an optional field.
-fn member<'a>(parent: Option<&'a Schema>, name: &str) -> (Option<&'a Schema>, bool) {
+pub(super) fn member<'a>(parent: Option<&'a Schema>, name: &str) -> (Option<&'a Schema>, bool) {
     match parent.map(|parent| &parent.shape) {
         Some(Shape::Map(values)) => (Some(&**values), false),
         Some(Shape::Object(object)) => match object.field(name) {
@@ -128,7 +128,7 @@ fn member<'a>(parent: Option<&'a Schema>, name: &str) -> (Option<&'a Schema>, bo
 }
 
 /// A struct is never a zero: that `selfSigned: {}` is present has a meaning. Without a schema, any object may be one.
-fn is_zero(value: &Value, schema: Option<&Schema>) -> bool {
+pub(super) fn is_zero(value: &Value, schema: Option<&Schema>) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(yes) => !yes,

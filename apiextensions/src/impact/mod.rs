@@ -7,12 +7,14 @@
 mod change;
 mod difference;
 mod loss;
+mod omitted;
 mod pages;
 mod round_trip;
 mod summary;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use change::Webhooks;
 pub use change::{CrdChange, Effect, EffectKind};
 pub use difference::lost_fields;
 pub(crate) use loss::lost_on_round_trip;

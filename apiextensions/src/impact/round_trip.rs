@@ -8,7 +8,10 @@ use apimachinery::{Value, meta::status::Status, schema};
 use generic_server::offload;
 use registry::resource::{RemoteConversion, Resource};
 
-use super::loss::{find_pruned_zeros, lost_on_round_trip};
+use super::{
+    loss::{find_pruned_zeros, lost_on_round_trip},
+    omitted,
+};
 
 /// What becomes of an object in another version.
 #[non_exhaustive]
@@ -35,17 +38,15 @@ pub async fn round_trip(
     size: usize,
 ) -> Result<Vec<RoundTrip>, Status> {
     let read = objects.iter().map(|(_, read)| read.clone()).collect();
-    let returned = webhook.convert_unpruned(read, &other.api_version()).await?;
+    let returned = webhook.probe(read, &other.api_version()).await?;
     let converted = offload::once(size, || {
         returned.iter().map(|object| defaulted(other, pruned(other, object))).collect::<Result<Vec<_>, _>>()
     })?;
-    let back = webhook.convert_unpruned(converted.clone(), &own.api_version()).await?;
+    let back = webhook.probe(converted.clone(), &own.api_version()).await?;
     // A second trip, on which no schema acts, shows what the webhook itself omits.
-    let bare = if converted == returned {
-        back.clone()
-    } else {
-        webhook.convert_unpruned(returned.clone(), &own.api_version()).await?
-    };
+    let bare =
+        if converted == returned { back.clone() } else { webhook.probe(returned.clone(), &own.api_version()).await? };
+    let dropped = omitted::dropped_zeros(webhook, objects, &back, own, other, size).await;
     let judge = |(i, converted): (usize, Value)| {
         let (stored, read) = &objects[i];
         let mut declared = returned[i].clone();
@@ -57,7 +58,7 @@ pub async fn round_trip(
         let on_read = lost(&pruned(own, stored), &back);
         // The next write through the object's own version adds that version's defaults.
         let on_write = lost(read, &defaulted(own, back)?);
-        Ok(RoundTrip { converted, undeclared, lost: &on_read | &on_write })
+        Ok(RoundTrip { converted, undeclared, lost: &(&on_read | &on_write) | &dropped[i] })
     };
     offload::once(size, || converted.into_iter().enumerate().map(judge).collect())
 }

@@ -148,6 +148,17 @@ impl Webhook {
     }
 }
 
+/// An apply can prune an object down to its kind and apiVersion, which leaves a webhook nothing to convert.
+fn converted_if_empty(objects: &[Value], api_version: &str) -> Option<Value> {
+    let [object] = objects else { return None };
+    if !object.as_object()?.keys().all(|name| matches!(name.as_str(), "kind" | "apiVersion")) {
+        return None;
+    }
+    let mut converted = object.clone();
+    converted.set(&["apiVersion"], api_version);
+    Some(converted)
+}
+
 /// Describes the converted objects for errors, using the item kind even for a list.
 fn shown(objects: &[Value]) -> String {
     let text = |key: &str| objects.first().and_then(|o| o.str_at(&[key])).unwrap_or("");
@@ -166,13 +177,9 @@ impl RemoteConversion for Webhook {
         Ok(converted)
     }
 
-    async fn convert_unpruned(&self, mut objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
-        // An apply can prune an object down to its kind and apiVersion, which leaves a webhook nothing to convert.
-        if let [Value::Object(empty)] = &mut objects[..]
-            && empty.iter().all(|(name, _)| matches!(name.as_str(), "kind" | "apiVersion"))
-        {
-            empty.insert("apiVersion", api_version);
-            return Ok(objects);
+    async fn convert_unpruned(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+        if let Some(empty) = converted_if_empty(&objects, api_version) {
+            return Ok(vec![empty]);
         }
         let from = objects.first().and_then(|o| o.str_at(&["apiVersion"])).unwrap_or("");
         let from = Str::from(from.strip_prefix(self.group.as_str()).unwrap_or(from).trim_start_matches('/'));
@@ -183,6 +190,13 @@ impl RemoteConversion for Webhook {
         self.metrics.observe(&self.definition, &from, to, elapsed, result.as_ref().err().map(|r| r.0));
         self.client().record(result.as_ref().err().map(|Refusal(_, why)| why.as_str()));
         result.map_err(|Refusal(_, why)| Status::unknown_error(why))
+    }
+
+    async fn probe(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+        if let Some(empty) = converted_if_empty(&objects, api_version) {
+            return Ok(vec![empty]);
+        }
+        self.converted(objects, api_version).await.map_err(|Refusal(_, why)| Status::unknown_error(why))
     }
 
     fn webhook_outcomes(&self) -> Option<histograms::recent::Outcomes> {

@@ -1,6 +1,9 @@
 //! Finds what objects lose in the versions that only a conversion webhook reaches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use apimachinery::{
     Str, Value,
@@ -15,6 +18,12 @@ use crate::impact::{lost_fields, round_trip};
 /// The lost fields of each object in a batch.
 type Losses = Vec<BTreeSet<String>>;
 
+/// The conversion webhooks of a CRD before and after a change.
+pub(crate) struct Webhooks {
+    pub(crate) old: Option<Arc<dyn RemoteConversion>>,
+    pub(crate) new: Arc<dyn RemoteConversion>,
+}
+
 impl CrdChange {
     /// Replaces each [`EffectKind::NeedsWebhook`] of these stored objects with the fields that are lost in that version.
     ///
@@ -22,7 +31,7 @@ impl CrdChange {
     /// The webhook of the changed CRD fails.
     pub(crate) async fn ask_webhook(
         &self,
-        webhook: &dyn RemoteConversion,
+        webhooks: &Webhooks,
         judged: &mut [(Value, Vec<Effect>)],
     ) -> Result<(), Status> {
         let mut trips: BTreeMap<(Str, Str), Vec<usize>> = BTreeMap::new();
@@ -34,7 +43,7 @@ impl CrdChange {
         for ((own, other), places) in trips {
             let stored: Vec<Value> = places.iter().map(|place| judged[*place].0.clone()).collect();
             let kind = if other == self.new.storage { EffectKind::Lost } else { EffectKind::LostThrough };
-            let losses = self.newly_lost(webhook, &stored, &own, &other).await?;
+            let losses = self.newly_lost(webhooks, &stored, &own, &other).await?;
             for (place, lost) in places.into_iter().zip(losses) {
                 judged[place].1.extend(lost.into_iter().map(|field| Effect::new(kind, &other, field)));
             }
@@ -45,20 +54,23 @@ impl CrdChange {
     /// Leaves out what the same writes would have erased before the change.
     async fn newly_lost(
         &self,
-        webhook: &dyn RemoteConversion,
+        webhooks: &Webhooks,
         stored: &[Value],
         own: &Str,
         other: &Str,
     ) -> Result<Losses, Status> {
         let own = &self.new.rows[own];
-        let lost = lost_in(webhook, stored, own, &self.new.rows[other]).await?;
+        let lost = lost_in(&*webhooks.new, stored, own, &self.new.rows[other]).await?;
         let Some(old) = &self.old else { return Ok(lost) };
         let had_role = *other == old.storage || *other != self.new.storage && old.served.contains(other);
         if !had_role || lost.iter().all(BTreeSet::is_empty) {
             return Ok(lost);
         }
-        let earlier = if old.has_webhook {
-            lost_in(webhook, stored, own, &old.rows[other]).await?
+        let earlier = if let Some(webhook) = &webhooks.old {
+            let own = old.rows.get(&own.version).unwrap_or(own);
+            // A webhook that fails lets no write erase anything.
+            let Ok(earlier) = lost_in(&**webhook, stored, own, &old.rows[other]).await else { return Ok(lost) };
+            earlier
         } else {
             each(stored, |stored| lost_fields(stored, &old.converted(stored, other)))
         };

@@ -70,6 +70,12 @@ pub trait RemoteConversion: Send + Sync {
         self.convert(objects, api_version).await
     }
 
+    /// Like [`RemoteConversion::convert_unpruned`], for objects that the server has made up. The webhook may refuse
+    /// them, so the call does not count for its health.
+    async fn probe(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
+        self.convert_unpruned(objects, api_version).await
+    }
+
     /// Returns what is known of the webhook that converts, if one does.
     fn webhook_health(&self) -> Option<outbound::WebhookHealth> {
         None

@@ -6,9 +6,13 @@ use apimachinery::{
     Str, Value,
     meta::status::Status,
     patch::apply::{ConvertError, MovedManagers, Versions},
-    schema::Schema,
+    schema::{self, Schema},
 };
-use registry::{Lister, resource::Resource};
+use registry::{
+    Lister,
+    fields::items,
+    resource::{Converter, Resource},
+};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::kinds::StoredKind;
@@ -30,23 +34,44 @@ struct BlockingVersions {
 /// Finds what the managers of `object`, which is in the storage version, own there. It was converted from `original`.
 pub(super) async fn find(kind: &StoredKind, object: &Value, original: &Value) -> Result<MovedManagers, Status> {
     let lister = &kind.lister;
+    // A webhook that has not just converted the object may hang, and must hold no thread then.
+    if original.get("apiVersion") == object.get("apiVersion") {
+        let other_row = |entry: &Value| {
+            row_of(lister, entry.str_at(&["apiVersion"])?).ok().filter(|row| row.version != lister.row.version)
+        };
+        let other = items(object, &["metadata", "managedFields"]).iter().find_map(other_row);
+        lister.value_as(other.unwrap_or(&lister.row), object.clone()).await?;
+    }
     let (requests, mut received) = mpsc::channel(1);
     let versions = BlockingVersions { lister: lister.clone(), served: kind.versions.clone(), requests };
     let states = (object.clone(), original.clone());
     let search = tokio::task::spawn_blocking(move || MovedManagers::find(&states.0, &states.1, &versions));
     while let Some(Request { object: probe, to, reply }) = received.recv().await {
         let (from, to) = (row_of(lister, probe.str_at(&["apiVersion"]).unwrap_or_default())?, row_of(lister, &to)?);
-        let mut result = lister.value_as(to, probe.clone()).await;
+        let mut result = convert_probe(lister, to, probe.clone()).await;
         if result.is_err() {
             // The search takes an error to mean that it has made the object invalid, so an outage must not reach it.
-            lister.value_as(from, object.clone()).await?;
-            result = lister.value_as(to, probe).await;
-            lister.value_as(from, object.clone()).await?;
+            let other = if from.version == lister.row.version { to } else { from };
+            lister.value_as(other, object.clone()).await?;
+            result = convert_probe(lister, to, probe).await;
+            lister.value_as(other, object.clone()).await?;
         }
         let _ = reply.send(result);
     }
     let found = search.await.map_err(Status::internal_error)?;
-    found.map_err(|why| Status::unknown_error(format!("its managedFields cannot be moved: {why}")))
+    found.map_err(|why| Status::unknown_error(why.to_string()))
+}
+
+async fn convert_probe(lister: &Lister, to: &Resource, probe: Value) -> Result<Value, Status> {
+    let version = to.api_version();
+    match &to.conversion {
+        Some(Converter::Remote(webhook)) if probe.str_at(&["apiVersion"]) != Some(&version) => {
+            let mut converted = webhook.probe(vec![probe], &version).await?.pop().expect("each object has a result");
+            schema::prune_converted(&to.schema, &mut converted);
+            Ok(converted)
+        }
+        _ => lister.value_as(to, probe).await,
+    }
 }
 
 /// Returns the row of a version, served or not.
