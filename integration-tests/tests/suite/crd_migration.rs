@@ -1,8 +1,8 @@
-//! What `--migrate-custom-resources` stores, audits and reports. `make lifecycle` has its generated cases.
+//! What `--migrate-custom-resources` stores, audits and reports. `make safeguards` has its generated cases.
 
 use std::sync::{Arc, Mutex};
 
-use integration_tests::{Answer, Reply, Server, Webhook, send};
+use integration_tests::{Answer, Etcd, Reply, Server, Webhook, send};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -18,6 +18,10 @@ fn version(name: &str, is_stored: bool, fields: &Value) -> Value {
 
 /// Starts a server that audits the updates of a kind with these fields in v1.
 fn start(fields: &Value) -> Server {
+    start_with(fields, &[])
+}
+
+fn start_with(fields: &Value, flags: &[&str]) -> Server {
     let mut server = Server::prepare();
     let rule = json!({"level": "RequestResponse", "verbs": ["update"], "resources": [{"group": "a.test"}]});
     let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [rule]});
@@ -25,7 +29,7 @@ fn start(fields: &Value) -> Server {
     std::fs::write(&file, policy.to_string()).expect("the policy is written");
     let (file, log) =
         (format!("--audit-policy-file={}", file.display()), format!("--audit-log-path={}", log.display()));
-    server.set_arguments(&["--migrate-custom-resources", &file, &log]);
+    server.set_arguments(&[&["--migrate-custom-resources", &file, &log], flags].concat());
     server.run();
     let (names, versions) = (json!({"plural": "ws", "kind": "W"}), [version("v1", true, fields)]);
     let spec = json!({"group": "a.test", "scope": "Namespaced", "names": names, "versions": versions});
@@ -81,16 +85,26 @@ fn apply(server: &Server, version: &str, name: &str, manager: &str, spec: Value)
     send(server.port(), "PATCH", &path, "application/apply-patch+yaml", object.to_string().as_bytes()).expect("a reply")
 }
 
+fn change_versions(server: &Server, change: impl FnOnce(&mut Vec<Value>)) {
+    let mut versions = server.request("GET", CRD, None).json()["spec"]["versions"].take();
+    change(versions.as_array_mut().expect("versions"));
+    let reply = server.request("PATCH", CRD, Some(&json!({"spec": {"versions": versions}})));
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
 fn wait_for_managers(server: &Server, name: &str) {
     let is_moved = || get(server, name)["metadata"]["managedFields"][0]["apiVersion"] == "a.test/v2";
     server.in_the_end("the managers are moved", is_moved);
 }
 
-/// Waits for a condition with this reason, and returns its message.
+/// Waits for a condition of the current generation with this reason, and returns its message.
 fn wait_for(server: &Server, reason: &str) -> String {
     let message = || {
         let definition = server.request("GET", CRD, None).json();
         let found = definition["status"]["conditions"].as_array()?.iter().find(|found| found["reason"] == reason)?;
+        if found["observedGeneration"] != definition["metadata"]["generation"] {
+            return None;
+        }
         found["message"].as_str().map(str::to_owned)
     };
     server.in_the_end(reason, || message().is_some());
@@ -202,6 +216,7 @@ fn new_struct_keeps_separate_owners() {
     apply(&server, "v1", "a", "git", json!({"host": "one"}));
     apply(&server, "v1", "a", "helm", json!({"port": 80}));
     store_in_v2(&server, &old, &json!({"peer": {"type": "object", "properties": old}}), Some(&webhook));
+    change_versions(&server, |versions| versions[0]["served"] = false.into());
     wait_for_managers(&server, "a");
     assert_eq!(apply(&server, "v2", "a", "helm", json!({"peer": {"host": "other", "port": 80}})).status, 409);
     assert_eq!(apply(&server, "v2", "a", "helm", json!({"peer": {"port": 81}})).status, 200);
@@ -279,4 +294,170 @@ fn hidden_zero_is_lost() {
 #[test]
 fn omitted_struct_is_lost() {
     check_zeros(|both| [both.clone(), both], |_, _| json!({"v": {}}), &["struct"]);
+}
+
+#[test]
+fn zero_without_a_new_field_is_lost() {
+    check_zeros(|old| [old, json!({"v": {"type": "object"}})], |_, _| json!({"v": {}}), &ZEROS);
+}
+
+#[test]
+fn renamed_zero_may_be_omitted() {
+    let rename = |spec: &Value, is_up| {
+        let (from, to) = if is_up { ("v", "w") } else { ("w", "v") };
+        let zeros = [json!(false), json!(0), json!([]), json!({}), json!("")];
+        let mut members = spec[from].as_object().cloned().unwrap_or_default();
+        members.retain(|_, value| !zeros.contains(value));
+        json!({to: members})
+    };
+    check_zeros(|old| [old.clone(), json!({"w": old["v"]})], rename, &["struct"]);
+}
+
+#[test]
+fn clients_of_both_versions_keep_working() {
+    let map = json!({"type": "object", "additionalProperties": {"type": "string"}});
+    let defaulted = json!({"type": "string", "default": "x"});
+    let server = start(&json!({"selector": map, "tags": map}));
+    let old = json!({"selector": map, "tags": map, "legacy": defaulted});
+    let mut new = json!({"selector": map, "tags": map, "mode": defaulted});
+    new["selector"]["x-kubernetes-map-type"] = "atomic".into();
+    let fields = ["selector", "tags"];
+    for field in fields {
+        for client in ["v1", "v2", "later"] {
+            apply(
+                &server,
+                "v1",
+                &format!("{field}-{client}"),
+                "git",
+                json!({field: {"app": "shop", "track": "canary"}}),
+            );
+        }
+    }
+    store_in_v2(&server, &old, &new, None);
+    wait_for(&server, "MigrationSucceeded");
+    let check = |version: &str, client: &str| {
+        for field in fields {
+            let name = format!("{field}-{client}");
+            server.request("PATCH", &path(version, &name), Some(&json!({"metadata": {"labels": {"seen": "yes"}}})));
+            let spec = json!({field: {"app": "store"}});
+            assert_eq!(apply(&server, version, &name, "helm", spec.clone()).status, 409, "{name}");
+            let applied = apply(&server, version, &name, "git", spec.clone());
+            assert_eq!(applied.json()["spec"][field], spec[field], "{}", applied.text());
+        }
+    };
+    check("v1", "v1");
+    check("v2", "v2");
+    change_versions(&server, |versions| drop(versions.remove(0)));
+    wait_for(&server, "MigrationSucceeded");
+    check("v2", "later");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn late_write_is_migrated() {
+    const KEY: &str = "/registry/a.test/ws/default/a";
+    let etcd = Etcd::start();
+    let fields = json!({"size": {"type": "string"}});
+    let server = start_with(&fields, &[&format!("--etcd-servers={}", etcd.url())]);
+    assert_eq!(apply(&server, "v1", "a", "git", json!({"size": "big"})).status, 201);
+    let in_v1 = etcd.get(KEY).expect("stored");
+    store_in_v2(&server, &fields, &fields, None);
+    wait_for(&server, "MigrationSucceeded");
+
+    etcd.put(KEY, String::from_utf8_lossy(&in_v1).replace(r#""size""#, r#""other""#).as_bytes());
+    wait_for(&server, "FieldsWouldBeLost");
+    assert_eq!(server.request("GET", CRD, None).json()["status"]["storedVersions"], json!(["v1", "v2"]));
+    etcd.put(KEY, &in_v1);
+    change_versions(&server, |versions| versions[0]["served"] = false.into());
+    wait_for(&server, "MigrationSucceeded");
+
+    change_versions(&server, |versions| drop(versions.remove(0)));
+    wait_for(&server, "MigrationSucceeded");
+    etcd.put(KEY, &in_v1);
+    server.in_the_end("it is rewritten", || etcd.get(KEY).as_ref() != Some(&in_v1));
+    assert_eq!(get(&server, "a")["spec"]["size"], "big");
+}
+
+#[test]
+fn condition_quotes_no_content() {
+    let text = json!({"type": "string"});
+    let old = json!({"password": text, "refused": text, "users": {"type": "object", "additionalProperties": text}});
+    let server = start(&old);
+    apply(&server, "v1", "key", "git", json!({"users": {"swordfish": "yes"}}));
+    apply(&server, "v1", "type", "git", json!({"password": "swordfish"}));
+    apply(&server, "v1", "echo", "git", json!({"refused": "swordfish"}));
+    let webhook =
+        Webhook::start(&["127.0.0.1"], |review| match review["request"]["objects"][0]["spec"].get("refused") {
+            Some(value) => Answer::Raw(500, value.to_string()),
+            None => unchanged(&review),
+        });
+    let new = json!({"password": {"type": "array", "items": text}, "refused": text, "users": {"type": "object"}});
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    let message = wait_for(&server, "FieldsWouldBeLost");
+    assert!(message.contains("spec.users.*") && message.contains("2 of 3 objects cannot"), "{message}");
+    assert!(!message.contains("swordfish") && server.log().contains("spec.users.swordfish"), "{message}");
+}
+
+fn unchanged(review: &Value) -> Answer {
+    Answer::Json(kube_rs::convert(review, |mut object, to| {
+        object["apiVersion"] = to.into();
+        object
+    }))
+}
+
+#[test]
+fn refused_probe_is_no_failure() {
+    let fields = json!({"size": {"type": "string"}});
+    let server = start(&fields);
+    apply(&server, "v1", "a", "git", json!({"size": "big"}));
+    let webhook = Webhook::start(&["127.0.0.1"], |review| match review["request"]["objects"][0]["spec"].get("size") {
+        Some(_) => unchanged(&review),
+        None => Answer::Raw(500, "no size".to_owned()),
+    });
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    wait_for(&server, "MigrationSucceeded");
+    let metrics = server.request("GET", "/metrics", None).text();
+    let calls = Vec::from_iter(metrics.lines().filter(|line| line.starts_with("apiserver_conversion_webhook_request")));
+    assert!(
+        !calls.is_empty() && calls.iter().all(|line| line.contains("success") || line.ends_with(" 0")),
+        "{calls:?}"
+    );
+    assert_eq!(apply(&server, "v1", "a", "git", json!({"size": "small"})).status, 200);
+}
+
+#[test]
+#[ignore = "slow"]
+fn hung_webhooks_block_no_other_definition() {
+    const HUNG: usize = 6;
+    let fields = json!({"size": {"type": "string"}});
+    let server = start(&fields);
+    let webhook = Webhook::start(&["127.0.0.1"], |_| Answer::Hang);
+    let config = json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
+    for group in (0..HUNG).map(|i| format!("hung{i}.test")) {
+        let mut spec = server.request("GET", CRD, None).json()["spec"].take();
+        spec["group"] = json!(group);
+        server.made(CRDS, json!({"metadata": {"name": format!("ws.{group}")}, "spec": spec}));
+        let object = json!({"apiVersion": format!("{group}/v1"), "kind": "W", "metadata": {"generateName": "w"}});
+        for _ in 0..30 {
+            server.made(&format!("/apis/{group}/v1/namespaces/default/ws"), object.clone());
+        }
+        let spec = json!({"versions": [version("v1", false, &fields), version("v2", true, &fields)], "conversion":
+            {"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": config}}});
+        assert_eq!(server.request("PATCH", &format!("{CRDS}/ws.{group}"), Some(&json!({"spec": spec}))).status, 200);
+    }
+    server.in_the_end("they hang", || webhook.calls() >= 4 * HUNG);
+    store_in_v2(&server, &fields, &fields, None);
+    wait_for(&server, "MigrationSucceeded");
+}
+
+#[test]
+fn new_webhook_does_not_excuse_its_own_loss() {
+    let text = json!({"type": "string"});
+    let (fields, more) = (json!({"size": text}), json!({"size": text, "note": text}));
+    let server = start_with(&fields, &["--protect-custom-resources", "--migrate-custom-resources=false"]);
+    apply(&server, "v1", "a", "git", json!({"size": "big"}));
+    let (faithful, lossy) = (converting(|spec, _| spec.clone()), converting(|_, _| json!({})));
+    store_in_v2(&server, &fields, &fields, Some(&faithful));
+    let refusal = try_store_in_v2(&server, &fields, &more, Some(&lossy));
+    assert!(refusal.status == 403 && refusal.text().contains("lose spec.size"), "{}", refusal.text());
 }

@@ -5,11 +5,18 @@
 //!
 //! It is a storage operation: admission and validation do not run, since they could change or refuse what was checked.
 
+mod late_writes;
 mod managers;
 mod object;
 mod pass;
+mod redact;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    pin::pin,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use apiextensions::impact::StoredPages;
 use apimachinery::{
@@ -23,14 +30,19 @@ use futures_util::future::join_all;
 use generic_server::{offload, table::Lookup};
 use registry::fields::items;
 use storage::cache::Object;
-use tokio::time::Instant;
+use thread_safe::lock;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
 
-use self::pass::Pass;
-use super::{NAME, WORKERS, definition};
+use self::{late_writes::LateWrites, pass::Pass};
+use super::{NAME, definition};
 use crate::{
     client::{Client, segment},
     context::ControllerContext,
     follow::follow,
+    kinds::StoredKind,
     leadership::Office,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
@@ -50,7 +62,7 @@ const CONDITION: &str = "StorageMigrated";
 const RUNNING: &str = "MigrationRunning";
 const FAILED: &str = "MigrationFailed";
 const SUCCEEDED: &str = "MigrationSucceeded";
-/// The time for other servers to see a new storage version, and for writes in the old one to end.
+/// The time in which writes in the old version usually end. Waiting for it makes [`late_writes`] rare.
 const SETTLE: Duration = Duration::from_secs(5);
 /// A stopped migration pauses for this many times the duration of its last pass, between 5 and 105 seconds.
 const PAUSE_FACTOR: u32 = 20;
@@ -58,24 +70,40 @@ const PAUSE_FACTOR: u32 = 20;
 const EARLY_REPORT: Duration = Duration::from_secs(20);
 /// The number of one CRD's objects that are migrated at once.
 const CONCURRENT_OBJECTS: usize = 4;
+/// The number of passes that work at once.
+const TURNS: usize = 5;
+/// A pass gives up its turn while it waits this long for an object, as for a webhook that hangs.
+const SLOW_OBJECT: Duration = Duration::from_secs(1);
+/// The number of migrations in progress, most of which only wait.
+const WORKERS: usize = 1000;
+
+/// What the migrations of all CRDs share.
+struct Migrator {
+    shared: Arc<ControllerContext>,
+    queue: Queue<Str>,
+    turns: Semaphore,
+    late_writes: Mutex<HashMap<Str, LateWrites>>,
+}
 
 /// Runs migrations.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Str> = Queue::new(TASK, Backoff::default(), &shared.metrics);
     let (added, definitions) = (queue.clone(), shared.definitions.clone());
     let changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
-        let Some(new) = new else { return };
+        let Some(new) = new else { return old.into_iter().for_each(|old| added.add(old.name().into())) };
         // A condition alone must not start another pass.
         let (before, after) = (old.map(|old| old.json()).unwrap_or_default(), new.json());
-        let paths: [&[&str]; 2] = [&["spec"], &["status", "storedVersions"]];
+        let paths: [&[&str]; 3] = [&["spec"], &["metadata", "generation"], &["status", "storedVersions"]];
         if paths.iter().any(|path| scan::field(&before, path) != scan::field(&after, path)) {
             added.add(new.name().into());
         }
     };
+    let turns = Semaphore::new(TURNS);
+    let migrator = Arc::new(Migrator { shared, queue: queue.clone(), turns, late_writes: Mutex::default() });
     let sync = move |name: Str| {
-        let shared = shared.clone();
+        let migrator = migrator.clone();
         async move {
-            match sync(&shared, &name).await {
+            match sync(&migrator, &name).await {
                 Err(status) if status.is_not_found() => Ok(Outcome::Done),
                 Err(status) if status.is_conflict() => Ok(Outcome::Retry),
                 outcome => outcome,
@@ -91,78 +119,150 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 /// The migration of one CRD.
 struct Migration<'a> {
     shared: &'a ControllerContext,
+    turns: &'a Semaphore,
     client: Client,
     /// The state that is migrated to. Every write of the status is conditional on it.
     definition: Value,
     storage: Str,
+    /// The version of a late write, until the status has it.
+    late: Option<Str>,
+    versions_without_webhook: Vec<Str>,
 }
 
-async fn sync(shared: &ControllerContext, name: &str) -> Result<Outcome, Status> {
-    let Some(object) = shared.definitions.find("", name).await? else { return Ok(Outcome::Done) };
+async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
+    let Migrator { shared, queue, turns, late_writes } = migrator;
+    // A decoded CRD is large, and most need no migration.
+    let turn = turns.acquire().await;
+    let Some(object) = shared.definitions.find("", name).await? else {
+        lock(late_writes).remove(name);
+        return Ok(Outcome::Done);
+    };
     let definition = offload::once(object.json_len(), || shared.definitions.decode(&object.json()))?;
     let Some(storage) = definition::storage_version(&definition).map(Str::from) else { return Ok(Outcome::Done) };
-    let client = shared.client().acting_as(User::loopback(), NAME);
-    let mut migration = Migration { shared, client, definition, storage };
-    let is_begun = migration.reason().is_some_and(|reason| reason != SUCCEEDED);
-    if !migration.is_due() && !is_begun || Meta::of(&migration.definition).is_terminating() {
+    let (late, versions_without_webhook) = {
+        let mut all = lock(late_writes);
+        let own = all.entry(name.clone()).or_default();
+        (own.take(), own.versions_without_webhook(&definition))
+    };
+    if Meta::of(&definition).is_terminating() {
         return Ok(Outcome::Done);
     }
-    if !is_begun {
-        migration.report(RUNNING, "Objects are being rewritten in the storage version").await?;
+    drop(turn);
+    let client = shared.client().acting_as(User::loopback(), NAME);
+    let mut migration = Migration { shared, turns, client, definition, storage, late, versions_without_webhook };
+    if migration.is_due() {
+        if let Some(pause) = migration.run().await? {
+            return Ok(Outcome::After(pause));
+        }
+    } else if migration.is_changed() {
+        // `kubectl wait` ignores a condition of an earlier generation.
+        migration.succeed().await?;
     }
-    let settled = Instant::now() + SETTLE;
-    loop {
-        let begun = Instant::now();
-        let (reason, message) = match migration.pass().await {
-            Err(status) if status.is_conflict() => return Err(status),
-            Err(status) => (FAILED, status.message),
-            Ok(pass) if let Some(obstacle) = pass.obstacle() => obstacle,
-            Ok(pass) if !pass.is_unsettled && begun >= settled => {
-                let message = format!("All objects are stored in {}", migration.storage);
-                return migration.report(SUCCEEDED, &message).await.map(|()| Outcome::Done);
-            }
-            Ok(_) => {
-                tokio::time::sleep_until(begun + SETTLE).await;
-                continue;
-            }
-        };
-        migration.report(reason, &message).await?;
-        return Ok(Outcome::After(SETTLE + begun.elapsed().min(SETTLE) * PAUSE_FACTOR));
+    if migration.condition().is_some()
+        && let Some(kind) = migration.kind().await?
+        && let Some(own) = lock(late_writes).get_mut(name)
+    {
+        let (queue, name) = (queue.clone(), name.clone());
+        own.watch(kind.lister.clone(), move || queue.add(name));
     }
+    Ok(Outcome::Done)
 }
 
 impl Migration<'_> {
     fn is_due(&self) -> bool {
-        let is_old = |name: &Value| name.as_str() != Some(&self.storage);
-        // Clients of an old version record managers in it for as long as it is served.
-        let is_retired = |version: &Value| {
-            version.get("name").is_some_and(is_old) && version.get("served").and_then(Value::as_bool) != Some(true)
-        };
+        let stored = items(&self.definition, &["status", "storedVersions"]);
+        self.is_begun()
+            || self.late.is_some()
+            || stored.iter().any(|name| name.as_str() != Some(&self.storage))
+            // Clients of an old version record managers in it for as long as it is served.
+            || self.is_changed() && self.other_versions().any(|version| !is_served(version))
+    }
+
+    fn is_begun(&self) -> bool {
+        self.reason().is_some_and(|reason| reason != SUCCEEDED)
+    }
+
+    /// Returns whether the CRD has a condition of an earlier generation.
+    fn is_changed(&self) -> bool {
         let observed = self.condition().and_then(|condition| condition.get("observedGeneration")?.as_i64());
-        let is_changed = observed.is_some_and(|observed| observed != Meta::of(&self.definition).generation());
-        items(&self.definition, &["status", "storedVersions"]).iter().any(is_old)
-            || is_changed && items(&self.definition, &["spec", "versions"]).iter().any(is_retired)
+        observed.is_some_and(|observed| observed != Meta::of(&self.definition).generation())
+    }
+
+    fn other_versions(&self) -> impl Iterator<Item = &Value> {
+        let versions = items(&self.definition, &["spec", "versions"]).iter();
+        versions.filter(|version| version.str_at(&["name"]) != Some(&self.storage))
+    }
+
+    /// Makes passes until the migration succeeds or stops. If it stops, returns the pause before the next attempt.
+    async fn run(&mut self) -> Result<Option<Duration>, Status> {
+        if !self.is_begun() {
+            self.report(RUNNING, "Objects are being rewritten in the storage version").await?;
+        }
+        let settled = Instant::now() + SETTLE;
+        loop {
+            let begun = Instant::now();
+            let (reason, message) = match self.pass().await {
+                Err(status) if status.is_conflict() => return Err(status),
+                Err(status) => (FAILED, status.message),
+                Ok(pass) if let Some(obstacle) = pass.obstacle() => obstacle,
+                Ok(pass) if !pass.is_unsettled && begun >= settled => return self.succeed().await.map(|()| None),
+                Ok(_) => {
+                    tokio::time::sleep_until(begun + SETTLE).await;
+                    continue;
+                }
+            };
+            self.report(reason, &message).await?;
+            return Ok(Some(SETTLE + begun.elapsed().min(SETTLE) * PAUSE_FACTOR));
+        }
+    }
+
+    async fn succeed(&mut self) -> Result<(), Status> {
+        let mut message = format!("All objects are stored in {}", self.storage);
+        if self.other_versions().any(is_served) {
+            message += ". Before you remove another version, stop serving it, and wait for this condition again";
+        }
+        self.report(SUCCEEDED, &message).await
+    }
+
+    /// Returns the resource, if a version is served. Fails with a conflict if the storage version has changed.
+    async fn kind(&self) -> Result<Option<Arc<StoredKind>>, Status> {
+        let (plural, group) = Meta::of(&self.definition).name().split_once('.').unwrap_or_default();
+        let kinds = self.shared.kinds.confirmed(Lookup::Group(group)).await?;
+        match kinds.resource(GrRef::new(group, plural)).filter(|kind| !kind.lister.row.built_in) {
+            Some(kind) if kind.lister.row.version != self.storage => Err(self.conflict()),
+            kind => Ok(kind.cloned()),
+        }
+    }
+
+    fn conflict(&self) -> Status {
+        Status::stale(&self.shared.definitions.group_resource(), Meta::of(&self.definition).name())
     }
 
     /// Migrates the objects that lose nothing by it. Fails with a conflict if the CRD changes.
     async fn pass(&mut self) -> Result<Pass, Status> {
-        let name = Str::from(Meta::of(&self.definition).name());
-        let (plural, group) = name.split_once('.').unwrap_or_default();
-        let kinds = self.shared.kinds.confirmed(Lookup::Group(group)).await?;
-        let kind = kinds.resource(GrRef::new(group, plural)).filter(|kind| !kind.lister.row.built_in);
-        let kind = kind.ok_or_else(|| Status::service_unavailable("no version is served"))?;
-        let changed = Status::stale(&self.shared.definitions.group_resource(), &name);
-        if kind.lister.row.version != self.storage {
-            return Err(changed);
-        }
+        let turns = self.turns;
+        let mut turn = turns.acquire().await;
+        let kind = &self.kind().await?.ok_or_else(|| Status::service_unavailable("no version is served"))?;
         let (mut pages, mut pass, begun) = (StoredPages::new(&kind.lister), Pass::default(), Instant::now());
         while let Some(page) = pages.next_page().await.map_err(Status::internal_error)? {
             for batch in page.chunks(CONCURRENT_OBJECTS) {
                 tokio::task::yield_now().await;
-                let results = join_all(batch.iter().map(|value| object::migrate(&self.client, kind, value.clone())));
-                let results = results.await;
+                let results = {
+                    let (client, former) = (&self.client, &self.versions_without_webhook);
+                    let mut results =
+                        pin!(join_all(batch.iter().map(|it| object::migrate(client, kind, former, it.clone()))));
+                    match timeout(SLOW_OBJECT, &mut results).await {
+                        Ok(results) => results,
+                        Err(_) => {
+                            drop(turn);
+                            let results = results.await;
+                            turn = turns.acquire().await;
+                            results
+                        }
+                    }
+                };
                 if kind.lister.is_outdated() {
-                    return Err(changed);
+                    return Err(self.conflict());
                 }
                 for (value, result) in batch.iter().zip(results) {
                     pass.add(kind, &value.key, result);
@@ -189,7 +289,7 @@ impl Migration<'_> {
             .find(|found| found.str_at(&["type"]) == Some(CONDITION))
     }
 
-    /// Sets the condition. On success, the same write trims the stored versions.
+    /// Sets the condition. The same write trims the stored versions on success, or adds that of a late write.
     async fn report(&mut self, reason: &str, message: &str) -> Result<(), Status> {
         let holds = if reason == SUCCEEDED { "True" } else { "False" };
         let mut condition = definition::condition(&self.definition, holds, reason, message);
@@ -204,6 +304,13 @@ impl Migration<'_> {
         let mut status = object! { "conditions" => conditions };
         if reason == SUCCEEDED {
             status.set(&["storedVersions"], vec![self.storage.clone()]);
+        } else if let Some(late) = self.late.take()
+            && self.other_versions().any(|version| version.str_at(&["name"]) == Some(&late))
+        {
+            let mut stored = items(&self.definition, &["status", "storedVersions"]).to_vec();
+            stored.retain(|name| name.as_str() != Some(&late));
+            stored.insert(0, late.into());
+            status.set(&["storedVersions"], stored);
         }
         let meta = Meta::of(&self.definition);
         let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{}/status", segment(meta.name()));
@@ -212,4 +319,8 @@ impl Migration<'_> {
         self.definition = self.client.merge(&path, &patch).await?;
         Ok(())
     }
+}
+
+fn is_served(version: &Value) -> bool {
+    version.get("served").and_then(Value::as_bool) == Some(true)
 }

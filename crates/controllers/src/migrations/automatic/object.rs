@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use apiextensions::impact::{RoundTrip, decode_stored, lost_fields, round_trip};
 use apimachinery::{
-    Value,
+    Str, Value,
     meta::{GvrRef, Meta, kind_of, status::Status},
     patch::apply::MovedManagers,
     schema,
@@ -16,7 +16,7 @@ use registry::{
 };
 use storage::KeyValue;
 
-use super::managers;
+use super::{managers, redact::declared_path};
 use crate::{
     client::{Client, segment},
     kinds::{StoredKind, collection},
@@ -24,6 +24,8 @@ use crate::{
 
 /// The most writes of one object in a pass.
 const MAX_ATTEMPTS: usize = 5;
+const UNREADABLE: &str = "it cannot be decrypted or decoded";
+const UNMOVABLE: &str = "it does not fit the new types, or its managedFields cannot be converted";
 
 /// What has become of an object.
 pub(super) enum Migrated {
@@ -37,20 +39,54 @@ pub(super) enum Migrated {
     Lossy(Value, BTreeSet<String>),
 }
 
-/// Migrates a stored value, or those that replace it meanwhile.
-pub(super) async fn migrate(client: &Client, kind: &StoredKind, mut value: KeyValue) -> Result<Migrated, Status> {
+/// Why an object cannot be migrated.
+pub(super) struct Failure {
+    /// For all who may read the CRD.
+    pub(super) summary: String,
+    /// For the log, since it may quote the object.
+    pub(super) detail: String,
+}
+
+impl Failure {
+    fn new(summary: impl Into<String>) -> Self {
+        Failure { summary: summary.into(), detail: String::new() }
+    }
+}
+
+fn because(summary: &'static str) -> impl Fn(Status) -> Failure {
+    move |status| {
+        let summary = if status.code == 413 { "it would be too large" } else { summary };
+        Failure { detail: status.message, ..Failure::new(summary) }
+    }
+}
+
+/// Migrates a stored value, or those that replace it meanwhile. `former` has the removed versions that are known to
+/// convert without a webhook.
+pub(super) async fn migrate(
+    client: &Client,
+    kind: &StoredKind,
+    former: &[Str],
+    mut value: KeyValue,
+) -> Result<Migrated, Failure> {
     let (lister, storage) = (&kind.lister, &kind.lister.row);
     // This is kept across attempts, since a busy object changes more often than the search could be repeated.
     let mut moved = MovedManagers::default();
     for _ in 0..MAX_ATTEMPTS {
         let size = value.value.len();
         let stored = offload::once(size, || decode_stored(&value.value));
-        let stored = stored.ok_or_else(|| Status::unknown_error("it cannot be decrypted or decoded"))?;
+        let stored = stored.ok_or_else(|| Failure::new(UNREADABLE))?;
         let is_old = kind_of(&stored).version != storage.version;
         let (mut original, mut object) = (stored.clone(), stored.clone());
         if is_old {
-            original = read(kind, &value)?;
-            let (converted, lost) = convert(kind, &stored, &original, size).await?;
+            let version = kind_of(&stored).version;
+            let (converted, lost) = match lister.versions().iter().find(|row| row.version == version) {
+                Some(own) => {
+                    original = read(kind, &value)?;
+                    convert(kind, own, &stored, &original, size).await?
+                }
+                None if former.contains(&version) => offload::once(size, || renamed(storage, &stored, &stored))?,
+                None => return Err(Failure::new(format!("it is stored in {version}; add that version again"))),
+            };
             if !lost.is_empty() {
                 return Ok(Migrated::Lossy(stored, lost));
             }
@@ -59,10 +95,10 @@ pub(super) async fn migrate(client: &Client, kind: &StoredKind, mut value: KeyVa
         let mut result = offload::once(size, || moved.applied_to(&object));
         if result.is_none() {
             let served = if is_old { object.clone() } else { read(kind, &value)? };
-            moved = managers::find(kind, &served, &original).await?;
+            moved = managers::find(kind, &served, &original).await.map_err(because(UNMOVABLE))?;
             result = offload::once(size, || moved.applied_to(&object));
         }
-        let object = result.ok_or_else(|| Status::unknown_error("its managedFields are malformed"))?;
+        let object = result.ok_or_else(|| Failure::new("its managedFields are malformed"))?;
         if object == stored {
             return Ok(Migrated::Current);
         }
@@ -72,9 +108,10 @@ pub(super) async fn migrate(client: &Client, kind: &StoredKind, mut value: KeyVa
             Ok(()) if is_old => return Ok(Migrated::Rewritten),
             Ok(()) => return Ok(Migrated::Current),
             Err(status) if status.is_conflict() && !lister.is_outdated() => {}
-            Err(status) => return Err(status),
+            Err(status) => return Err(because("its write failed")(status)),
         }
-        let page = lister.stored_page(Some(value.key.to_string()), 1).await.map_err(Status::internal_error)?;
+        let page = lister.stored_page(Some(value.key.to_string()), 1).await.map_err(Status::internal_error);
+        let page = page.map_err(because("the store failed"))?;
         match page.items.into_iter().find(|found| found.key == value.key) {
             Some(newer) => value = newer,
             None => return Ok(Migrated::Current),
@@ -84,34 +121,40 @@ pub(super) async fn migrate(client: &Client, kind: &StoredKind, mut value: KeyVa
 }
 
 /// Returns what readers of a value's own version see, without the resourceVersion.
-fn read(kind: &StoredKind, value: &KeyValue) -> Result<Value, Status> {
+fn read(kind: &StoredKind, value: &KeyValue) -> Result<Value, Failure> {
     offload::once(value.value.len(), || {
         let json = kind.lister.served_json(value).map_err(|error| Status::unknown_error(error.0))?;
         let mut object = kind.lister.decode(&json)?;
         object.remove_at(&["metadata", "resourceVersion"]);
         Ok(object)
     })
+    .map_err(because(UNREADABLE))
+}
+
+/// Like [`convert`], without a webhook.
+fn renamed(storage: &Resource, stored: &Value, read: &Value) -> Result<(Value, BTreeSet<String>), Failure> {
+    let mut object = read.clone();
+    object.set(&["apiVersion"], storage.api_version());
+    schema::prune_converted(&storage.schema, &mut object);
+    schema::try_apply_defaults(&storage.schema, &mut object).map_err(|_| Failure::new("its defaults are too large"))?;
+    let lost = lost_fields(stored, &object);
+    Ok((object, lost))
 }
 
 /// Returns an object in the storage version, with its defaults, and the fields that it loses there.
 async fn convert(
     kind: &StoredKind,
+    own: &Resource,
     stored: &Value,
     read: &Value,
     size: usize,
-) -> Result<(Value, BTreeSet<String>), Status> {
-    let (lister, storage) = (&kind.lister, &kind.lister.row);
-    let own = managers::row_of(lister, read.str_at(&["apiVersion"]).unwrap_or_default())?;
+) -> Result<(Value, BTreeSet<String>), Failure> {
+    let storage = &kind.lister.row;
     let Some(Converter::Remote(webhook)) = &own.conversion else {
-        let mut object = lister.value_of_request(storage, read.clone()).await?;
-        offload::once(size, || {
-            schema::prune_converted(&storage.schema, &mut object);
-            schema::try_apply_defaults(&storage.schema, &mut object).map_err(Status::request_entity_too_large)
-        })?;
-        let back = lister.value_as(own, object.clone()).await?;
-        return Ok((object, offload::once(size, || lost_fields(stored, &back))));
+        return offload::once(size, || renamed(storage, stored, read));
     };
-    let mut trips = round_trip(&**webhook, &[(stored.clone(), read.clone())], own, storage, size).await?;
+    let trips = round_trip(&**webhook, &[(stored.clone(), read.clone())], own, storage, size).await;
+    let mut trips = trips.map_err(because("conversion webhook failed"))?;
     let RoundTrip { converted, undeclared, mut lost, .. } = trips.pop().expect("each object has a result");
     lost.extend(offload::once(size, || lost_fields(stored, read)));
     // An apply converts the object to the version of each manager, and does not prune it.
@@ -120,9 +163,11 @@ async fn convert(
         && kind.versions.contains(&own.version)
         && has_applier(read, own)
     {
-        return Err(Status::unknown_error(format!(
-            "applies in {} would fail, because the conversion webhook returns {field}, which {} does not declare",
-            own.version, storage.version
+        return Err(Failure::new(format!(
+            "applies in {} would fail, because the conversion webhook returns {}, which {} does not declare",
+            own.version,
+            declared_path(&own.schema, &declared_path(&storage.schema, field)),
+            storage.version
         )));
     }
     Ok((converted, lost))

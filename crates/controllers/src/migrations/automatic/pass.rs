@@ -1,13 +1,13 @@
 //! Counts the results of one pass over a CRD's objects, and says why it could not migrate them all.
 
 use apiextensions::impact::{Effect, EffectKind, Impact};
-use apimachinery::{
-    Value,
-    meta::{kind_of, status::Status},
-};
+use apimachinery::{Value, meta::kind_of};
 use generic_server::logging::escaped;
 
-use super::object::Migrated;
+use super::{
+    object::{Failure, Migrated},
+    redact::declared_path,
+};
 use crate::kinds::StoredKind;
 
 /// The most failed objects, and the most lossy ones, that the condition names.
@@ -38,7 +38,7 @@ struct Examples {
 
 impl Pass {
     /// Counts the object that is stored at a key.
-    pub(super) fn add(&mut self, kind: &StoredKind, key: &str, result: Result<Migrated, Status>) {
+    pub(super) fn add(&mut self, kind: &StoredKind, key: &str, result: Result<Migrated, Failure>) {
         let name = escaped(key.strip_prefix(kind.lister.prefix()).unwrap_or(key));
         self.objects += 1;
         match result {
@@ -48,12 +48,27 @@ impl Pass {
                 if self.command.is_empty() {
                     self.command = patch_command(kind, &stored, &name);
                 }
+                if self.lossy.count < MAX_NAMED {
+                    let fields = Vec::from_iter(fields.iter().map(String::as_str)).join(", ");
+                    tracing::warn!(key, fields = excerpt(&fields), "cannot migrate an object without losing fields");
+                }
                 self.lossy.add(name);
-                let effects = fields.into_iter().map(|field| Effect::new(EffectKind::Lost, &kind.version, field));
+                let version = kind_of(&stored).version;
+                let own = kind.lister.versions().iter().find(|row| row.version == version).unwrap_or(&kind.lister.row);
+                let fields = fields.iter().map(|field| declared_path(&own.schema, field));
+                let effects = fields.map(|field| Effect::new(EffectKind::Lost, &kind.version, field));
                 return self.impact.add(&stored, effects.collect());
             }
-            Err(Status { message, .. }) => {
-                self.failed.add(format!("{name} ({})", escaped(&message[..message.floor_char_boundary(MAX_ERROR)])));
+            Err(Failure { summary, detail }) => {
+                if self.failed.count < MAX_NAMED {
+                    tracing::warn!(
+                        key,
+                        reason = excerpt(&summary),
+                        error = excerpt(&detail),
+                        "cannot migrate an object"
+                    );
+                }
+                self.failed.add(format!("{name} ({})", escaped(excerpt(&summary))));
             }
         }
         self.impact.add(&Value::Null, Vec::new());
@@ -73,7 +88,8 @@ impl Pass {
         }
         if self.failed.count > 0 {
             parts.push(format!(
-                "{} of {} objects cannot be migrated: {}. Correct the cause, or edit or delete those objects.",
+                "{} of {} objects cannot be migrated: {}. The server's log has the errors. Correct the cause, or \
+                 edit or delete those objects.",
                 self.failed.count,
                 self.objects,
                 self.failed.list()
@@ -101,6 +117,10 @@ impl Examples {
             more => format!("{} and {more} more", self.first.join(", ")),
         }
     }
+}
+
+fn excerpt(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_ERROR)]
 }
 
 /// Prefers the object's own version, because a patch through one with other defaults can erase its managers.
