@@ -12,7 +12,7 @@ spec:
   version: v1
   groupPriorityMinimum: 100
   versionPriority: 10
-  insecureSkipTLSVerify: true # for a first look; name a caBundle instead
+  insecureSkipTLSVerify: false # add the caBundle that `kube-apiserver certificate --service=lamps` prints
   service: {namespace: default, name: lamps, port: 7443}
 ---
 apiVersion: v1

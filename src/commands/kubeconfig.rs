@@ -215,6 +215,6 @@ fn create(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Prints a line on standard error, which may be closed.
-fn note(line: &str) {
+pub(super) fn note(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -1,6 +1,7 @@
 //! The command line: a subcommand, or a bare list of flags that starts the server.
 
 mod backup;
+mod certificate;
 mod check;
 mod completion;
 mod health;
@@ -57,6 +58,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     status::COMMAND,
     check::COMMAND,
     kubeconfig::COMMAND,
+    certificate::COMMAND,
     revoke::COMMAND,
     backup::COMMAND,
     restore::COMMAND,

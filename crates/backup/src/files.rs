@@ -198,7 +198,7 @@ impl Sources {
         };
         let stays = |name: &str| {
             let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
-            let root_key = pki::ROOT_KEYS.iter().find(|key| [key.private, key.public].contains(&name));
+            let root_key = pki::RootKey::all().find(|key| [key.private, key.public].contains(&name));
             let is_damaged = root_key.is_some_and(|key| KeyPair::of(key, &files.contents).damage().is_some());
             // A public key without its private one is about to be replaced.
             stem == "pki/sa" && self.pki.contains_key("pki/sa.key")
@@ -221,6 +221,12 @@ impl Sources {
             } else if pair.key.is_ca() && !pair.is_absent() && !self.pki.contains_key(pair.key.public) {
                 files.listing.lost.insert(pair.key.public.to_owned());
             }
+        }
+        let pair = KeyPair::service_ca(&self.pki);
+        if inventory.is_lacking(&pair) || pair.private == KeyFile::Damaged {
+            files.listing.lost.insert(pair.key.private.to_owned());
+        } else if pair.public != pair.private {
+            files.listing.lost.insert(pair.key.public.to_owned());
         }
     }
 
@@ -279,7 +285,8 @@ impl Sources {
 impl Files {
     /// Notes the files that a server uses, and the keys that are new.
     pub(super) fn add_to(&self, inventory: &mut Inventory) {
-        for pair in KeyPair::needed(&self.record.parsed(), &self.contents) {
+        let service_ca = Some(KeyPair::service_ca(&self.contents)).filter(|pair| pair.damage().is_none());
+        for pair in KeyPair::needed(&self.record.parsed(), &self.contents).into_iter().chain(service_ca) {
             if let KeyFile::Intact(fingerprint) = pair.private {
                 inventory.keys.entry(pair.key.private.to_owned()).or_insert(fingerprint);
             }
@@ -303,7 +310,7 @@ impl Files {
         let named = |entry: fs::DirEntry| (entry.path(), format!("{name}/{}", entry.file_name().to_string_lossy()));
         let mut entries: Vec<_> = entries.map(named).filter(|(_, name)| !name.ends_with(".new")).collect();
         entries.sort_by_cached_key(|(path, name)| {
-            let is_root_key = pki::ROOT_KEYS.iter().any(|key| [key.private, key.public].contains(&name.as_str()));
+            let is_root_key = pki::RootKey::all().any(|key| [key.private, key.public].contains(&name.as_str()));
             (!is_root_key, path.is_dir(), !name.ends_with(".key") && !name.ends_with(".crt"))
         });
         for (path, name) in entries {
@@ -387,7 +394,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
 
 /// Reads the files of all root keys. One that cannot be read is empty, and so counts as damaged.
 pub(super) fn read_root_keys(data_dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let names = pki::ROOT_KEYS.iter().flat_map(|key| [key.private, key.public]);
+    let names = pki::RootKey::all().flat_map(|key| [key.private, key.public]);
     let present = names.filter(|name| data_dir.join(name).try_exists().unwrap_or(true));
     present.map(|name| (name.to_owned(), read(&data_dir.join(name)).unwrap_or_default())).collect()
 }

@@ -64,7 +64,9 @@ impl Inventory {
 
     /// Returns the fingerprint that a key should have, if the store is known to have one.
     pub(super) fn expected<'a>(&'a self, pair: &'a KeyPair) -> Option<&'a str> {
-        let is_kept_elsewhere = self.is_recorded && pair.key.is_ca() && pair.private == KeyFile::Missing;
+        // An optional key may be newer than the inventory.
+        let is_kept_elsewhere =
+            self.is_recorded && !pair.key.is_optional() && pair.key.is_ca() && pair.private == KeyFile::Missing;
         let (private, public) = (pair.private.fingerprint(), pair.public.fingerprint().filter(|_| !is_kept_elsewhere));
         let found = if pair.key.is_ca() { public.or(private) } else { private.or(public) };
         self.keys.get(pair.key.private).map(String::as_str).or(found)

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use configuration::{flags::Parsed, record::RECORD};
-use pki::{ROOT_KEYS, RootKey};
+use pki::{ROOT_KEYS, RootKey, SERVICE_CA};
 
 /// What one file of a key holds.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,7 +45,12 @@ impl KeyPair {
         ROOT_KEYS.iter().filter(|key| key.is_needed(&is_set)).map(|key| Self::of(key, contents)).collect()
     }
 
-    /// Returns why a server cannot start with these files.
+    /// Examines the CA for Services. The server does not use it, so its damage stops neither a start nor a backup.
+    pub(super) fn service_ca(contents: &BTreeMap<String, Vec<u8>>) -> Self {
+        Self::of(&SERVICE_CA, contents)
+    }
+
+    /// Returns why these files cannot be used.
     pub(super) fn damage(&self) -> Option<String> {
         let RootKey { private, public, .. } = self.key;
         match (&self.private, &self.public) {

@@ -65,7 +65,8 @@ impl KeyReview {
             rewritten(&data_dir.join(RECORD));
         }
         let flags = config.record.parsed();
-        let pairs = KeyPair::needed(&flags, &read_root_keys(data_dir));
+        let contents = read_root_keys(data_dir);
+        let pairs = KeyPair::needed(&flags, &contents);
         if !known.is_recorded && are_all_gone(&pairs, data_dir) {
             let (dir, names) = (data_dir.join(PKI), Vec::from_iter(pairs.iter().map(|pair| pair.key.private)));
             tracing::warn!(
@@ -80,6 +81,11 @@ impl KeyReview {
         // Damage stops the start with an error of its own.
         for pair in pairs.iter().filter(|pair| pair.damage().is_none()) {
             review(pair, &known, &mut next, has_own_key, data_dir);
+        }
+        let service_ca = KeyPair::service_ca(&contents);
+        match service_ca.damage() {
+            Some(why) => tracing::warn!("{why}, and {} depend on it; put it back from a backup", service_ca.key.signed),
+            None => review(&service_ca, &known, &mut next, has_own_key, data_dir),
         }
         KeyReview((has_store && next != known).then_some(next))
     }
@@ -106,7 +112,8 @@ fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: 
     if !known.is_lacking(pair) {
         next.lost.remove(name);
         if pair.key.is_ca() && pair.public == KeyFile::Missing {
-            tracing::warn!("{public} is missing; a start makes it anew from its key. If you provided it, put it back");
+            let maker = if pair.key.is_optional() { "the certificate command" } else { "a start" };
+            tracing::warn!("{public} is missing; {maker} makes it anew from its key. If you provided it, put it back");
         }
     } else if is_replaced {
         next.keys.remove(name);

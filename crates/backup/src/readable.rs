@@ -26,6 +26,8 @@ pub struct Findings {
     pub(crate) damaged_file: Option<String>,
     /// The fingerprints of the backup's root keys.
     pub(crate) root_keys: BTreeSet<String>,
+    /// The fingerprint of the key of the CA for Services, if it is intact.
+    pub(crate) service_ca: Option<String>,
 }
 
 /// Tests values as a server with these keys would read them.

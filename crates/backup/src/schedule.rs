@@ -30,6 +30,7 @@ use super::{
     Encryptor, STORE, Server, Verified, archive, cannot,
     create::{Draft, remove_abandoned},
     encrypted,
+    keys::KeyPair,
     retention::{self, State},
     sync_dir, verify,
 };
@@ -160,6 +161,7 @@ impl Schedule {
         }
         let unreadable = verified.findings.unreadable;
         let mut keys = verified.findings.root_keys.clone();
+        keys.extend(verified.findings.service_ca.clone());
         keys.insert(verified.root_keys_id().to_string());
         let kept = self.last_with_key(&older, name.number, keys);
         self.prune(&older, name.number, unreadable, &kept);
@@ -206,7 +208,10 @@ impl Schedule {
     fn read_keys(&self, name: &Name) -> Result<BTreeSet<String>> {
         let (path, mut observer) = (self.settings.dir.join(name.to_string()), self.server.observer());
         let Some(summary) = name.encrypted else {
-            return Ok(archive::read(fs::File::open(path)?, &mut observer)?.root_keys());
+            let contents = archive::read(fs::File::open(path)?, &mut observer)?;
+            let mut keys = contents.root_keys();
+            keys.extend(KeyPair::service_ca(&contents.files).private.fingerprint().map(str::to_owned));
+            return Ok(keys);
         };
         ensure!(encrypted::hash(&path, &mut observer)? == summary.hash, "it does not have the hash in its name");
         Ok([summary.keys.to_string()].into())

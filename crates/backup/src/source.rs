@@ -68,6 +68,11 @@ impl Verified {
     pub fn root_keys_id(&self) -> u32 {
         let mut sum = Context::new(&SHA256);
         self.findings.root_keys.iter().for_each(|fingerprint| sum.update(fingerprint.as_bytes()));
+        // The last backup with each number is kept for good. The loss of this key is a reason for that, and its
+        // creation is none.
+        if self.lost_files().any(|name| name == pki::SERVICE_CA.private) {
+            sum.update(pki::SERVICE_CA.private.as_bytes());
+        }
         sum.finish().as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes)
     }
 }

@@ -98,10 +98,11 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
     let is_backup = archive::is_backup(&file);
     let flags = flags.filter(|_| !is_backup).map(record::complete);
     let flags = flags.as_ref();
-    let (mut damaged_file, mut root_keys) = Default::default();
+    let (mut damaged_file, mut root_keys, mut service_ca) = Default::default();
     let (manifest, part, encryption) = if is_backup {
         let contents = archive::read(file, observe)?;
         (damaged_file, root_keys) = (damaged_key(&contents), contents.root_keys());
+        service_ca = KeyPair::service_ca(&contents.files).private.fingerprint().map(str::to_owned);
         (Some(contents.manifest), contents.snapshot, contents.encryption)
     } else {
         observe("verifying checksums", 0)?;
@@ -131,7 +132,7 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
         "it has no keys under {prefix}: it is a snapshot of etcd, or needs another --etcd-prefix"
     );
     damaged.iter().for_each(|key| reader.unreadable(key, "its value was damaged in the store"));
-    let findings = Findings { damaged_file, root_keys, ..reader.findings };
+    let findings = Findings { damaged_file, root_keys, service_ca, ..reader.findings };
     let used = record.and_then(|record| record.encryption_hash);
     let keys = match (fault, findings.undecryptable) {
         (Some(fault), _) => Keys::Wrong(format!("the file of --{ENCRYPTION} is invalid: {fault}")),

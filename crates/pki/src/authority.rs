@@ -11,8 +11,8 @@ use std::{
 use anyhow::{Context as _, anyhow, ensure};
 use generic_server::transport::CertificateFiles;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, PKCS_RSA_SHA256, RsaKeySize, SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_RSA_SHA256, RsaKeySize, SerialNumber, date_time_ymd,
 };
 use rustls::pki_types::CertificateDer;
 use x509::pem::{Pem, encode_certificate};
@@ -27,6 +27,8 @@ const LIFETIME: i64 = 3650 * DAY;
 /// The remaining validity below which a CA is renewed. A kubeconfig holds a copy of the CA, which then outlasts its
 /// client certificate.
 const RENEW_BEFORE: i64 = 395 * DAY;
+/// The lifetime of the CA for Services. Nothing would carry a renewed certificate into the `caBundle`s.
+const SERVICE_CA_LIFETIME: i64 = 10 * LIFETIME;
 
 const PUT_BACK: &str = "put the file back, or run `kube-apiserver repair` with --from-backup";
 
@@ -46,6 +48,18 @@ impl Authority {
     /// Loads the CA stored under this name. Creates what is missing, and renews a certificate that nears its end or is
     /// not valid yet.
     pub(super) fn ensure(folder: &Folder, file: &str, common_name: &str, pass: Pass) -> Result<Self, PkiError> {
+        Self::ensure_as(folder, file, &params(subject(common_name, None), pass.now + LIFETIME), pass)
+    }
+
+    /// Like [`Authority::ensure`], for the CA of Services, which can vouch only for servers.
+    pub(super) fn ensure_for_services(folder: &Folder, pass: Pass) -> Result<Self, PkiError> {
+        let mut params = params(subject("kube-apiserver service CA", None), pass.now + SERVICE_CA_LIFETIME);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        Self::ensure_as(folder, "service-ca", &params, pass)
+    }
+
+    fn ensure_as(folder: &Folder, file: &str, params: &CertificateParams, pass: Pass) -> Result<Self, PkiError> {
         let names = (format!("{file}.crt"), format!("{file}.key"));
         let files = CertificateFiles { certificate: folder.path(&names.0), key: folder.path(&names.1) };
         let wrong = |error: anyhow::Error| PkiError::new(&files.certificate, format!("{error:#}"));
@@ -55,7 +69,7 @@ impl Authority {
             (None, key) => {
                 let key = key.map_or_else(|| create_key(folder, &names.1), Ok)?;
                 let pair = KeyPair::from_pem(&key).map_err(|error| PkiError::new(&files.key, error))?;
-                let made = params(subject(common_name, None), pass.now + LIFETIME).self_signed(&pair);
+                let made = params.self_signed(&pair);
                 let pem = made.map_err(|error| wrong(error.into()))?.pem();
                 folder.write(&names.0, &pem)?;
                 (pem, Some(key))
@@ -93,6 +107,10 @@ impl Authority {
     /// Returns the CA's files, if they can sign.
     pub(super) fn signer(&self) -> Option<CertificateFiles> {
         (self.files.certificate.exists() && self.files.key.exists()).then(|| self.files.clone())
+    }
+
+    pub(super) fn pem(&self) -> String {
+        encode_certificate(&self.der)
     }
 
     pub(super) fn issuer(&self) -> Option<&Issuer<'static, KeyPair>> {

@@ -1,6 +1,6 @@
 //! The serving and client certificates that the server issues to itself.
 
-use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
+use std::{collections::BTreeSet, fmt, net::IpAddr, path::PathBuf};
 
 use generic_server::transport::CertificateFiles;
 use rcgen::{ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType};
@@ -38,7 +38,7 @@ impl San {
         San::Ip(address.to_canonical())
     }
 
-    fn of(name: &GeneralName<'_>) -> Option<Self> {
+    pub(super) fn of(name: &GeneralName<'_>) -> Option<Self> {
         match *name {
             GeneralName::DNSName(name) => Some(San::Dns(name.to_owned())),
             GeneralName::IPAddress(bytes) => {
@@ -46,6 +46,15 @@ impl San {
                 v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(San::address)
             }
             _ => None,
+        }
+    }
+}
+
+impl fmt::Display for San {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            San::Dns(name) => f.write_str(name),
+            San::Ip(address) => write!(f, "{address}"),
         }
     }
 }
@@ -120,14 +129,15 @@ impl Leaf {
             return Ok(files);
         }
         let failed = |error: rcgen::Error| PkiError::new(&files.certificate, error);
+        let not_after = pass.now + LIFETIME;
         let issue = || -> Result<(), PkiError> {
             let issuer = ca.issuer().ok_or_else(|| ca.missing_key())?;
             // If only names change, the key stays, so that a replica that is starting never reads a mismatched pair.
             if let Some(current) = current {
-                return folder.write(&names.0, &self.sign(&sans, &current.key, issuer, pass).map_err(failed)?);
+                return folder.write(&names.0, &self.sign(&sans, &current.key, issuer, not_after).map_err(failed)?);
             }
             let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
-            let certificate = self.sign(&sans, &key, issuer, pass).map_err(failed)?;
+            let certificate = self.sign(&sans, &key, issuer, not_after).map_err(failed)?;
             // It is valid from 1970, so it looks older than any revocation of its user.
             if let Some(new) = revoked(&certificate) {
                 Revocations::edit(folder, |list| list.exempt(&new))?;
@@ -175,14 +185,14 @@ impl Leaf {
         kept.into_iter().flatten().chain(&self.sans).cloned().collect()
     }
 
-    fn sign(
+    pub(super) fn sign(
         &self,
         sans: &BTreeSet<San>,
         key: &KeyPair,
         issuer: &Issuer<'_, KeyPair>,
-        pass: Pass,
+        not_after: i64,
     ) -> Result<String, rcgen::Error> {
-        let mut params = base_params(subject(&self.common_name, self.organization.as_deref()), pass.now + LIFETIME);
+        let mut params = base_params(subject(&self.common_name, self.organization.as_deref()), not_after);
         for san in sans {
             params.subject_alt_names.push(match san {
                 San::Dns(name) => SanType::DnsName(name.as_str().try_into()?),

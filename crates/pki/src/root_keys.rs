@@ -3,7 +3,10 @@
 use x509::pem::Pem;
 use x509_parser::parse_x509_certificate;
 
-use super::authority::is_altered;
+use super::{
+    authority::is_altered,
+    store::{SERVICE_CA_CERTIFICATE, SERVICE_CA_KEY},
+};
 
 /// A private key in the data directory, and the file with its public half.
 #[derive(Debug)]
@@ -18,7 +21,7 @@ pub struct RootKey {
     replaced_by: &'static [&'static [&'static str]],
 }
 
-/// All such keys.
+/// The keys that a start generates.
 pub static ROOT_KEYS: [RootKey; 3] = [
     RootKey {
         private: "pki/ca.key",
@@ -44,7 +47,25 @@ pub static ROOT_KEYS: [RootKey; 3] = [
     },
 ];
 
+/// The CA of the `certificate` command, which makes it on first use.
+pub static SERVICE_CA: RootKey = RootKey {
+    private: SERVICE_CA_KEY,
+    public: SERVICE_CA_CERTIFICATE,
+    signed: "renewals of Services' certificates",
+    replaced_by: &[],
+};
+
 impl RootKey {
+    /// Returns [`ROOT_KEYS`] and [`SERVICE_CA`].
+    pub fn all() -> impl Iterator<Item = &'static RootKey> {
+        ROOT_KEYS.iter().chain([&SERVICE_CA])
+    }
+
+    /// Returns whether the server neither makes nor reads the key, so that a sound data directory may lack it.
+    pub fn is_optional(&self) -> bool {
+        self.private == SERVICE_CA.private
+    }
+
     /// Returns whether a server uses the key, given which of its flags have values.
     pub fn is_needed(&self, is_set: &dyn Fn(&str) -> bool) -> bool {
         !self.replaced_by.iter().any(|flags| flags.iter().all(|flag| is_set(flag)))

@@ -13,6 +13,9 @@ use server_local::ServerLocal;
 
 /// The path of the revocation list in a data directory and in a backup.
 pub const REVOKED: &str = "pki/revoked.json";
+/// The paths of the CA for Services.
+pub(super) const SERVICE_CA_KEY: &str = "pki/service-ca.key";
+pub(super) const SERVICE_CA_CERTIFICATE: &str = "pki/service-ca.crt";
 
 /// An error with a PKI file.
 #[derive(Debug, thiserror::Error)]
@@ -123,7 +126,7 @@ pub(super) fn make_dirs(path: &Path) -> io::Result<()> {
 }
 
 /// Makes a directory's entries durable.
-fn sync_dir(path: &Path) -> io::Result<()> {
+pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     sync(&fs::File::open(path)?)
 }
 
@@ -153,8 +156,8 @@ fn write(files: &[(PathBuf, &[u8])]) -> Result<(), PkiError> {
             _ => {}
         }
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary(path))?;
-        // A running server must be able to read what root's `revoke` writes, from its first moment.
-        if path.ends_with(REVOKED)
+        // A running server must be able to read what root's commands write, from its first moment.
+        if [REVOKED, SERVICE_CA_KEY, SERVICE_CA_CERTIFICATE].iter().any(|name| path.ends_with(name))
             && let Some(owner) = Owner::of(parent(parent(path)))
         {
             owner.give_entry(&temporary(path))?;

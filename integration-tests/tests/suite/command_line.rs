@@ -8,12 +8,13 @@ use std::{
 use integration_tests::{Server, binary};
 use serde_json::Value;
 
-const COMMANDS: [&str; 15] = [
+const COMMANDS: [&str; 16] = [
     "validate",
     "run-as",
     "status",
     "check",
     "kubeconfig",
+    "certificate",
     "revoke",
     "backup",
     "restore",

@@ -3,6 +3,7 @@
 mod admission;
 mod cluster;
 mod notes;
+mod renewal;
 mod versions;
 
 use std::process::Command;

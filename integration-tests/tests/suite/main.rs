@@ -91,6 +91,7 @@ mod reviews;
 mod revocation;
 mod safe_deletions;
 mod scenarios;
+mod service_certificates;
 mod service_controllers;
 mod several_servers;
 mod simulated_nodes;

@@ -38,10 +38,12 @@ pub(super) fn files(
     // Only a backup's record has flags that the command lacks.
     let further = record.iter().flat_map(Record::arguments).filter(|(flag, _)| !repair.flags.is_given(flag));
     let flags = repair.flags.with_arguments(further.chain(repair.flags.arguments()));
-    let pairs = KeyPair::needed(&flags, &read_root_keys(repair.old));
+    let contents = read_root_keys(repair.old);
+    let pairs = KeyPair::needed(&flags, &contents);
     for pair in &pairs {
         mender.key(pair, are_all_gone(&pairs, repair.old), search)?;
     }
+    mender.key(&KeyPair::service_ca(&contents), false, search)?;
     mender.revocations()?;
     mender.flag_files(&stopped_files(&flags, repair.old)?)
 }
@@ -106,6 +108,7 @@ impl Mender<'_> {
         let content = contents.get(key.public).filter(|_| is_right(&saved.public));
         self.lines.push(match content {
             Some(_) => format!("from backup: {}", key.public),
+            None if key.is_optional() => format!("lost: {}: the certificate command makes it anew", key.public),
             None => format!("lost: {}: the server makes it anew", key.public),
         });
         self.replace_key_file(key.public, content)

@@ -173,6 +173,7 @@ impl Cluster {
     pub(super) fn register_lamps(&self) -> (u16, String) {
         let port = free_port();
         let manifest = include_str!("../../../../deploy/examples/lamps.yaml");
+        let manifest = manifest.replace("insecureSkipTLSVerify: false", "insecureSkipTLSVerify: true");
         self.kubectl("apply -f -", &manifest.replace("7443", &port.to_string()));
         (port, self.kubectl("create token lamps", ""))
     }
