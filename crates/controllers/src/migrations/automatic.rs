@@ -70,7 +70,7 @@ const PAUSE_FACTOR: u32 = 20;
 const EARLY_REPORT: Duration = Duration::from_secs(20);
 /// The number of one CRD's objects that are migrated at once.
 const CONCURRENT_OBJECTS: usize = 4;
-/// The number of passes that work at once.
+/// The number of passes that work at once. They take turns by batches of objects.
 const TURNS: usize = 5;
 /// A pass gives up its turn while it waits this long for an object, as for a webhook that hangs.
 const SLOW_OBJECT: Duration = Duration::from_secs(1);
@@ -240,14 +240,13 @@ impl Migration<'_> {
 
     /// Migrates the objects that lose nothing by it. Fails with a conflict if the CRD changes.
     async fn pass(&mut self) -> Result<Pass, Status> {
-        let turns = self.turns;
-        let mut turn = turns.acquire().await;
         let kind = &self.kind().await?.ok_or_else(|| Status::service_unavailable("no version is served"))?;
         let (mut pages, mut pass, begun) = (StoredPages::new(&kind.lister), Pass::default(), Instant::now());
         while let Some(page) = pages.next_page().await.map_err(Status::internal_error)? {
             for batch in page.chunks(CONCURRENT_OBJECTS) {
                 tokio::task::yield_now().await;
                 let results = {
+                    let turn = self.turns.acquire().await;
                     let (client, former) = (&self.client, &self.versions_without_webhook);
                     let mut results =
                         pin!(join_all(batch.iter().map(|it| object::migrate(client, kind, former, it.clone()))));
@@ -255,9 +254,7 @@ impl Migration<'_> {
                         Ok(results) => results,
                         Err(_) => {
                             drop(turn);
-                            let results = results.await;
-                            turn = turns.acquire().await;
-                            results
+                            results.await
                         }
                     }
                 };
