@@ -9,6 +9,7 @@ import socket
 import subprocess
 import tempfile
 import unittest
+from base64 import b64encode
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -121,6 +122,8 @@ class Try(unittest.TestCase):
         process, printed = self.start()
         self.assert_requests_work(printed, "kubectl")
         self.assertEqual(self.paste(printed, "kubectl auth can-i get secrets --as=alice || true"), "no\n")
+        tls = "kubectl get apiservice v1.sample.test -o jsonpath='{.spec.insecureSkipTLSVerify}{.spec.caBundle}'"
+        self.assertEqual(self.paste(printed, tls), b64encode((self.data / "pki/service-ca.crt").read_bytes()).decode())
         self.paste(printed, """kubectl patch widget one --type=merge -p '{"spec": {"size": 9}}'""")
         self.paste(printed, "kubectl scale lamp bedside --replicas=70")
         pids = self.pids()
