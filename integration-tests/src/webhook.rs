@@ -89,7 +89,8 @@ impl Webhook {
         Self::with((bundle, tls), answer)
     }
 
-    fn with(
+    /// Starts a server with this CA (PEM) and these TLS settings.
+    pub fn with(
         (bundle, mut tls): (String, rustls::ServerConfig),
         answer: impl Fn(&str, Value) -> Answer + Send + Sync + 'static,
     ) -> Self {

@@ -3,6 +3,7 @@
 mod alerts;
 mod credentials;
 mod deletions;
+mod extension_certificates;
 mod members;
 mod symptoms;
 

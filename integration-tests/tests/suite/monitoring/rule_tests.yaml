@@ -289,6 +289,25 @@ tests:
   - interval: 1m
     input_series:
       - *up
+      - series: 'apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver", instance="bad"}'
+        values: 1200000x30
+      - series: 'apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver", instance="good"}'
+        values: 1220000x30
+      - series: 'apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver", instance="good",
+          host="six-day"}'
+        values: 518400x30
+      - series: 'apiserver_outbound_certificate_lifetime_seconds{job="apiserver", instance="good",
+          host="six-day"}'
+        values: 518400x30
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples: [{labels: '{alertname="ExtensionCertificateExpiring", instance="bad"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - *up
       - series: 'apiserver_client_certificate_expiration_seconds_bucket{job="apiserver", instance="bad",
           le="604800.0"}'
         values: 0+1x30
