@@ -113,9 +113,7 @@ pub(crate) async fn refusal(response: Response<Body>) -> Problem {
         }
     };
     let _ = timeout(REFUSAL.1, read).await;
-    let said = explanation(&start);
-    let colon = if said.is_empty() { "" } else { ": " };
-    Problem::new(Cause::Status(status), format!("{}{colon}{said}", status.as_u16()))
+    Problem::refusal(status, &explanation(&start))
 }
 
 /// The failures in a row of something that is repeated for one backend.
@@ -138,6 +136,7 @@ impl Failures {
                 apiservice = backend.name(),
                 document,
                 error = error.explained(&backend.service),
+                response = error.response,
                 "failed to fetch discovery or OpenAPI from an aggregated API server"
             );
         }

@@ -191,7 +191,8 @@ impl Monitors {
         }
         match found {
             Err(why) if let Some(remedy) = service_remedy(why.reason) => {
-                events.warn(why.reason, format!("{}; {remedy}", why.message)).await;
+                // The event is in the namespace `default`, whose readers may not know the Service.
+                events.warn(why.reason, format!("its Service cannot be used; {remedy}")).await;
             }
             _ => events.clear(),
         }
@@ -214,6 +215,15 @@ async fn availability_of(backend: &Backend) -> (Finding, Result<(), Unavailable>
     }
     let Err(problem) = availability::probe(backend).await else { return (Finding::Available, Ok(())) };
     let why = Unavailable { reason: availability::PROBE_FAILED, message: problem.explained(&backend.service) };
+    let is_known = matches!(&**backend.state.load(), Err(before) if before.message == why.message);
+    if !problem.response.is_empty() && !is_known {
+        tracing::warn!(
+            apiservice = backend.name(),
+            error = problem.text,
+            response = problem.response,
+            "an aggregated API server refused its availability check"
+        );
+    }
     match problem.cause {
         Cause::Status(_) => (Finding::Refusing, Err(why)),
         _ => (Finding::Unreachable, Err(why)),

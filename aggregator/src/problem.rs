@@ -11,6 +11,8 @@ const MAX_QUOTED: usize = 600;
 pub(crate) struct Problem {
     pub(crate) cause: Cause,
     pub(crate) text: String,
+    /// What the server said in a refusal. It answers a privileged user, so this is for the log and not for the condition.
+    pub(crate) response: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -28,13 +30,11 @@ pub(crate) enum Cause {
 impl Problem {
     /// Creates a problem whose description is one bounded line.
     pub(crate) fn new(cause: Cause, description: impl ToString) -> Self {
-        let description = description.to_string();
-        let mut characters = description.chars().map(|c| if c.is_control() { ' ' } else { c });
-        let mut text: String = characters.by_ref().take(MAX_QUOTED).collect();
-        if characters.next().is_some() {
-            text.push_str("...");
-        }
-        Problem { cause, text }
+        Problem { cause, text: one_line(&description.to_string()), response: String::new() }
+    }
+
+    pub(crate) fn refusal(status: StatusCode, response: &str) -> Self {
+        Problem { response: one_line(response), ..Problem::new(Cause::Status(status), status.as_u16()) }
     }
 
     pub(crate) fn document(description: impl ToString) -> Self {
@@ -50,6 +50,15 @@ impl Problem {
     pub(crate) fn explained(&self, service: &ServiceRef) -> String {
         format!("{}; {}", self.text, self.cause.remedy().replace("$NAME", &service.server_name()))
     }
+}
+
+fn one_line(description: &str) -> String {
+    let mut characters = description.chars().map(|c| if c.is_control() { ' ' } else { c });
+    let mut text: String = characters.by_ref().take(MAX_QUOTED).collect();
+    if characters.next().is_some() {
+        text.push_str("...");
+    }
+    text
 }
 
 impl From<SendError> for Problem {

@@ -74,6 +74,7 @@ mod outbound;
 mod past_lists;
 mod paused_clients;
 mod peers;
+mod privileged_errors;
 mod profiling;
 mod protobuf;
 mod proxies;

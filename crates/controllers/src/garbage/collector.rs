@@ -61,8 +61,14 @@ struct Classes<'a> {
 }
 
 /// Formats a dependent for event messages.
-fn shown_dependent(Place { kind, namespace, name }: &Place<Source>, uid: &str) -> String {
-    format!("[{}/{}, namespace: {namespace}, name: {name}, uid: {uid}]", kind.api_version(), kind.kind())
+/// Names a dependent if it shares its owner's namespace. The events of a cluster-scoped owner are in `default`.
+fn shown_dependent(dependent: &Place<Source>, uid: &str, owner: &Place<Source>) -> Option<String> {
+    let Place { kind, namespace, name } = dependent;
+    if namespace.is_empty() || *namespace != owner.namespace {
+        return None;
+    }
+    let kind = format!("{}/{}", kind.api_version(), kind.kind());
+    Some(format!("the dependent [{kind}, namespace: {namespace}, name: {name}, uid: {uid}]"))
 }
 
 /// Returns whether a write failed in a way that only reading the object again explains. A 404 may also mean that the
@@ -93,17 +99,21 @@ impl Collector {
     }
 
     async fn tell_owners(&self, uid: &str, status: &Status) {
-        let (what, waiting) = {
+        let (dependent, waiting) = {
             let graph = self.monitors.graph();
             let Some(node) = graph.node(uid) else { return };
-            let what = shown_dependent(&node.place, uid);
             let blocked = node.facts.owners.iter().filter(|owner| owner.blocks).filter_map(|o| graph.node(&o.uid));
             let waiting = blocked.filter(|owner| owner.facts.waits());
-            (what, waiting.map(|owner| (owner.place.clone(), owner.facts.uid.clone())).collect::<Vec<_>>())
+            (
+                node.place.clone(),
+                waiting.map(|owner| (owner.place.clone(), owner.facts.uid.clone())).collect::<Vec<_>>(),
+            )
         };
-        let message = format!("the dependent {what} blocks the deletion and cannot be deleted: {}", status.message);
-        for (owner, uid) in waiting {
-            self.warnings.about(&owner, &uid, "DependentNotDeleted", &message).await;
+        for (owner, owner_uid) in waiting {
+            let what = shown_dependent(&dependent, uid, &owner).unwrap_or_else(|| "a dependent".to_owned());
+            let summary = format!("{what} blocks the deletion and cannot be deleted");
+            let message = self.warnings.log_error(&dependent, &summary, &status.message);
+            self.warnings.about(&owner, &owner_uid, "DependentNotDeleted", &message).await;
         }
     }
 
@@ -211,7 +221,8 @@ impl Collector {
                 self.warnings.once(place, uid, "OwnerRefInvalidName", &message).await;
             }
             Unresolved::Failed(status) => {
-                let message = format!("ownerRef {owner} cannot be looked for, the object stays: {}", status.message);
+                let summary = format!("ownerRef {owner} cannot be looked for, the object stays");
+                let message = self.warnings.log_error(place, &summary, &status.message);
                 self.warnings.once(place, uid, "OwnerRefUnreachable", &message).await;
             }
             Unresolved::InNamespace | Unresolved::Redefined => {}
@@ -244,7 +255,8 @@ impl Collector {
             Ok(is_complete) => return (!is_complete).then_some(Outcome::Retry),
             Err(status) => status.message,
         };
-        let message = format!("objects that may be dependents cannot be read, they are waited for: {why}");
+        let summary = "objects that may be dependents cannot be read, they are waited for";
+        let message = self.warnings.log_error(owner, summary, &why);
         self.warnings.about(owner, uid, "DependentsUnknown", &message).await;
         Some(Outcome::After(UNKNOWN_BACKOFF))
     }
@@ -272,8 +284,10 @@ impl Collector {
         if finalizers.is_empty() {
             return Ok(later);
         }
-        let what = shown_dependent(&place, &dependent);
-        let message = format!("the dependent {what} blocks the deletion and waits for its finalizers: {finalizers}");
+        let message = match shown_dependent(&place, &dependent, owner) {
+            Some(what) => format!("{what} blocks the deletion and waits for its finalizers: {finalizers}"),
+            None => "a dependent blocks the deletion and waits for its finalizers".to_owned(),
+        };
         self.warnings.once(owner, uid, "DependentNotDeleted", &message).await;
         Ok(Outcome::Done)
     }
@@ -379,7 +393,8 @@ impl Collector {
             return Ok(later); // an unseen object may be a dependent, and would be deleted
         }
         if let Err(why) = self.remotes.catch_up().await {
-            let message = format!("dependents in other API servers are not known, they are waited for: {why}");
+            let summary = "dependents in other API servers are not known, they are waited for";
+            let message = self.warnings.log_error(&node.place, summary, &why);
             self.warnings.about(&node.place, uid, "DependentsUnknown", &message).await;
             return Ok(Outcome::After(UNKNOWN_BACKOFF));
         }

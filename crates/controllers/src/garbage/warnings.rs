@@ -1,7 +1,11 @@
 //! Emits warning events about objects that remain uncollected, once each, up to a limit.
+//!
+//! Upstream lacks most of these events. Their readers may not be allowed to read what the collector does, so they quote no
+//! error, and name no dependent outside their namespace.
 
 use std::{
     collections::HashSet,
+    hash::BuildHasher as _,
     sync::{Mutex, PoisonError},
 };
 
@@ -17,6 +21,8 @@ const REMEMBERED: usize = 1024;
 pub(super) struct Warnings {
     events: Events,
     once: Mutex<HashSet<(Str, &'static str)>>,
+    /// The hashes of the errors that have been logged. One error may block thousands of objects.
+    logged: Mutex<HashSet<u64>>,
 }
 
 /// Formats an owner for event messages.
@@ -27,7 +33,21 @@ pub(super) fn shown(reference: &Reference, namespace: &str) -> String {
 
 impl Warnings {
     pub(super) fn new(events: Events) -> Self {
-        Warnings { events, once: Mutex::default() }
+        Warnings { events, once: Mutex::default(), logged: Mutex::default() }
+    }
+
+    /// Logs an error unless that is done, and returns an event's message that refers to the log in its place.
+    pub(super) fn log_error(&self, place: &Place<Source>, summary: &str, error: &str) -> String {
+        let (kind, namespace, name) = (place.kind.kind(), place.namespace.as_str(), place.name.as_str());
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged.len() >= REMEMBERED {
+            logged.clear();
+        }
+        let key = logged.hasher().hash_one(error);
+        if logged.insert(key) {
+            tracing::warn!(%kind, namespace, name, summary, error, "garbage collection is blocked");
+        }
+        format!("{summary}: the server's log has the error")
     }
 
     /// Emits a warning for the object with this UID at `place`.
