@@ -60,7 +60,6 @@ struct Classes<'a> {
     waiting: Vec<&'a Reference>,
 }
 
-/// Formats a dependent for event messages.
 /// Names a dependent if it shares its owner's namespace. The events of a cluster-scoped owner are in `default`.
 fn shown_dependent(dependent: &Place<Source>, uid: &str, owner: &Place<Source>) -> Option<String> {
     let Place { kind, namespace, name } = dependent;
