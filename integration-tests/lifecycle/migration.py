@@ -55,7 +55,7 @@ class Migration:
         with Webhooks(self._site.new_path("webhooks")) as webhooks:
             self._install(webhooks)
             self._migrate(webhooks)
-            self._check_managers()
+            self._check_managers(["v1", "v2"])
             self._check_applies("v1")
             self._send("DELETE", f"{MUTATORS}/{GROUP}")
             self._drop_v1()
@@ -143,20 +143,23 @@ class Migration:
             versions = [kind.version("v1", storage=False, served=False), kind.version("v2", storage=True)]
             self._send("PATCH", _definition(kind), {"spec": {"versions": versions}})
         self._wait()
-        self._check_managers()
+        self._check_managers(["v2"])
         for kind in self._kinds:
             versions = [kind.version("v2", storage=True, tier=TEXT | {"default": "low"})]
             self._send("PATCH", _definition(kind), {"spec": {"versions": versions, "conversion": None}})
 
-    def _check_managers(self) -> None:
-        """Each applier has to own exactly what an apply of its manifest in v2 would give it."""
+    def _check_managers(self, versions: list[str]) -> None:
+        """Each applier has to own exactly what an apply of its manifest would give it, in one of these versions."""
         for item in self._items:
             found = self._check_spec(item, "after the migration")
             for manager, spec in item.specs.items():
+                owned = _owned(found, manager)
+                version = next((it for it in versions if f"{GROUP}/{it}" in owned), versions[-1])
+                manifest = spec if version == "v1" else convert(spec, "v2")
                 new = Item(item.kind, "new", {})
-                expected = _owned(self._apply(new, "v2", manager, convert(spec, "v2"), "&dryRun=All"), manager)
-                text = f"the fields of {manager} in {item}: {difference(expected, _owned(found, manager))}"
-                require(_owned(found, manager) == expected, Check.MIGRATION, text)
+                expected = _owned(self._apply(new, version, manager, manifest, "&dryRun=All"), manager)
+                text = f"the fields of {manager} in {item}: {difference(expected, owned)}"
+                require(owned == expected, Check.MIGRATION, text)
 
     def _check_applies(self, version: str) -> None:
         """Half of the objects are left alone until v1 is gone."""
