@@ -4,7 +4,7 @@
 .PHONY: lifecycle-short survival survival-short aggregation aggregation-short cluster differential differential-short
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
-.PHONY: trial trial-short bench-neighbors
+.PHONY: trial trial-short bench-neighbors safeguards safeguards-short
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
@@ -181,6 +181,17 @@ agreement: deps
 crd-releases: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(LIFECYCLE) -m crd_changes.releases "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(PROJECTS)
+
+# Checks protection and the migration on generated CRD changes (integration-tests/crd_changes/README.md). SERVER names a
+# binary to use instead of a release build.
+safeguards:
+	$(if $(SERVER),,tools/tuned cargo build --release)
+	$(CHAOS) -m crd_changes.safeguards "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+
+# Runs the first seeds of `make safeguards` against the debug build.
+safeguards-short:
+	$(BUILD_DEBUG)
+	$(CHAOS) -m crd_changes.safeguards "$(TARGET)/debug/kube-apiserver" --seeds=1-36
 
 # Measures the warnings on CRD changes at 10,000 and 100,000 objects.
 bench-crd-changes:

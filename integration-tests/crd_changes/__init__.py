@@ -1,1 +1,1 @@
-"""The warnings on a change of a CRD: their agreement with the Go server, and their cost."""
+"""Changes of CRDs: the accuracy and cost of the warnings, and the safeguards against losing data."""

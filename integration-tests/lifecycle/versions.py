@@ -15,6 +15,9 @@ from typing import Any
 from testbed.client import HOST, Json
 from testbed.processes import write_server_files
 
+# Converts a spec to an apiVersion, or raises a ValueError.
+Conversion = Callable[[Json, str], Json]
+
 GROUP = "versions.test"
 TEXT: Json = {"type": "string"}
 NUMBER: Json = {"type": "integer"}
@@ -153,13 +156,18 @@ def convert(spec: Json, to: str) -> Json:
     return result
 
 
+def _convert_typed(spec: Json, api_version: str) -> Json:
+    return convert(typed(spec), api_version.rpartition("/")[2])
+
+
 class Webhooks(ThreadingHTTPServer):
     """Converts objects. As an admission webhook, it spoils each write that the server itself sends."""
 
     request_queue_size = 128
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, conversion: Conversion = _convert_typed) -> None:
         super().__init__((HOST, 0), _Handler)
+        self.conversion = conversion
         directory.mkdir()
         write_server_files(directory)
         authority = base64.b64encode((directory / "tls.crt").read_bytes()).decode()
@@ -171,6 +179,7 @@ class Webhooks(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
+    server: Webhooks
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
@@ -182,18 +191,19 @@ class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         review = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))))
         request = review.pop("request")
-        response = _converted(request) if review["kind"] == "ConversionReview" else _admitted(request)
+        is_conversion = review["kind"] == "ConversionReview"
+        response = _converted(request, self.server.conversion) if is_conversion else _admitted(request)
         body = json.dumps(review | {"response": response | {"uid": request["uid"]}})
         head = f"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
         self.wfile.write((head + body).encode())
 
 
-def _converted(request: Json) -> Json:
+def _converted(request: Json, conversion: Conversion) -> Json:
     to = request["desiredAPIVersion"]
-    objects = [
-        item | {"apiVersion": to, "spec": convert(typed(item.get("spec") or {}), to.rpartition("/")[2])}
-        for item in request["objects"]
-    ]
+    try:
+        objects = [it | {"apiVersion": to, "spec": conversion(it.get("spec") or {}, to)} for it in request["objects"]]
+    except ValueError as error:
+        return {"result": {"status": "Failure", "message": str(error)}}
     return {"result": {"status": "Success"}, "convertedObjects": objects}
 
 
