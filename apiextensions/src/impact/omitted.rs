@@ -1,6 +1,4 @@
-//! Tells a zero that a webhook omits from a field for which the other version has no place.
-//!
-//! If that version lacks the zero's path, the field is renamed or dropped. A trip with another value shows which.
+//! Tells a zero that a webhook omits from a field that is dropped whatever its value, by a trip with another value.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +26,7 @@ pub(super) async fn dropped_zeros(
     offload::once(size, || {
         for (i, (stored, read)) in objects.iter().enumerate() {
             let mut probe = read.clone();
-            fill(&mut probe, stored, &back[i], &own.schema, Some(&*other.schema));
+            fill(&mut probe, stored, &back[i], &own.schema, None);
             if probe != *read {
                 places.push(i);
                 probes.push(probe);
@@ -50,7 +48,13 @@ pub(super) async fn dropped_zeros(
     }
     offload::once(size, || {
         for (n, i) in places.into_iter().enumerate() {
-            find_missing(&objects[i].1, &probes[n], returned.get(n), &Path::ROOT, &mut dropped[i]);
+            let (stored, read) = &objects[i];
+            if returned.is_empty() {
+                // The webhook refuses the made-up values, so only the other version's schema can excuse a zero.
+                probes[n] = read.clone();
+                fill(&mut probes[n], stored, &back[i], &own.schema, Some(&*other.schema));
+            }
+            find_missing(read, &probes[n], returned.get(n), &Path::ROOT, &mut dropped[i]);
         }
     });
     dropped

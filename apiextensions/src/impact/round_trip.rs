@@ -18,8 +18,6 @@ use super::{
 pub struct RoundTrip {
     /// The object in that version, pruned and defaulted.
     pub converted: Value,
-    /// The fields that the webhook returned, and that version does not declare.
-    pub undeclared: Vec<String>,
     /// The fields that do not come back, with `[*]` for the items of a list.
     pub lost: BTreeSet<String>,
 }
@@ -50,7 +48,7 @@ pub async fn round_trip(
     let judge = |(i, converted): (usize, Value)| {
         let (stored, read) = &objects[i];
         let mut declared = returned[i].clone();
-        let undeclared = schema::prune(&other.schema, &mut declared);
+        schema::prune(&other.schema, &mut declared);
         let mut zeros = Vec::new();
         find_pruned_zeros(&returned[i], Some(&declared), &mut zeros);
         let lost = |before: &Value, after: &Value| lost_on_round_trip(&own.schema, before, &bare[i], after, &zeros);
@@ -58,7 +56,7 @@ pub async fn round_trip(
         let on_read = lost(&pruned(own, stored), &back);
         // The next write through the object's own version adds that version's defaults.
         let on_write = lost(read, &defaulted(own, back)?);
-        Ok(RoundTrip { converted, undeclared, lost: &(&on_read | &on_write) | &dropped[i] })
+        Ok(RoundTrip { converted, lost: &(&on_read | &on_write) | &dropped[i] })
     };
     offload::once(size, || converted.into_iter().enumerate().map(judge).collect())
 }

@@ -232,7 +232,7 @@ fn undeclared_result_spares_appliers() {
     let server = start(&old);
     apply(&server, "v1", "a", "git", json!({"colour": "red"}));
     store_in_v2(&server, &old, &new, Some(&webhook));
-    assert!(wait_for(&server, "MigrationFailed").contains("returns spec.colour, which v2 does not declare"));
+    wait_for(&server, "MigrationSucceeded");
     assert_eq!(apply(&server, "v1", "a", "git", json!({"colour": "red"})).status, 200);
 }
 
@@ -292,8 +292,8 @@ fn hidden_zero_is_lost() {
 }
 
 #[test]
-fn omitted_struct_is_lost() {
-    check_zeros(|both| [both.clone(), both], |_, _| json!({"v": {}}), &["struct"]);
+fn zero_of_a_forgotten_field_is_lost() {
+    check_zeros(|both| [both.clone(), both], |_, _| json!({"v": {}}), &ZEROS);
 }
 
 #[test]
@@ -302,7 +302,7 @@ fn zero_without_a_new_field_is_lost() {
 }
 
 #[test]
-fn renamed_zero_may_be_omitted() {
+fn any_zero_but_a_struct_may_be_omitted() {
     let rename = |spec: &Value, is_up| {
         let (from, to) = if is_up { ("v", "w") } else { ("w", "v") };
         let zeros = [json!(false), json!(0), json!([]), json!({}), json!("")];

@@ -110,7 +110,7 @@ impl Between<'_> {
 
         let (version, sets) = match self.corresponding(&sets, &source) {
             moved if !self.versions.has_clients(self.from.0) => (self.to.0, moved?),
-            Ok(moved) if self.is_unnoticeable(entries, &sets, &moved, &source) => (self.to.0, moved),
+            Ok(moved) if self.is_unnoticeable(&sets, &moved, &source) => (self.to.0, moved),
             _ => (self.from.0, sets),
         };
         Ok(entries

@@ -16,7 +16,10 @@ use super::{
     types::Type,
     validate::validate,
 };
-use crate::{Str, Value, schema::Schema};
+use crate::{
+    Str, Value,
+    schema::{self, Schema},
+};
 
 /// The memory for the conflicts of one apply, each of which repeats its whole path. Differs: upstream lists them all.
 const MAX_CONFLICT_BYTES: usize = 8 << 20;
@@ -130,7 +133,11 @@ impl<'a> Updater<'a> {
             return Ok(Some(object.clone()));
         }
         let Some(ty) = self.at(version) else { return Ok(None) };
-        let value = self.versions.convert(&object.value, &object.version, version).map_err(|why| why.to_string())?;
+        let mut value =
+            self.versions.convert(&object.value, &object.version, version).map_err(|why| why.to_string())?;
+        if version == self.version && self.versions.is_migrated() {
+            schema::prune(self.schema, &mut value);
+        }
         // Built-in conversions always yield valid objects.
         if super::is_custom(self.schema) {
             validate(&value, ty, true).map_err(|message| Failure::Mismatch { version: version.into(), message })?;
@@ -372,10 +379,7 @@ impl<'a> Updater<'a> {
                 let (managers, last) = self.translated(live, managers, last);
                 self.prune(&merged, &managers, &last)
             }
-            // On the way through the managers' versions, a webhook may omit a zero that is being applied.
-            Some(last) if self.versions.is_migrated() => {
-                self.prune(&merged, managers, last).and_then(|pruned| Ok(merge(&pruned, config, self.ty())?))
-            }
+            Some(last) if self.versions.is_migrated() => self.prune_migrated(&merged, config, managers, last),
             Some(last) => self.prune(&merged, managers, last),
             None => Ok(merged),
         };
@@ -393,6 +397,30 @@ impl<'a> Updater<'a> {
         self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), claim)?;
         managers.0.retain(|e| !e.set.is_empty());
         Ok((!live.json_eq(&new)).then_some(new))
+    }
+
+    /// Prunes without the side effects of a way through other versions, where a map may be atomic, and a webhook may
+    /// refuse an incomplete object or omit an applied zero.
+    fn prune_migrated(
+        &self,
+        merged: &Value,
+        config: &Value,
+        managers: &Managers,
+        last: &Entry,
+    ) -> Result<Value, Failure> {
+        if last.version == self.version {
+            let here = managers.0.iter().filter(|entry| entry.version == self.version).cloned().collect();
+            let pruned = self.prune(merged, &Managers(here), last)?;
+            let is_spared = |version: &Str| {
+                let Ok(Some(changes)) = self.compare_in(merged, &pruned, version) else { return false };
+                let touched = changes.set.union(&changes.removed);
+                managers.0.iter().all(|entry| entry.version != *version || entry.set.intersection(&touched).is_empty())
+            };
+            if pruned == *merged || self.other_versions(managers).iter().all(is_spared) {
+                return Ok(pruned);
+            }
+        }
+        Ok(merge(&self.prune(merged, managers, last)?, config, self.ty())?)
     }
 
     fn prune(&self, merged: &Value, managers: &Managers, last: &Entry) -> Result<Value, Failure> {

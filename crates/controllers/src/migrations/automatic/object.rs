@@ -10,13 +10,10 @@ use apimachinery::{
     schema,
 };
 use generic_server::offload;
-use registry::{
-    fields::items,
-    resource::{Converter, Resource},
-};
+use registry::resource::{Converter, Resource};
 use storage::KeyValue;
 
-use super::{managers, redact::declared_path};
+use super::managers;
 use crate::{
     client::{Client, segment},
     kinds::{StoredKind, collection},
@@ -155,27 +152,7 @@ async fn convert(
     };
     let trips = round_trip(&**webhook, &[(stored.clone(), read.clone())], own, storage, size).await;
     let mut trips = trips.map_err(because("conversion webhook failed"))?;
-    let RoundTrip { converted, undeclared, mut lost, .. } = trips.pop().expect("each object has a result");
+    let RoundTrip { converted, mut lost, .. } = trips.pop().expect("each object has a result");
     lost.extend(offload::once(size, || lost_fields(stored, read)));
-    // An apply converts the object to the version of each manager, and does not prune it.
-    if let Some(field) = undeclared.first()
-        && lost.is_empty()
-        && kind.versions.contains(&own.version)
-        && has_applier(read, own)
-    {
-        return Err(Failure::new(format!(
-            "applies in {} would fail, because the conversion webhook returns {}, which {} does not declare",
-            own.version,
-            declared_path(&own.schema, &declared_path(&storage.schema, field)),
-            storage.version
-        )));
-    }
     Ok((converted, lost))
-}
-
-fn has_applier(object: &Value, row: &Resource) -> bool {
-    let version = row.api_version();
-    items(object, &["metadata", "managedFields"]).iter().any(|entry| {
-        entry.str_at(&["operation"]) == Some("Apply") && entry.str_at(&["apiVersion"]) == Some(version.as_str())
-    })
 }

@@ -6,7 +6,6 @@ use crate::{
     Map, Str, Value,
     patch::apply::{
         field_set::{FieldSet, children, has_children, node},
-        managers::{Entry, Operation},
         of_value::field_set,
         reconcile::{child_type, with_named_members},
         remove::remove,
@@ -16,19 +15,10 @@ use crate::{
 };
 
 impl Between<'_> {
-    /// Returns whether writes in the version `from` have the same results once the entries' `sets` are `moved`.
-    pub(super) fn is_unnoticeable(
-        &self,
-        entries: &[Entry],
-        sets: &[FieldSet],
-        moved: &[FieldSet],
-        source: &Value,
-    ) -> bool {
-        let pairs = || sets.iter().zip(moved);
-        let mut applied = pairs().zip(entries).filter(|(_, entry)| entry.operation == Operation::Apply);
-        pairs().all(|(set, moved)| !self.is_coarser(set, moved))
+    /// Returns whether writes in the version `from` have the same results once the managers' `sets` are `moved`.
+    pub(super) fn is_unnoticeable(&self, sets: &[FieldSet], moved: &[FieldSet], source: &Value) -> bool {
+        sets.iter().zip(moved).all(|(set, moved)| !self.is_coarser(set, moved) && self.can_prune(set, moved))
             && self.converts_back(sets, moved, source)
-            && applied.all(|((set, moved), _)| self.can_prune(set, moved))
     }
 
     /// Returns whether fields that are owned one by one would be owned as a whole.
@@ -51,7 +41,7 @@ impl Between<'_> {
         sets.iter().zip(back).all(|(set, back)| set.difference(&containers) == back.difference(&containers))
     }
 
-    /// An apply converts the object without its manager's fields. A webhook may refuse that, or fill them in.
+    /// An apply converts the object without a manager's fields. A webhook may refuse that, or fill them in.
     fn can_prune(&self, set: &FieldSet, moved: &FieldSet) -> bool {
         let ty = Type::root(self.to.1);
         [moved, &with_named_members(moved, ty)].into_iter().all(|fields| {
