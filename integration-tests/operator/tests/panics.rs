@@ -414,7 +414,7 @@ fn tasks_of_a_library_server_survive_panics() {
         .admission_plugins(admission::FromCluster);
     let runtime = Runtime::new().expect("a runtime");
     let server = runtime.block_on(builder.start()).expect("it starts");
-    cluster.recovers(&["cluster-watch", "log-flush"]);
+    cluster.recovers(&["certificate-expiry", "cluster-watch", "log-flush"]);
     runtime.block_on(server.ready()).expect("it becomes ready");
 }
 

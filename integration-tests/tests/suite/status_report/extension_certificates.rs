@@ -124,7 +124,11 @@ fn delete_with_series(server: &Server, path: &str) {
     let has_series = || server.request("GET", "/metrics", None).text().contains("apiserver_outbound_certificate_");
     assert!(has_series());
     change(server, "DELETE", path, None);
-    server.in_the_end("no series", || !has_series());
+    server.in_the_end("no series", || {
+        // An admission webhook is released by the next write, which would otherwise be that of the server's Lease.
+        server.made(MAPS, json!({"metadata": {"generateName": "a"}}));
+        !has_series()
+    });
 }
 
 #[test]
