@@ -188,10 +188,10 @@ safeguards:
 	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(CHAOS) -m crd_changes.safeguards "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
-# Runs the first seeds of `make safeguards` against the debug build.
+# Runs `make safeguards` against the debug build, with two seeds for each webhook and some that have found faults.
 safeguards-short:
 	$(BUILD_DEBUG)
-	$(CHAOS) -m crd_changes.safeguards "$(TARGET)/debug/kube-apiserver" --seeds=1-36
+	$(CHAOS) -m crd_changes.safeguards "$(TARGET)/debug/kube-apiserver" --seeds=1-12,14,23,54,57,58,89
 
 # Measures the warnings on CRD changes at 10,000 and 100,000 objects.
 bench-crd-changes:

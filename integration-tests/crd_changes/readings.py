@@ -37,7 +37,7 @@ def _fillers(case: Case, field: Field) -> list[Any]:
 
 def _is_same_but_for_zeros(old: Any, new: Any, schema: Json) -> bool:
     if new is None:
-        return old is None or is_omissible(old, schema)
+        return old is None or is_omissible(old, schema) and not schema.get("default")
     if isinstance(old, list) and len(old) == len(new):
         return all(_is_same_but_for_zeros(a, b, schema["items"]) for a, b in zip(old, new, strict=True))
     if isinstance(old, dict) and "properties" in schema:

@@ -53,7 +53,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("server", type=Path)
     parser.add_argument("--seeds", type=seed_list, default="1-300", help="one CRD for each, as in 1,4-6")
-    parser.add_argument("--jobs", type=int, default=60, help="the number of CRDs that are changed at once")
+    parser.add_argument("--jobs", type=int, default=20, help="the number of CRDs that are changed at once")
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if not arguments.isolated:

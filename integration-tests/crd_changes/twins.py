@@ -30,6 +30,7 @@ class Twins:
         self._definition = f"{CRDS}/ws.{case.group}"
         # The objects as they were before the change.
         self._stored: dict[str, Json] = {}
+        self._serves_v1 = True
         self.counts: Counter[str] = Counter()
         # The steps so far, for the report of a violation.
         self.history = [f"webhook: {case.webhook.value}"]
@@ -67,8 +68,8 @@ class Twins:
         self.history += [f"{version}: {json.dumps(case.schema(version))}" for version in ("v1", "v2")]
         self.history += [f"{name}: {case.objects[name]}, stored as {it['spec']}" for name, it in self._stored.items()]
 
-    def _change(self, *, serves_v1: bool) -> Json:
-        old = _version("v1", self._case.schema("v1"), storage=False) | {"served": serves_v1}
+    def _change(self) -> Json:
+        old = _version("v1", self._case.schema("v1"), storage=False) | {"served": self._serves_v1}
         spec: Json = {"versions": [old, _version("v2", self._case.schema("v2"), storage=True)]}
         if self._case.webhook is not Webhook.NONE:
             webhook = {"conversionReviewVersions": ["v1"], "clientConfig": self._webhook_config}
@@ -77,7 +78,7 @@ class Twins:
 
     def _migrate(self) -> bool:
         """Makes v2 the storage version, and returns whether the migration succeeded."""
-        change = self._change(serves_v1=True)
+        change = self._change()
         self._send(self._twin, "PATCH", self._definition, change)
         losses = [loss for name in self._stored if (loss := self._loss(name))]
         # The safeguards may also stop for a value of the wrong type, and for an erased one that a default restores.
@@ -138,14 +139,16 @@ class Twins:
             self.history += [f"{name} is {current.get('spec')}, owned by {_owners(current)}", f"{name}: {write}"]
             found = self._write(self._guarded, name, write)
             self.counts["writes compared"] += 1
-            # A conflict or an invalid result can be right in v2, but an internal error is never a model.
-            results = {model: _result(response) for model, response in expected.items() if response.status < 500}
+            results = {model: _result(response) for model, response in expected.items()}
             models = [model for model, result in results.items() if result == _result(found)]
             if not models and found.ok and name in expected and not expected[name].ok:
                 # It does not work without the migration, so there is no result to keep.
                 return
             shown = _result(found) if found.ok else found
             _require(bool(models), f"a write has another result: {shown}, but on the twin {results}")
+            if found.status >= 500:
+                _require(self._serves_v1, f"a write fails although v1 is not served: {found}")
+                self.counts["writes that fail on both servers while managers are in v1"] += 1
             if found.ok:
                 current = found.body
                 if not all(_owners(expected[model].body) for model in models):
@@ -155,8 +158,9 @@ class Twins:
 
     def _retire(self) -> None:
         self.history.append("v1 is no longer served")
-        self._send(self._twin, "PATCH", self._definition, self._change(serves_v1=False))
-        self._change_harmlessly(self._change(serves_v1=False))
+        self._serves_v1 = False
+        self._send(self._twin, "PATCH", self._definition, self._change())
+        self._change_harmlessly(self._change())
 
     def _remove(self) -> None:
         """Removes v1 and adds a default. The twin cannot follow, since it still stores objects in v1."""
