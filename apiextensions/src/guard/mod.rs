@@ -28,7 +28,7 @@ use self::scan::{judge, scan};
 use crate::{
     definition::{Definition, PROTECT, UNPROTECT},
     impact::{CrdChange, Webhooks},
-    serving::{Dependencies, idle_lister, unserved_webhook},
+    serving::{Dependencies, idle_lister, is_migrated, unserved_webhook},
 };
 
 /// The longest time that a request reads objects for the sake of a warning.
@@ -83,6 +83,7 @@ impl Admission for Guard {
         }
         if let Some(old) = a.old {
             warnings.extend(self.dropped_versions(a, old, new).await);
+            warnings.extend(removed_while_served(Definition(old), Definition(new)));
         }
         Ok(())
     }
@@ -246,6 +247,19 @@ impl Guard {
 fn refusal(a: &Attributes<'_>, definition: &Value, harm: &str) -> Status {
     let way_on = format!("to allow it, set the annotation {PROTECT}={UNPROTECT}");
     a.forbidden(definition, format!("its objects are protected, and {harm}; {way_on}"))
+}
+
+fn removed_while_served(old: Definition<'_>, new: Definition<'_>) -> Option<String> {
+    if !is_migrated(old) || !old.has_conversion_webhook() {
+        return None;
+    }
+    let kept: HashSet<Str> = new.versions().map(|version| version.name()).collect();
+    let removed = old.versions().find(|version| version.is_served() && !kept.contains(&version.name()))?.name();
+    Some(format!(
+        "{}: field managers may still be in {removed}, and would lose their renamed fields; keep it with served: false \
+         until the condition StorageMigrated is true again",
+        Meta::of(old.0).name()
+    ))
 }
 
 fn not_listed(definition: &Value) -> String {

@@ -203,7 +203,7 @@ fn visibility(definition: Definition<'_>) -> Visibility {
 }
 
 /// Returns whether `--migrate-custom-resources` has ever begun on a CRD, on any replica.
-fn is_migrated(definition: Definition<'_>) -> bool {
+pub(crate) fn is_migrated(definition: Definition<'_>) -> bool {
     condition(definition.0, "StorageMigrated").is_some()
 }
 

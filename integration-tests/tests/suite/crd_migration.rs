@@ -422,7 +422,11 @@ fn refused_probe_is_no_failure() {
         !calls.is_empty() && calls.iter().all(|line| line.contains("success") || line.ends_with(" 0")),
         "{calls:?}"
     );
-    assert_eq!(apply(&server, "v1", "a", "git", json!({"size": "small"})).status, 200);
+    for version in ["v1", "v2"] {
+        assert_eq!(apply(&server, version, "a", "git", json!({"size": version})).json()["spec"]["size"], version);
+    }
+    let removal = server.request("PATCH", CRD, Some(&json!({"spec": {"versions": [version("v2", true, &fields)]}})));
+    assert!(removal.headers.iter().any(|(_, text)| text.contains("field managers may still be in v1")));
 }
 
 #[test]

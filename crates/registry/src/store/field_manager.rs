@@ -89,7 +89,8 @@ impl Versions for Siblings<'_> {
             if let Some((_, answer)) = self.answers.iter().find(|(known, _)| *known == question) {
                 return answer.clone();
             }
-            *self.asked.borrow_mut() = Some(question);
+            // Later questions may follow only from this one's failure.
+            self.asked.borrow_mut().get_or_insert(question);
             return Err(ConvertError(Str::new_static("not known yet")));
         }
         let object = as_typed(from_row, object.clone());

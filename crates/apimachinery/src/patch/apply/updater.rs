@@ -1,5 +1,7 @@
 //! Updates the managers' field sets on update and apply, and determines which fields an applier gives up.
 
+mod migrated;
+
 use std::collections::{BTreeSet, HashMap, HashSet, hash_map};
 
 use super::{
@@ -379,7 +381,7 @@ impl<'a> Updater<'a> {
                 let (managers, last) = self.translated(live, managers, last);
                 self.prune(&merged, &managers, &last)
             }
-            Some(last) if self.versions.is_migrated() => self.prune_migrated(&merged, config, managers, last),
+            Some(last) if self.versions.is_migrated() => self.prune_migrated(live, &merged, config, managers, last),
             Some(last) => self.prune(&merged, managers, last),
             None => Ok(merged),
         };
@@ -397,30 +399,6 @@ impl<'a> Updater<'a> {
         self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), claim)?;
         managers.0.retain(|e| !e.set.is_empty());
         Ok((!live.json_eq(&new)).then_some(new))
-    }
-
-    /// Prunes without the side effects of a way through other versions, where a map may be atomic, and a webhook may
-    /// refuse an incomplete object or omit an applied zero.
-    fn prune_migrated(
-        &self,
-        merged: &Value,
-        config: &Value,
-        managers: &Managers,
-        last: &Entry,
-    ) -> Result<Value, Failure> {
-        if last.version == self.version {
-            let here = managers.0.iter().filter(|entry| entry.version == self.version).cloned().collect();
-            let pruned = self.prune(merged, &Managers(here), last)?;
-            let is_spared = |version: &Str| {
-                let Ok(Some(changes)) = self.compare_in(merged, &pruned, version) else { return false };
-                let touched = changes.set.union(&changes.removed);
-                managers.0.iter().all(|entry| entry.version != *version || entry.set.intersection(&touched).is_empty())
-            };
-            if pruned == *merged || self.other_versions(managers).iter().all(is_spared) {
-                return Ok(pruned);
-            }
-        }
-        Ok(merge(&self.prune(merged, managers, last)?, config, self.ty())?)
     }
 
     fn prune(&self, merged: &Value, managers: &Managers, last: &Entry) -> Result<Value, Failure> {

@@ -1,0 +1,59 @@
+//! Prunes the apply of a migrated custom resource, wherever the migration has left its managers.
+//!
+//! Upstream prunes in each manager's version. There a map may be atomic, and on the way a webhook may refuse the
+//! incomplete object, or omit an applied zero.
+
+use super::{Entry, Failure, Managers, Updater, merge};
+use crate::{Map, Value};
+
+impl Updater<'_> {
+    pub(super) fn prune_migrated(
+        &self,
+        live: &Value,
+        merged: &Value,
+        config: &Value,
+        managers: &Managers,
+        last: &Entry,
+    ) -> Result<Value, Failure> {
+        if last.version == self.version {
+            let here = managers.0.iter().filter(|entry| entry.version == self.version).cloned().collect();
+            let pruned = self.prune(merged, &Managers(here), last)?;
+            if self.spares_other_versions(merged, &pruned, managers) {
+                return Ok(pruned);
+            }
+        }
+        match self.prune(merged, managers, last) {
+            Ok(pruned) => Ok(merge(&pruned, &without_emptied(config, merged), self.ty())?),
+            Err(failure @ Failure::Other(_)) => {
+                // The translation takes a failed conversion for an invalid object, so the webhook itself must work.
+                self.convert(&self.here(merged), &last.version)?;
+                let (here, last) = self.translated(live, managers, last);
+                let pruned = self.prune(merged, &here, &last)?;
+                if self.spares_other_versions(merged, &pruned, managers) { Ok(pruned) } else { Err(failure) }
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns whether pruning is known to have changed no field of the managers in other versions.
+    fn spares_other_versions(&self, merged: &Value, pruned: &Value, managers: &Managers) -> bool {
+        pruned == merged
+            || self.other_versions(managers).iter().all(|version| {
+                let Ok(Some(changes)) = self.compare_in(merged, pruned, version) else { return false };
+                let touched = changes.set.union(&changes.removed);
+                managers.0.iter().all(|entry| entry.version != *version || entry.set.intersection(&touched).is_empty())
+            })
+    }
+}
+
+/// Returns a configuration without the empty lists and maps that withdraw items. Pruning decides whether those stay.
+fn without_emptied(config: &Value, merged: &Value) -> Value {
+    let Some(members) = config.as_object() else { return config.clone() };
+    let is_empty = |it: &Value| it.as_object().is_some_and(Map::is_empty) || it.as_array().is_some_and(<[_]>::is_empty);
+    let kept = members.iter().filter_map(|(name, value)| {
+        let merged = merged.get(name)?;
+        let value = without_emptied(value, merged);
+        (!is_empty(&value) || is_empty(merged)).then(|| (name.clone(), value))
+    });
+    Value::Object(Map::from_sorted(kept.collect()))
+}
