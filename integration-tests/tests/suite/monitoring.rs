@@ -40,8 +40,10 @@ fn of_alerts(field: &str) -> Vec<String> {
 
 /// Returns an alert's expression in a form that has data whenever all its operands have, and their labels match.
 fn without_filter(expression: &str) -> String {
-    let expression = expression.strip_prefix("absent").unwrap_or(expression).to_owned();
-    [" > ", " < ", " == "].iter().fold(expression, |text, operator| text.replace(operator, &format!("{operator}bool ")))
+    let expression = expression.strip_prefix("absent").unwrap_or(expression).replace(" unless ", " and ");
+    [" > ", " < ", " == ", " >= "]
+        .iter()
+        .fold(expression, |text, operator| text.replace(operator, &format!("{operator}bool ")))
 }
 
 /// Returns the queries of the dashboard's panels and variables, as Grafana sends them.
