@@ -128,8 +128,10 @@ fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: 
         next.keys.insert(name.to_owned(), expected.to_owned());
         next.lost.insert(name.to_owned());
         let what = if pair.private == KeyFile::Missing { "is missing" } else { "stands in for a lost key" };
-        let inventory = Inventory::path(data_dir);
-        let accept = inventory.exists().then(|| format!(", or remove {} to accept the loss", inventory.display()));
+        // An optional key counts as lost for as long as its certificate is there.
+        let is_orphaned = pair.key.is_optional() && pair.private == KeyFile::Missing && !pair.is_absent();
+        let trace = if is_orphaned { data_dir.join(pair.key.public) } else { Inventory::path(data_dir) };
+        let accept = trace.exists().then(|| format!(", or remove {} to accept the loss", trace.display()));
         tracing::warn!(
             "{private} {what}, and {signed} depend on the old key. Put it back from a backup with {public} and \
              restart{}",
