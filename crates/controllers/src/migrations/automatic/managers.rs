@@ -76,7 +76,7 @@ async fn convert_probe(lister: &Lister, to: &Resource, probe: Value) -> Result<V
 
 /// Returns the row of a version, served or not.
 fn row_of<'a>(lister: &'a Lister, api_version: &str) -> Result<&'a Resource, Status> {
-    let row = lister.versions().iter().chain([&lister.row]).find(|row| row.api_version() == api_version);
+    let row = lister.versions().iter().chain([&*lister.row]).find(|row| row.api_version() == api_version);
     row.ok_or_else(|| Status::unknown_error(format!("the definition has no version {api_version}")))
 }
 
