@@ -11,7 +11,7 @@ use configuration::{
 };
 use pki::{SERVICE_CA, Service, ServiceCertificate};
 
-use super::{Command, kubeconfig::note, print};
+use super::{Command, kubeconfig::note, print, restore::warning};
 
 pub(super) const COMMAND: Command = Command {
     name: "certificate",
@@ -54,6 +54,9 @@ fn run(flags: &Parsed) -> Result<()> {
     ensure!(dir != "-", "--output-dir must be a directory; to print the certificate, use --secret");
     let data_dir = config::data_dir(flags);
     backup::refuse_interrupted_restore(&data_dir)?;
+    backup::refuse_lost_service_ca(&data_dir)?;
+    let ca = data_dir.join(SERVICE_CA.public);
+    let is_remade = data_dir.join(SERVICE_CA.private).exists() && !ca.exists();
     let issued = if secret.is_empty() {
         let issued = service.issue_into(&data_dir, Path::new(&dir))?;
         print(&format!("{}\n", STANDARD.encode(&issued.ca)))?;
@@ -65,8 +68,15 @@ fn run(flags: &Parsed) -> Result<()> {
         issued
     };
     if issued.is_ca_new {
-        let path = data_dir.join(SERVICE_CA.public);
-        note(&format!("Made a new CA in {}. No earlier caBundle or backup has it.", path.display()));
+        note(&format!("Made a new CA in {}. No earlier caBundle or backup has it.", ca.display()));
+    } else if is_remade {
+        note(&format!(
+            "Made the missing {} anew from its key. Earlier caBundles differ, but still work.",
+            ca.display()
+        ));
+    }
+    if let Err(error) = backup::record_service_ca(&data_dir) {
+        warning(&format!("a loss of the CA would go unnoticed until the server has restarted: {error:#}"));
     }
     let host = format!("{}.{}.svc", flags.text("service"), flags.text("namespace"));
     let expiry = Timestamp::new(issued.not_after, 0).text(TimeForm::Seconds);

@@ -21,6 +21,7 @@ mod retention;
 mod revocations;
 mod schedule;
 mod scratch;
+mod service_ca;
 mod socket;
 mod source;
 mod verify;
@@ -50,6 +51,7 @@ pub use repair::{OlderBackup, REPAIR_STAGING, Repair};
 pub use restore::{Existing, Restored, refuse_interrupted_restore, restore_store, restore_with_revocations};
 pub use revocations::revocations_in;
 pub use scratch::ScratchFile;
+pub use service_ca::{record_service_ca, refuse_lost_service_ca};
 pub use source::{FilesDigest, Source};
 use storage::{
     embedded::{Embedded, Snapshot},

@@ -1,6 +1,6 @@
 //! The serving and client certificates that the server issues to itself.
 
-use std::{collections::BTreeSet, fmt, net::IpAddr, path::PathBuf};
+use std::{collections::BTreeSet, fmt, net::IpAddr, ops::Range, path::PathBuf, time::Duration};
 
 use generic_server::transport::CertificateFiles;
 use rcgen::{ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType};
@@ -134,10 +134,10 @@ impl Leaf {
             let issuer = ca.issuer().ok_or_else(|| ca.missing_key())?;
             // If only names change, the key stays, so that a replica that is starting never reads a mismatched pair.
             if let Some(current) = current {
-                return folder.write(&names.0, &self.sign(&sans, &current.key, issuer, not_after).map_err(failed)?);
+                return folder.write(&names.0, &self.sign(&sans, &current.key, issuer, 0..not_after).map_err(failed)?);
             }
             let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
-            let certificate = self.sign(&sans, &key, issuer, not_after).map_err(failed)?;
+            let certificate = self.sign(&sans, &key, issuer, 0..not_after).map_err(failed)?;
             // It is valid from 1970, so it looks older than any revocation of its user.
             if let Some(new) = revoked(&certificate) {
                 Revocations::edit(folder, |list| list.exempt(&new))?;
@@ -185,14 +185,16 @@ impl Leaf {
         kept.into_iter().flatten().chain(&self.sans).cloned().collect()
     }
 
+    /// Signs a certificate that is valid between two times, in Unix seconds.
     pub(super) fn sign(
         &self,
         sans: &BTreeSet<San>,
         key: &KeyPair,
         issuer: &Issuer<'_, KeyPair>,
-        not_after: i64,
+        valid: Range<i64>,
     ) -> Result<String, rcgen::Error> {
-        let mut params = base_params(subject(&self.common_name, self.organization.as_deref()), not_after);
+        let mut params = base_params(subject(&self.common_name, self.organization.as_deref()), valid.end);
+        params.not_before += Duration::from_secs(valid.start.max(0).unsigned_abs());
         for san in sans {
             params.subject_alt_names.push(match san {
                 San::Dns(name) => SanType::DnsName(name.as_str().try_into()?),

@@ -18,6 +18,7 @@ use x509_parser::parse_x509_certificate;
 
 use super::{
     authority::Authority,
+    issued::BACKDATE,
     leaf::{Leaf, San},
     pass::{Pass, Phase},
     root_keys::SERVICE_CA,
@@ -76,7 +77,9 @@ impl Service {
         })?;
         let not_after = pass.now.saturating_add_unsigned(self.lifetime.as_secs());
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let certificate = self.leaf.sign(&self.leaf.sans, &key, issuer, not_after)?;
+        // The warning before its expiry goes by its lifetime, so that cannot begin in 1970.
+        let not_before = pass.now - BACKDATE;
+        let certificate = self.leaf.sign(&self.leaf.sans, &key, issuer, not_before..not_after)?;
         Ok(ServiceCertificate { ca: ca.pem(), is_ca_new, not_after, certificate, key: key.serialize_pem() })
     }
 

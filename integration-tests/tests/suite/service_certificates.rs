@@ -124,6 +124,11 @@ fn ca_comes_back_from_backups() {
         assert_eq!(issue(&restored, &dir, &[]).unwrap(), bundle, "{name}");
     }
 
+    let files = [CA_KEY, "pki/service-ca.crt"].map(|name| data.join(name));
+    files.iter().for_each(|path| fs::rename(path, path.with_added_extension("gone")).unwrap());
+    assert!(issue(&data, &server.dir().join("empty"), &[]).unwrap_err().contains("put them back"));
+    files.iter().for_each(|path| fs::rename(path.with_added_extension("gone"), path).unwrap());
+
     // The loss of the key stops neither the server nor its backups, and costs no backup that has it.
     fs::remove_file(data.join(CA_KEY)).unwrap();
     assert!(backup(&file).unwrap_err().contains(CA_KEY));
