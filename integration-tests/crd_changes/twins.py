@@ -6,7 +6,7 @@ from collections import Counter
 from lifecycle.versions import TEXT, struct
 from testbed.client import Client, Endpoint, Json, Response, until
 
-from .generator import APPLIERS, MARKER, Case, Webhook, Write
+from .generator import APPLIERS, MARKER, Case, Webhook, Write, value_at
 from .managers import moved_to_v2
 from .readings import changed_fields
 
@@ -144,6 +144,9 @@ class Twins:
             if not models and found.ok and name in expected and not expected[name].ok:
                 # It does not work without the migration, so there is no result to keep.
                 return
+            if not models and any(self._keeps_applied_zeros(write, found, other) for other in expected.values()):
+                self.counts["applied zeros that only the twin drops"] += 1
+                return
             shown = _result(found) if found.ok else found
             _require(bool(models), f"a write has another result: {shown}, but on the twin {results}")
             if found.status >= 500:
@@ -155,6 +158,16 @@ class Twins:
                     # As on the Go server, a field that a manager's version lacks has made the twin erase all managers.
                     return
                 _require(bool(_owners(current)), f"a write erased the managers: {name}")
+
+    def _keeps_applied_zeros(self, write: Write, found: Response, expected: Response) -> bool:
+        """Returns whether the only difference is that the twin's way through v1 has omitted zeros of this write."""
+        if not (found.ok and expected.ok and write.version == "v2" and self._case.webhook is Webhook.OMITTING):
+            return False
+        ours, theirs, applied = (body.get("spec", {}) for body in (found.body, expected.body, write.body))
+        paths = [field.paths["v2"] for field in self._case.fields if "v2" in field.paths]
+        differing = [path for path in paths if value_at(ours, path) != value_at(theirs, path)]
+        is_as_applied = all(value_at(ours, path) == value_at(applied, path) for path in differing)
+        return bool(differing) and is_as_applied and self._case.convert(ours, "v1") == self._case.convert(theirs, "v1")
 
     def _retire(self) -> None:
         self.history.append("v1 is no longer served")
