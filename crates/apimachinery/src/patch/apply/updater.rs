@@ -396,7 +396,11 @@ impl<'a> Updater<'a> {
             Some(_) => Claim::AlsoRemoved,
             None => Claim::Set,
         };
-        self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), claim)?;
+        let mut changes = self.compare(live, &new)?;
+        if self.versions.is_migrated() && !changes.set.is_empty() {
+            changes.set = changes.set.difference(&self.added_zeros(live, &new)?);
+        }
+        self.update((live, &new), &changes, managers, Some(&applier), claim)?;
         managers.0.retain(|e| !e.set.is_empty());
         Ok((!live.json_eq(&new)).then_some(new))
     }

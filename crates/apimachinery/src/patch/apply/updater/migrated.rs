@@ -3,7 +3,7 @@
 //! Upstream prunes in each manager's version. There a map may be atomic, and on the way a webhook may refuse the
 //! incomplete object, or omit an applied zero.
 
-use super::{Entry, Failure, Managers, Updater, merge};
+use super::{Entry, Failure, FieldSet, Managers, Updater, compare, merge};
 use crate::{Map, Value};
 
 impl Updater<'_> {
@@ -35,6 +35,14 @@ impl Updater<'_> {
         }
     }
 
+    /// Returns the new fields that are zeros. If one has an owner, a webhook has omitted that same zero, so it is no conflict.
+    pub(super) fn added_zeros(&self, live: &Value, new: &Value) -> Result<FieldSet, String> {
+        let added = compare(live, new, self.ty())?.added;
+        // This fails if a list's key is a zero.
+        let zeros = compare(&without_zeros(new), new, self.ty()).map(|found| found.added).unwrap_or_default();
+        Ok(added.intersection(&zeros))
+    }
+
     /// Returns whether pruning is known to have changed no field of the managers in other versions.
     fn spares_other_versions(&self, merged: &Value, pruned: &Value, managers: &Managers) -> bool {
         pruned == merged
@@ -49,11 +57,27 @@ impl Updater<'_> {
 /// Returns a configuration without the empty lists and maps that withdraw items. Pruning decides whether those stay.
 fn without_emptied(config: &Value, merged: &Value) -> Value {
     let Some(members) = config.as_object() else { return config.clone() };
-    let is_empty = |it: &Value| it.as_object().is_some_and(Map::is_empty) || it.as_array().is_some_and(<[_]>::is_empty);
     let kept = members.iter().filter_map(|(name, value)| {
         let merged = merged.get(name)?;
         let value = without_emptied(value, merged);
         (!is_empty(&value) || is_empty(merged)).then(|| (name.clone(), value))
     });
     Value::Object(Map::from_sorted(kept.collect()))
+}
+
+fn without_zeros(value: &Value) -> Value {
+    let is_zero =
+        |it: &Value| is_empty(it) || it.as_str() == Some("") || matches!(it, Value::Bool(false) | Value::Int(0));
+    match value {
+        Value::Object(members) => {
+            let kept = members.iter().filter(|(_, member)| !is_zero(member));
+            Value::Object(Map::from_sorted(kept.map(|(name, member)| (name.clone(), without_zeros(member))).collect()))
+        }
+        Value::Array(items) => items.iter().map(without_zeros).collect(),
+        _ => value.clone(),
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(<[_]>::is_empty)
 }
