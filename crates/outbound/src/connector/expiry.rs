@@ -92,12 +92,7 @@ impl Chain {
 impl ExpiryTracker {
     /// Returns a host's tracker, or `None` if its certificate is not verified, and so may expire without harm.
     pub(crate) fn of(host: &str, name: Option<&str>, trust: Trust<'_>) -> Result<Option<Arc<Self>>, ClientError> {
-        let bundle = match trust {
-            Trust::Anybody => return Ok(None),
-            Trust::System => None,
-            Trust::Bundle(bundle) => Some(bundle),
-        };
-        let key = (host.to_owned(), hash_of((name, bundle)));
+        let Some(key) = key(host, name, trust) else { return Ok(None) };
         let verifier = verifier(trust, &x509::provider())?;
         let trackers = TRACKERS.get();
         let mut trackers = lock(&trackers);
@@ -109,6 +104,11 @@ impl ExpiryTracker {
         trackers.retain(|_, tracker| tracker.strong_count() > 0);
         trackers.insert(key, Arc::downgrade(&tracker));
         Ok(Some(tracker))
+    }
+
+    /// Returns a host's tracker if another client has one.
+    pub(crate) fn find(host: &str, name: Option<&str>, trust: Trust<'_>) -> Option<Arc<Self>> {
+        lock(&TRACKERS.get()).get(&key(host, name, trust)?)?.upgrade()
     }
 
     /// Records the handshake of a call.
@@ -240,6 +240,15 @@ impl State {
         }
         Ok(())
     }
+}
+
+fn key(host: &str, name: Option<&str>, trust: Trust<'_>) -> Option<(String, u64)> {
+    let bundle = match trust {
+        Trust::Anybody => return None,
+        Trust::System => None,
+        Trust::Bundle(bundle) => Some(bundle),
+    };
+    Some((host.to_owned(), hash_of((name, bundle))))
 }
 
 fn hash_of(value: impl Hash) -> u64 {

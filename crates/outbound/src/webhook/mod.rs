@@ -34,6 +34,7 @@ use crate::{
     certificates::{Asker, ServerCertificates},
     client::{self, Direct, HttpsClient, Kind},
     client_span::ClientSpan,
+    connector::expiry::ExpiryTracker,
     environment::Environment,
     failure::{self, CallError},
     forward_proxy::{Proxies, ProxyUrl},
@@ -64,6 +65,8 @@ pub struct Webhook {
     is_traced: bool,
     client: Mutex<Option<Built>>,
     certificates: ServerCertificates,
+    /// That of its earlier configuration, until it has a client. An edit would otherwise end the warning of an idle webhook.
+    inherited_expiry: Mutex<Option<Arc<ExpiryTracker>>>,
     last_call: health::LastCall,
     /// What was passed to [`Webhook::record`] lately.
     pub outcomes: histograms::recent::Outcomes,
@@ -96,6 +99,16 @@ pub(crate) struct Access {
     pub(crate) accepts_gzip: bool,
 }
 
+impl Access {
+    fn trust<'a>(&self, bundle: &'a [u8]) -> Trust<'a> {
+        match bundle {
+            _ if self.insecure => Trust::Anybody,
+            [] => Trust::System,
+            _ => Trust::Bundle(bundle),
+        }
+    }
+}
+
 /// The time and size limits of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
@@ -115,7 +128,10 @@ impl Webhook {
     pub(crate) fn with_access(target: WebhookTarget, access: Access) -> Self {
         let (origin, path) = target.origin_and_path();
         let shown_host = target.shown_host();
+        let expiry =
+            ExpiryTracker::find(&shown_host, access.server_name.as_deref(), access.trust(&access.bundle.current()));
         Webhook {
+            inherited_expiry: Mutex::new(expiry),
             balancer: None,
             _series: metrics::owner(&shown_host),
             certificates: ServerCertificates::new(Asker::Webhooks).with_expiry(shown_host.clone()),
@@ -349,6 +365,7 @@ impl Webhook {
             Some(built) if Arc::ptr_eq(&built.bundle, &bundle) && built.identity == identity => built.client.clone(),
             _ => {
                 let client = self.build(&bundle, identity.as_deref());
+                *thread_safe::lock(&self.inherited_expiry) = None;
                 *built = Some(Built { bundle, identity, client: client.clone() });
                 client
             }
@@ -357,11 +374,7 @@ impl Webhook {
 
     fn build(&self, bundle: &[u8], identity: Option<&Identity>) -> Result<HttpsClient, ClientError> {
         let access = &self.access;
-        let trust = match bundle.is_empty() {
-            _ if access.insecure => Trust::Anybody,
-            true => Trust::System,
-            false => Trust::Bundle(bundle),
-        };
+        let trust = access.trust(bundle);
         let mut environment = Environment::current();
         environment.allows_http2 &= access.allows_http2;
         if let Some(proxy) = &access.proxy {

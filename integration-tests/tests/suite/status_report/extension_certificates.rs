@@ -150,6 +150,19 @@ fn first_expiry_in_chain_counts() {
 }
 
 #[test]
+fn warning_outlasts_an_edit() {
+    let server = Server::start();
+    let extension = Extension::start([(300, 3), FRESH, FRESH]);
+    extension.admit(&server, &extension.client_config());
+    let path = format!("{HOOKS}/hook");
+    let mut edited = server.request("GET", &path, None).json();
+    edited["webhooks"][0]["rules"][0]["resources"] = json!(["podtemplates"]);
+    assert_eq!(server.request("PUT", &path, Some(&edited)).status, 200);
+    server.made(MAPS, json!({"metadata": {"generateName": "a"}}));
+    assert_eq!(verdict(&server, &extension.host()), Some((3, true)));
+}
+
+#[test]
 fn renewed_root_outlasts_its_predecessor() {
     let server = Server::start();
     let extension = Extension::start([FRESH, FRESH, (300, 3)]);
