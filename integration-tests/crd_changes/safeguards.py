@@ -1,6 +1,7 @@
 """Checks protection and the migration of custom resources on generated changes, beside a server without them."""
 
 import argparse
+import os
 import sys
 import tempfile
 from collections import Counter
@@ -69,4 +70,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    status = main()
+    sys.stdout.flush()
+    # The webhook's threads may still be in OpenSSL, whose exit handler would then crash.
+    os._exit(status)
