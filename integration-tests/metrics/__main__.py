@@ -47,6 +47,10 @@ def compare(ours: Path, go: Path, directory: Path) -> Comparison:
 
     # A server counts a stream when it notices its end, and its objects every few seconds.
     until(agree, 30, 3)
+    # When a client gives up, Go's handler races with its timeout filter. It rarely wins, and then counts an abort.
+    if sessions[1].total("apiserver_request_aborts_total", verb="POST"):
+        print("The Go server aborted a canceled write, so this run cannot be compared.")
+        sys.exit(os.EX_TEMPFAIL)
     return Comparison(*scrapes)
 
 
@@ -59,7 +63,8 @@ def main() -> int:
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if not options.isolated:
-        return run_isolated("metrics", [])
+        status = run_isolated("metrics", [])
+        return run_isolated("metrics", []) if status == os.EX_TEMPFAIL else status
     result = compare(options.server.resolve(), options.go.resolve(), Path(tempfile.mkdtemp()))
     summary = f"{len(result.rows)} families, {result.equal_series} equal series, {len(result.differences)} differences"
     print(*result.differences, summary, sep="\n")
