@@ -43,7 +43,7 @@ class Twins:
                 # Each step writes another object, so that the rest keep the managers that the migration left.
                 first, second, third, _ = self._case.objects
                 self._compare_writes(first, "v1", [first])
-                self._compare_writes(second, "v2", [second, self._moved_copy(second)])
+                self._compare_writes(second, "v2", self._models_in_v2(second))
                 self._retire()
                 self._compare_writes(third, "v2", [third, self._moved_copy(third)])
                 self._remove()
@@ -122,6 +122,11 @@ class Twins:
                 changed = changed_fields(self._case, version, self._stored[name]["spec"], old, new)
                 _require(not changed, f"a reading changed: {changed} of {name} in {version}, from {old} to {new}")
                 _require_managers(before.body, after)
+
+    def _models_in_v2(self, name: str) -> list[str]:
+        """An object whose managers have stayed in v1 has to behave exactly as it does without the migration."""
+        owners = _owners(self._send(self._guarded, "GET", self._path("v2", name)))
+        return [name] if any(version == "v1" for _, version, _ in owners) else [name, self._moved_copy(name)]
 
     def _moved_copy(self, name: str) -> str:
         """Gives the twin's copy of an object the original's managers, moved to v2. Returns its name."""

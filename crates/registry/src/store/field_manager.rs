@@ -74,6 +74,10 @@ impl Versions for Siblings<'_> {
         self.is_migrated
     }
 
+    fn is_storage_version(&self, version: &str) -> bool {
+        self.row(version).is_some_and(Resource::is_storage_version)
+    }
+
     /// For a custom resource, upstream knows only those of the status in other versions.
     fn resets_in(&self, version: &str) -> bool {
         self.row(version).is_none_or(|row| !row.is_of_crd() || row.subresource(self.subresource).is_some())

@@ -74,6 +74,11 @@ pub trait Versions {
         false
     }
 
+    /// Returns whether a migration moves managers to this version.
+    fn is_storage_version(&self, _version: &str) -> bool {
+        false
+    }
+
     /// Returns whether clients may still write in a version, so that [`MovedManagers`] must not disturb them.
     fn has_clients(&self, _version: &str) -> bool {
         false

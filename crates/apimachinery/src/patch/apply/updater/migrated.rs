@@ -15,7 +15,8 @@ impl Updater<'_> {
         managers: &Managers,
         last: &Entry,
     ) -> Result<Value, Failure> {
-        if last.version == self.version {
+        // A write in the storage version meets only entries that are where their clients put them.
+        if last.version == self.version && !self.versions.is_storage_version(self.version) {
             let here = managers.0.iter().filter(|entry| entry.version == self.version).cloned().collect();
             let pruned = self.prune(merged, &Managers(here), last)?;
             if self.spares_other_versions(merged, &pruned, managers) {
