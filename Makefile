@@ -1,6 +1,6 @@
 # The commands used in the README and CONTRIBUTING.md. Those of the harnesses are in the file that the last line includes.
 .PHONY: try run build install help dist envtest-assets deps test test-extended public-api fuzz scenarios release-check
-.PHONY: fuzz-check lint docs manual bench ci
+.PHONY: coverage fuzz-check lint docs manual bench ci
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -95,6 +95,11 @@ endif
 	$(if $(KUBE_REFERENCE_DIR),,@echo "SKIPPED: four tests need recordings of the Go server, in KUBE_REFERENCE_DIR")
 	@echo "LEFT OUT: the long comparisons with the Go server, which make differential and make interop run"
 	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
+
+# Measures what the tests and the short harnesses reach, by crate, and lists the functions that never ran. It has a build of
+# its own, and is no part of `make ci`.
+coverage: deps
+	tools/coverage
 
 # Fails if a public Rust item of the last release, documented or hidden, is gone or changed. It compiles that release, so
 # it is a job of the CI workflow, and no part of `make ci`.

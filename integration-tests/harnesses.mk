@@ -5,12 +5,19 @@
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
 .PHONY: trial trial-short bench-neighbors safeguards safeguards-short
-.PHONY: swap swap-short
+.PHONY: swap swap-short harnesses-short
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
 LIFECYCLE = PYTHONPATH="integration-tests:$$HOME/.cache/kube-apiserver-tests/python" python3 -B
 BUILD_BENCH = tools/tuned cargo build --release -p kube-apiserver -p bench --bin bench
+
+# Runs the short form of each harness, as CI does. They wait for much of their time, so they run side by side, the longest
+# first.
+harnesses-short:
+	@$(MAKE) --no-print-directory --keep-going --jobs=3 --output-sync \
+		recordings differential-short lifecycle-short chaos-short aggregation-short simulation-short ownership-short \
+		trial-short survival-short safeguards-short metrics swap-short
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
