@@ -3,7 +3,7 @@
 use aws_lc_rs::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::{prelude::FromDer, public_key, x509::SubjectPublicKeyInfo};
 
-use super::{Certificate, CertificateRequest};
+use super::{Certificate, CertificateRequest, pss};
 
 /// A public key in the format used by certificates.
 #[derive(Clone, Debug)]
@@ -68,15 +68,15 @@ impl SubjectKey {
         self.raw == certificate.raw_key
     }
 
-    /// Returns whether a message's signature is valid for this key. Uses PSS for RSA, and SHA-256 where the message is
-    /// hashed first.
+    /// Returns whether a message's signature is valid for this key. Uses PSS with any salt for RSA, and SHA-256 where
+    /// the message is hashed first.
     pub fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
         let verifier: &'static dyn VerificationAlgorithm = match self.kind {
             KeyKind::Ed25519 => &algorithms::ED25519,
             KeyKind::Curve("P-256") => &algorithms::ECDSA_P256_SHA256_ASN1,
             KeyKind::Curve("P-384") => &algorithms::ECDSA_P384_SHA256_ASN1,
             KeyKind::Curve("P-521") => &algorithms::ECDSA_P521_SHA256_ASN1,
-            KeyKind::Rsa(_) => &algorithms::RSA_PSS_2048_8192_SHA256,
+            KeyKind::Rsa(_) => return pss::verify(&self.bytes, message, signature),
             KeyKind::Curve(_) | KeyKind::Other => return false,
         };
         UnparsedPublicKey::new(verifier, &self.bytes).verify(message, signature).is_ok()

@@ -30,6 +30,7 @@ mod key_exchange;
 mod names;
 mod peer_name;
 pub mod pem;
+mod pss;
 mod request;
 mod signature;
 

@@ -75,6 +75,8 @@ mod outbound;
 mod past_lists;
 mod paused_clients;
 mod peers;
+mod pod_certificates;
+mod policy_authorizer;
 mod privileged_errors;
 mod profiling;
 mod protobuf;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::Str;
+use apimachinery::{Str, meta::names};
 
 use super::{Library, args};
 use crate::{
@@ -154,38 +154,42 @@ pub(super) fn add(library: &mut Library) {
         authorizer_type(),
         |a| {
             args!(a, of, Value::String(namespace), Value::String(name) => step(of, AUTHORIZER, |q| {
-                q.service_account = Some((namespace.clone(), name.clone()));
-                Ok(())
+                if !names::dns1123_subdomain(name).is_empty() {
+                    return Err("Invalid service account name".into());
+                }
+                if !names::dns1123_label(namespace).is_empty() {
+                    return Err("Invalid service account namespace".into());
+                }
+                set(&mut q.service_account, Some((namespace.clone(), name.clone())))
             }))
         },
     );
-    let steps: [(&'static str, &'static str, &'static str, &'static str, super::Call); 8] =
-        [
-            ("path", "authorizer_path", AUTHORIZER, PATH, |a| {
-                text(a, PATH, |q, s| {
-                    if s.is_empty() { Err("path must not be empty".into()) } else { set(&mut q.path, Some(s)) }
-                })
-            }),
-            ("group", "authorizer_group", AUTHORIZER, GROUP, |a| text(a, GROUP, |q, s| set(&mut q.group, s))),
-            ("resource", "groupcheck_resource", GROUP, RESOURCE, |a| {
-                text(a, RESOURCE, |q, s| {
-                    if s.is_empty() { Err("resource must not be empty".into()) } else { set(&mut q.resource, s) }
-                })
-            }),
-            ("subresource", "resourcecheck_subresource", RESOURCE, RESOURCE, |a| {
-                text(a, RESOURCE, |q, s| set(&mut q.subresource, s))
-            }),
-            ("namespace", "resourcecheck_namespace", RESOURCE, RESOURCE, |a| {
-                text(a, RESOURCE, |q, s| set(&mut q.namespace, s))
-            }),
-            ("name", "resourcecheck_name", RESOURCE, RESOURCE, |a| text(a, RESOURCE, |q, s| set(&mut q.name, s))),
-            ("fieldSelector", "authorizer_fieldselector", RESOURCE, RESOURCE, |a| {
-                text(a, RESOURCE, |q, s| set(&mut q.field_selector, s))
-            }),
-            ("labelSelector", "authorizer_labelselector", RESOURCE, RESOURCE, |a| {
-                text(a, RESOURCE, |q, s| set(&mut q.label_selector, s))
-            }),
-        ];
+    let steps: [(&'static str, &'static str, &'static str, &'static str, super::Call); 8] = [
+        ("path", "authorizer_path", AUTHORIZER, PATH, |a| {
+            text(a, PATH, |q, s| {
+                if s.trim().is_empty() { Err("path must not be empty".into()) } else { set(&mut q.path, Some(s)) }
+            })
+        }),
+        ("group", "authorizer_group", AUTHORIZER, GROUP, |a| text(a, GROUP, |q, s| set(&mut q.group, s))),
+        ("resource", "groupcheck_resource", GROUP, RESOURCE, |a| {
+            text(a, RESOURCE, |q, s| {
+                if s.trim().is_empty() { Err("resource must not be empty".into()) } else { set(&mut q.resource, s) }
+            })
+        }),
+        ("subresource", "resourcecheck_subresource", RESOURCE, RESOURCE, |a| {
+            text(a, RESOURCE, |q, s| set(&mut q.subresource, s))
+        }),
+        ("namespace", "resourcecheck_namespace", RESOURCE, RESOURCE, |a| {
+            text(a, RESOURCE, |q, s| set(&mut q.namespace, s))
+        }),
+        ("name", "resourcecheck_name", RESOURCE, RESOURCE, |a| text(a, RESOURCE, |q, s| set(&mut q.name, s))),
+        ("fieldSelector", "authorizer_fieldselector", RESOURCE, RESOURCE, |a| {
+            text(a, RESOURCE, |q, s| set(&mut q.field_selector, s))
+        }),
+        ("labelSelector", "authorizer_labelselector", RESOURCE, RESOURCE, |a| {
+            text(a, RESOURCE, |q, s| set(&mut q.label_selector, s))
+        }),
+    ];
     for (name, id, from, to, call) in steps {
         library.member(name, id, &[Type::opaque(from), String], Type::opaque(to), call);
     }

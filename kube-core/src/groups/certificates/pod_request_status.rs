@@ -8,6 +8,7 @@ use apimachinery::{
         field_error::{BadValue, FieldError},
     },
     object,
+    schema::has_format,
 };
 use x509::{Certificate, CertificateRequest, SubjectKey};
 
@@ -149,19 +150,10 @@ fn names(chain: &Field<'_>, leaf: &Certificate, errors: &mut Errors) {
         }
     }
     for address in leaf.email_addresses() {
-        if !is_address(address) {
+        if has_format("email", address) != Some(true) {
             chain.invalid_as(address.as_str(), "leaf certificate should not contain invalid EmailAddress", errors);
         }
     }
-}
-
-/// Returns whether this is an email address: both sides of the last `@` are non-empty and need no quoting.
-fn is_address(address: &str) -> bool {
-    let atom = |text: &str| {
-        let plain = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c);
-        !text.is_empty() && text.split('.').all(|part| !part.is_empty() && part.chars().all(plain))
-    };
-    address.rsplit_once('@').is_some_and(|(local, domain)| atom(local) && atom(domain))
 }
 
 /// Returns whether the certificate matches the request's key.
