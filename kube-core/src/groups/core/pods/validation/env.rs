@@ -1,6 +1,6 @@
 //! Validates environment variables and the pod fields that the downward API may expose in variables and files.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use apimachinery::{
     Value,
@@ -64,7 +64,10 @@ const RESOURCES: &[&str] = &[
 /// Returns the variable name validator: the relaxed one if the gate is on or the update keeps a name that requires it.
 fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
     let is_relaxed = |name: &str| !names::env_var_name(name).is_empty() && names::relaxed_env_var_name(name).is_empty();
-    let stays = |old: &Value| names_in(scope.spec).any(|name| is_relaxed(name) && names_in(old).any(|old| old == name));
+    let stays = |old: &Value| {
+        let relaxed: HashSet<&str> = names_in(old).filter(|name| is_relaxed(name)).collect();
+        names_in(scope.spec).any(|name| relaxed.contains(name))
+    };
     match errors.enabled(FeatureGate::RelaxedEnvironmentVariableValidation) || scope.tolerates(stays) {
         true => names::relaxed_env_var_name,
         false => names::env_var_name,
