@@ -209,6 +209,16 @@ async fn a_batch_goes_when_it_is_full_or_has_waited_long_enough() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn idle_backend_waits_for_an_event_and_not_for_its_timer() {
+    let (client, fixture) = (Client::new(10, 0), Fixture::new());
+    let auditor = fixture.webhook(&client, Mode::Batch(batching(usize::MAX, 2)));
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    complete(&auditor, "a");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(client.lists(), [vec!["a"]]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn batches_are_throttled() {
     let (client, fixture) = (Client::new(10, 0), Fixture::new());
     let throttle = Some((0.1, 2));

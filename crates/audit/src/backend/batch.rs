@@ -78,7 +78,7 @@ impl Drop for Held {
 
 impl Batches {
     pub(super) fn start(batching: Batching, max_bytes: usize, sink: Arc<dyn Sink>, metrics: Metrics) -> Self {
-        let (queue, events) = mpsc::channel(batching.buffer.max(1));
+        let (queue, events) = mpsc::channel(batching.buffer.clamp(1, Semaphore::MAX_PERMITS));
         let closing = Arc::new(Notify::new());
         let throttle = batching.throttle.map(|(per_second, burst)| Throttle::new(per_second, burst));
         let slots = Arc::new(Semaphore::new(sink.at_once()));
@@ -145,7 +145,11 @@ impl Worker {
                 continue;
             }
             if let Some(throttle) = self.throttle.as_mut().filter(|_| !self.events.is_closed()) {
-                throttle.accept().await;
+                // At shutdown, the rest is sent without a pause.
+                tokio::select! {
+                    () = throttle.accept() => {}
+                    () = self.closing.notified() => self.events.close(),
+                }
             }
             // The semaphore is never closed.
             let Ok(slot) = self.slots.clone().acquire_owned().await else { break };
@@ -166,8 +170,6 @@ impl Worker {
         let mut bytes: usize = batch.iter().map(|held| held.line.len()).sum();
         let until = Instant::now() + self.batching.max_wait;
         while batch.len() < self.batching.max_size {
-            // A batch of one needs no timer.
-            let timed = self.batching.max_size > 1;
             let next = tokio::select! {
                 biased;
                 next = self.events.recv() => next,
@@ -175,7 +177,8 @@ impl Worker {
                     self.events.close();
                     continue;
                 }
-                () = tokio::time::sleep_until(until), if timed => None,
+                // An empty batch needs no timer. With the log's default wait of zero, one would fire all the time.
+                () = tokio::time::sleep_until(until), if !batch.is_empty() => None,
             };
             let Some(held) = next else { break };
             if !batch.is_empty() && bytes + held.line.len() > self.max_bytes {

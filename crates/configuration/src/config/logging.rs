@@ -7,6 +7,9 @@ use registry::features::{FeatureGate, GateState};
 use super::{Findings, values};
 use crate::flags::Parsed;
 
+/// The largest buffer for log lines, in bytes. As upstream, a larger size is reduced to it.
+const MAX_BUFFER: i64 = 2 << 30;
+
 pub(super) fn settings(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Logging {
     let Logging { format, verbosity, .. } = values::logging(flags, findings);
     // The parser has checked that the levels are numbers.
@@ -51,7 +54,7 @@ fn streams(format: &str, flags: &Parsed, features: &GateState, findings: &mut Fi
             findings.error(format!("options.{format}.{option}: Forbidden: Feature {GATE} is disabled"));
         }
     }
-    (split, usize::try_from(bytes).unwrap_or(0))
+    (split, usize::try_from(bytes.min(MAX_BUFFER)).unwrap_or(0))
 }
 
 #[cfg(test)]

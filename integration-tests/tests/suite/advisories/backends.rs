@@ -112,6 +112,14 @@ fn redirects_are_neither_followed_nor_forwarded() {
 }
 
 #[test]
+fn flag_forwards_redirects_of_aggregated_servers() {
+    let cluster = Cluster::answering(302, &["--aggregator-reject-forwarding-redirect=false"]);
+    let reply = cluster.server.request("GET", THINGS, None);
+    assert!(reply.status == 302 && reply.headers.contains(&("location".into(), "/elsewhere".into())), "{reply:?}");
+    assert_eq!(cluster.requests("elsewhere"), 0);
+}
+
+#[test]
 fn container_must_belong_to_pod() {
     let cluster = Cluster::answering(200, &[]);
     for subresource in ["log", "exec", "attach"] {

@@ -1,7 +1,8 @@
 //! Authentication, authorization and admission flags.
 
-use integration_tests::{Answer, Issuer, Webhook, claims};
-use serde_json::json;
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use integration_tests::{Answer, Authority, Issuer, TokenKey, Webhook, claims, raw_with};
+use serde_json::{Value, json};
 
 use super::{DEFAULT, create_pod, get, get_with, kubeconfig, start};
 
@@ -79,6 +80,55 @@ fn service_account_flags_shape_tokens() {
     assert_eq!(token["spec"]["audiences"], json!(["a", "b"]));
     assert_eq!(token["spec"]["expirationSeconds"], 7200);
     assert_eq!(get(&server, "/.well-known/openid-configuration").json()["jwks_uri"], "https://k.test/k");
+}
+
+#[test]
+fn projected_tokens_are_extended_unless_disabled() {
+    for (flags, expected) in [("", 365 * 24 * 3600), ("--service-account-extend-token-expiration=false", 3607)] {
+        let server = start(flags, &[]);
+        create_pod(&server);
+        let spec =
+            json!({"expirationSeconds": 3607, "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "p"}});
+        let issued = server.made(&format!("{DEFAULT}/serviceaccounts/default/token"), json!({"spec": spec}));
+        let payload = issued["status"]["token"].as_str().unwrap().split('.').nth(1).unwrap();
+        let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload).unwrap()).unwrap();
+        assert_eq!(claims["exp"].as_i64().unwrap() - claims["iat"].as_i64().unwrap(), expected, "{flags}");
+    }
+}
+
+#[test]
+fn legacy_tokens_need_no_secret_without_lookup() {
+    let key = TokenKey::new("k");
+    let mut claims = json!({"iss": "kubernetes/serviceaccount", "sub": "system:serviceaccount:default:a"});
+    for (name, value) in
+        [("namespace", "default"), ("secret.name", "s"), ("service-account.name", "a"), ("service-account.uid", "1")]
+    {
+        claims[format!("kubernetes.io/serviceaccount/{name}")] = json!(value);
+    }
+    let token = key.sign_with(&json!({"alg": "ES256"}), &claims);
+    for (lookup, status) in [(true, 401), (false, 200)] {
+        let flags = format!(
+            "--service-account-lookup={lookup} --service-account-key-file={{dir}}/key \
+             --service-account-signing-key-file={{dir}}/key"
+        );
+        assert_eq!(start(&flags, &[("key", &key.pem())]).ask(&token, "GET", "/api", None).status, status);
+    }
+}
+
+#[test]
+fn front_proxy_passes_uid_in_named_header() {
+    let proxies = Authority::new("proxies");
+    let flags = "--requestheader-client-ca-file={dir}/ca --requestheader-username-headers=X-Remote-User \
+                 --requestheader-uid-headers=X-Id,X-Remote-Uid";
+    let server = start(flags, &[("ca", &proxies.pem())]);
+    let request = "POST /apis/authentication.k8s.io/v1/selfsubjectreviews HTTP/1.1\r\nHost: localhost\r\n\
+                   X-Remote-User: dora\r\nX-Remote-Uid: 2\r\nX-Id: 1\r\nContent-Type: application/json\r\n\
+                   Content-Length: 2\r\nConnection: close\r\n\r\n{}";
+    let review = raw_with(server.port(), &proxies.issue("proxy", &[], &[]), request.as_bytes()).unwrap().json();
+    assert_eq!(
+        review["status"]["userInfo"],
+        json!({"username": "dora", "uid": "1", "groups": ["system:authenticated"]})
+    );
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! The effects of command-line flags on a running server.
 
 mod access;
+mod audit;
 mod clients;
 mod lifecycle;
 mod output;
 mod serving;
+mod signers;
+mod storage;
 
 use integration_tests::{Issued, Reply, Server, Webhook, raw};
 use serde_json::{Value, json};

@@ -1,19 +1,9 @@
-//! Flags for logs, audit backends and metrics.
+//! Flags for logs and metrics.
 
-use std::sync::mpsc;
+use integration_tests::Server;
+use serde_json::Value;
 
-use integration_tests::{Answer, Server, Webhook};
-use serde_json::{Value, json};
-
-use super::{DEFAULT, get, kubeconfig, start};
-
-const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n\
-                      rules: [{level: Request, users: [admin], verbs: [create]}]\n";
-
-fn create_large(server: &Server) {
-    let object = json!({"metadata": {"generateName": "a"}, "data": {"a": "x".repeat(600_000)}});
-    server.made(&format!("{DEFAULT}/configmaps"), object);
-}
+use super::{get, start};
 
 #[test]
 fn json_logs_have_the_keys_of_kubernetes_components() {
@@ -24,35 +14,27 @@ fn json_logs_have_the_keys_of_kubernetes_components() {
 }
 
 #[test]
-fn audit_logs_are_rotated_compressed_and_expired() {
-    let old = "audit-2020-01-01T00-00-00.000.log";
-    let flags = "--audit-policy-file={dir}/policy --audit-log-path={dir}/audit.log --audit-log-maxsize=1 \
-                 --audit-log-maxage=1 --audit-log-compress";
-    let server = start(flags, &[("policy", POLICY), (old, "")]);
-    create_large(&server);
-    create_large(&server);
-    server.in_the_end("one compressed backup", || {
-        let names = server.dir().read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let backups: Vec<_> = names.filter(|name| name.starts_with("audit-")).collect();
-        matches!(&backups[..], [name] if name.ends_with(".log.gz") && !name.starts_with(old))
-    });
+fn split_logs_are_buffered_and_flushed() {
+    let has_line = |server: &Server, text: &str| server.log().contains(&format!(r#""msg":"{text}""#));
+    let flags = "--feature-gates=LoggingAlphaOptions=true --logging-format=json --log-json-split-stream \
+                 --log-json-info-buffer-size=1Ei";
+    let server = start(&format!("{flags} --log-flush-frequency=10ms"), &[]);
+    server.in_the_end("the periodic flush", || has_line(&server, "serving"));
+
+    let mut server = start(&format!("{flags} --log-flush-frequency=1h"), &[]);
+    assert!(!has_line(&server, "serving"), "{}", server.log());
+    server.terminate();
+    assert!(has_line(&server, "serving"), "{}", server.log());
 }
 
 #[test]
-fn audit_backends_have_their_own_formats_and_limits() {
-    let (sender, batches) = mpsc::channel();
-    let webhook = Webhook::start(&["localhost"], move |batch| {
-        sender.send(batch).unwrap();
-        Answer::Json(json!({}))
-    });
-    let flags = "--audit-policy-file={dir}/policy --audit-log-path=- --audit-log-format=legacy \
-                 --audit-webhook-config-file={dir}/hook --audit-webhook-batch-max-size=2 \
-                 --audit-webhook-batch-max-wait=1h --audit-webhook-truncate-enabled";
-    let server = start(flags, &[("policy", POLICY), ("hook", &kubeconfig(&webhook))]);
-    create_large(&server);
-    create_large(&server);
-    server.in_the_end("both backends", || webhook.calls() > 0 && server.log().contains(" AUDIT: id="));
-    assert_eq!(batches.recv().unwrap()["items"][1]["annotations"]["audit.k8s.io/truncated"], "true");
+fn vmodule_raises_the_verbosity_of_one_module() {
+    for (module, is_logged) in [("generic_server::pipeline", true), ("storage", false)] {
+        let mut server = start(&format!("--vmodule={module}=4"), &[]);
+        get(&server, "/api");
+        server.terminate();
+        assert_eq!(server.log().contains("request completed"), is_logged, "{}", server.log());
+    }
 }
 
 #[test]

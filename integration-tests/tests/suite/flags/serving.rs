@@ -2,10 +2,16 @@
 
 use std::{net::TcpStream, sync::Arc};
 
-use integration_tests::{Authority, Server, tls_config};
-use rustls::{ClientConnection, NamedGroup};
+use integration_tests::{Authority, Server, send, tls_config};
+use rustls::{
+    CipherSuite, ClientConfig, ClientConnection, NamedGroup,
+    crypto::aws_lc_rs,
+    pki_types::{CertificateDer, pem::PemObject as _},
+    version::TLS12,
+};
+use serde_json::json;
 
-use super::{DEFAULT, get, get_with, pair, start};
+use super::{DEFAULT, get, get_with, pair, prepare, start};
 
 fn handshake(server: &Server, name: &'static str) -> ClientConnection {
     let mut config = tls_config();
@@ -41,6 +47,40 @@ fn tls_flags_limit_the_negotiation() {
 }
 
 #[test]
+fn tls_12_follows_the_minimum_version_and_the_cipher_suites() {
+    let authority = Authority::new("servers");
+    let own = pair(&authority.issue("server", &[], &["localhost"]));
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes()).unwrap()).unwrap();
+    let client = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let client = client.with_protocol_versions(&[&TLS12]).unwrap().with_root_certificates(roots).with_no_client_auth();
+    let client = Arc::new(client);
+    let suite = |flag: &str| {
+        let server =
+            start(&format!("--tls-cert-file={{dir}}/own --tls-private-key-file={{dir}}/own {flag}"), &[("own", &own)]);
+        assert_eq!(get(&server, "/version").status, 200, "TLS 1.3 always works");
+        let mut session = ClientConnection::new(client.clone(), "localhost".try_into().unwrap()).unwrap();
+        session.complete_io(&mut TcpStream::connect(("127.0.0.1", server.port())).unwrap()).ok()?;
+        session.negotiated_cipher_suite().map(|suite| suite.suite())
+    };
+    let chacha = CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
+    assert_eq!(suite("--tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305"), Some(chacha));
+    assert_eq!(suite("--tls-cipher-suites=TLS_AES_128_GCM_SHA256"), None);
+    assert_eq!(suite("--tls-min-version=VersionTLS13"), None);
+}
+
+#[test]
+fn port_is_shared_only_with_the_flag() {
+    let first = start("--permit-port-sharing", &[]);
+    let port = format!("--secure-port={}", first.port());
+    assert!(prepare(&port).run_in_vain().contains("in use"));
+    let _second = start(&format!("{port} --permit-port-sharing"), &[]);
+    let port = first.port();
+    drop(first);
+    assert_eq!(send(port, "GET", "/readyz", "", b"").unwrap().status, 200);
+}
+
+#[test]
 fn browsers_get_the_configured_headers() {
     let server = start("--cors-allowed-origins=//a.test$ --strict-transport-security-directives=max-age=60", &[]);
     let header = |origin: &str, name: &str| {
@@ -66,4 +106,34 @@ fn flags_shape_the_kubernetes_service() {
     let server = start("--kubernetes-service-node-port=30443 --endpoint-reconciler-type=none", &[]);
     assert_eq!(get(&server, &format!("{DEFAULT}/services/kubernetes")).json()["spec"]["ports"][0]["nodePort"], 30443);
     assert_eq!(get(&server, &format!("{DEFAULT}/endpoints/kubernetes")).status, 404);
+}
+
+#[test]
+fn master_count_reconciler_keeps_that_many_addresses() {
+    let mut server =
+        start("--endpoint-reconciler-type=master-count --apiserver-count=2 --advertise-address=192.0.2.1", &[]);
+    let addresses = |server: &Server| {
+        get(server, &format!("{DEFAULT}/endpoints/kubernetes")).json()["subsets"][0]["addresses"].take()
+    };
+    // A server that is killed leaves its address behind, and one that stops removes it.
+    for (own, is_killed, expected) in [(2, true, [1, 2]), (3, true, [2, 3]), (4, false, [2, 4])] {
+        if is_killed {
+            server.kill();
+        } else {
+            server.terminate();
+        }
+        let address = format!("--advertise-address=192.0.2.{own}");
+        server.set_arguments(&["--endpoint-reconciler-type=master-count", "--apiserver-count=2", &address]);
+        server.run();
+        let expected = json!(expected.map(|host| json!({"ip": format!("192.0.2.{host}")})));
+        server.in_the_end(&expected.to_string(), || addresses(&server) == expected);
+    }
+}
+
+#[test]
+fn forward_compatible_emulation_serves_newer_versions() {
+    for (flag, status) in [("", 404), ("--emulation-forward-compatible", 200)] {
+        let server = start(&format!("--emulated-version=1.34 --runtime-config=api/beta=true {flag}"), &[]);
+        assert_eq!(get(&server, "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies").status, status);
+    }
 }
