@@ -244,6 +244,42 @@ fn a_file_that_is_wrong_is_refused() {
 
 #[test]
 #[ignore = "slow"]
+fn reloads_move_from_kms_v1_to_v2() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("kms.sock");
+    let plugin = runtime.block_on(async { plugin::Plugin::start(&socket) });
+    let [v1, v2] = ["v1", "v2"].map(|version| {
+        format!(
+            "{{kms: {{apiVersion: {version}, name: {version}, endpoint: 'unix://{}', timeout: 10s}}}}",
+            socket.display()
+        )
+    });
+    let flags = ["--encryption-provider-config-automatic-reload=true", "--feature-gates=KMSv1=true"];
+    let mut encrypted = Encrypted::start_with(&flags, &[("secrets", &v1)]);
+    encrypted.create(SECRETS, &secret("one"));
+    let is_ready = |encrypted: &Encrypted| encrypted.server.request("GET", "/readyz/kms-providers", None).status == 200;
+    plugin.set(plugin::Mood::Refusing);
+    encrypted.server.in_the_end("the failure is noticed", || !is_ready(&encrypted));
+    plugin.set(plugin::Mood::Well);
+    encrypted.server.in_the_end("the recovery is noticed", || is_ready(&encrypted));
+
+    let one = format!("{SECRETS}/one");
+    for (done, providers) in [format!("{v2}, {v1}"), v2].iter().enumerate() {
+        encrypted.configure(&[("secrets", providers)]);
+        encrypted.server.in_the_end("the reload", || reloads(&encrypted.server, "encryption", "success") > done as f64);
+        assert_eq!(encrypted.server.request("PUT", &one, Some(&encrypted.read(&one).1)).status, 200);
+    }
+    let seeds = "apiserver_envelope_encryption_kms_operations_latency_seconds_count{grpc_status_code=\"OK\",\
+                 method_name=\"/v2.KeyManagementService/Encrypt\",provider_name=\"v2\"}";
+    assert_eq!(encrypted.server.metric(seeds), 1.0, "an unchanged provider keeps its client");
+    encrypted.server.kill();
+    encrypted.server.run();
+    assert_eq!(encrypted.read(&one).1["data"]["k"], MARK);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_kms_plugin_sees_no_value_and_may_be_away() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let folder = tempfile::tempdir().expect("a folder");

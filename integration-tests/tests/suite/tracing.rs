@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use integration_tests::{Collected, Collector, Server, raw};
+use integration_tests::{Collected, Collector, Etcd, Server, raw};
 use serde_json::json;
 
 use crate::kube_rs;
@@ -206,4 +206,23 @@ fn without_a_configuration_a_clients_trace_reaches_webhooks_all_the_same() {
     assert_eq!(ask(&server, "admintoken", "POST", MAPS, (9, 1), &map), 201);
     let told = webhook.header("traceparent").expect("it was told");
     assert_eq!(told, format!("00-{:032x}-00000000000000ff-01", 9 | 1u128 << 127));
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn requests_to_etcd_are_spans_of_the_write() {
+    let (collector, etcd, mut server) = (Collector::start(0), Etcd::start(), Server::prepare());
+    let file = server.dir().join("tracing.yaml");
+    write(&file, &format!("endpoint: 127.0.0.1:{}\n", collector.port()));
+    let file = format!("--tracing-config-file={}", file.display());
+    server.set_arguments(&[&file, &format!("--etcd-servers={}", etcd.url())]);
+    server.run();
+    assert_eq!(ask(&server, "admintoken", "POST", MAPS, (1, 1), r#"{"metadata": {"name": "a"}}"#), 201);
+    let request = collector.wait(is_of(1));
+    let in_trace =
+        |name: &str| collector.wait(|span| span.span.trace_id == request.span.trace_id && span.span.name == name);
+    let (store, call) = (in_trace("Create etcd3"), in_trace("etcdserverpb.KV/Txn"));
+    assert_eq!(call.span.parent_span_id, store.span.span_id);
+    assert_eq!(call.attribute("rpc.response.status_code").as_deref(), Some("OK"));
+    assert_eq!(call.events(), ["message"; 2]);
 }

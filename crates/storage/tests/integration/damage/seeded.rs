@@ -221,6 +221,35 @@ async fn any_damage_is_reported_and_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repair_corrects_one_flipped_bit_of_a_record() {
+    const KEY: &str = "/QQQQ";
+    let folder = scratch::folder();
+    let [live, bad, new] = ["live", "bad", "new"].map(|name| folder.path().join(name));
+    let store = open(&live).unwrap();
+    create(&*store, KEY, "v").await;
+    let expected = content(&store).await;
+    store.close().await;
+    let mut intact = image(&live);
+    intact.retain(|name, _| !JOURNALS.contains(&name.as_str()));
+    let keys: Vec<usize> = memchr::memmem::find_iter(&intact[DATABASE], KEY).collect();
+    assert!(!keys.is_empty());
+    // A record has 29 bytes before its key, and a checksum of 4 after it.
+    for offset in 0..29 + KEY.len() + 4 {
+        let mut files = intact.clone();
+        keys.iter().for_each(|key| files.get_mut(DATABASE).unwrap()[key - 29 + offset] ^= 1 << (offset % 8));
+        lay_out(&files, &bad);
+        let _ = fs::remove_dir_all(&new);
+        let report = repair(&bad, &new, None).unwrap();
+        let store = open(&new).unwrap();
+        let (found, is_reported) = (content(&store).await, !report.lost.is_empty());
+        // In the first four bytes, the checksum fits another revision too. The repair must not guess.
+        let is_right = if is_reported { offset < 4 && found.is_empty() } else { found == expected };
+        assert!(is_right, "byte {offset}: {report:?}");
+        store.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn backup_and_journal_replace_a_lost_database() {
     let folder = scratch::folder();
     let [live, snapshot, backup, new] = ["live", "snapshot", "backup", "new"].map(|name| folder.path().join(name));

@@ -403,8 +403,14 @@ async fn kms_responses_are_checked() {
     plugin.state.lock().unwrap().other_key_id = None;
     plugin.state.lock().unwrap().annotation = "version".into();
     assert!(first_failure(&load()).await.contains("failed to validate annotations"));
-    // A plugin that reports a problem but works still serves writes.
     plugin.state.lock().unwrap().annotation = "version.example.com".into();
+    for key_id in [String::new(), "k".repeat(1025)] {
+        let valid = std::mem::replace(&mut plugin.state.lock().unwrap().key_id, key_id);
+        let failure = first_failure(&load()).await;
+        assert!(failure.contains("failed to validate key id"), "{failure}");
+        plugin.state.lock().unwrap().key_id = valid;
+    }
+    // A plugin that reports a problem but works still serves writes.
     plugin.state.lock().unwrap().healthz = "degraded".into();
     let encryption = load();
     assert_eq!(first_failure(&encryption).await, "got unexpected healthz status: degraded");
