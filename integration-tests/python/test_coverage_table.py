@@ -12,9 +12,11 @@ SOURCE = """fn generic<T>() {
     || ();
 }
 fn unused() {}
-mod tests {
+pub(super) mod tests {
     fn helper() {}
 }
+#[cfg(test)]
+mod fixtures;
 """
 # Only the second instance of the generic function has run.
 RECORD = """FN:1,first\nFN:1,second\nFN:2,closure\nFN:4,unused\nFN:6,helper
@@ -35,7 +37,7 @@ class Table(unittest.TestCase):
         return subprocess.run(command, cwd=root, capture_output=True, text=True, check=False), root / "list"
 
     def test_only_the_products_functions_count(self):
-        done, never_run = self.report("crates/a/src/lib.rs", "crates/a/src/tests.rs", "crates/a/tests/b.rs")
+        done, never_run = self.report("crates/a/src/lib.rs", "crates/a/src/fixtures.rs", "crates/a/tests/b.rs")
         self.assertIn("| a | 4 | 75.0% | 2 | 1 |\n| All | 4 | 75.0% | 2 | 1 |", done.stdout)
         self.assertEqual(never_run.read_text(), "crates/a/src/lib.rs:4 unused\n")
 

@@ -21,7 +21,7 @@ pub enum KeyKind {
     Ed25519,
     /// An elliptic curve, named as in Go.
     Curve(&'static str),
-    /// RSA, with the modulus size in bits, rounded to whole bytes.
+    /// RSA, with the modulus size in bits, rounded up to whole bytes.
     Rsa(usize),
     /// Any other key type.
     Other,
@@ -37,7 +37,9 @@ impl SubjectKey {
         let curve = || info.algorithm.parameters.as_ref().and_then(|curve| curve.as_oid().ok());
         let kind = match info.algorithm.algorithm.to_id_string().as_str() {
             "1.2.840.113549.1.1.1" => match info.parsed().ok()? {
-                public_key::PublicKey::RSA(key) => KeyKind::Rsa(key.key_size()),
+                public_key::PublicKey::RSA(key) => {
+                    KeyKind::Rsa(8 * key.modulus.iter().skip_while(|byte| **byte == 0).count())
+                }
                 _ => return None,
             },
             "1.2.840.10045.2.1" => match curve()?.to_id_string().as_str() {
@@ -125,5 +127,28 @@ mod tests {
             assert!(!key.has_signed(b"message", b"signature"));
         }
         assert!(SubjectKey::parse(b"nonsense").is_none());
+    }
+
+    #[test]
+    fn rsa_size_is_rounded_up() {
+        for (first, bits) in [(0x01, 3072), (0x7f, 3072), (0x80, 3072), (0x00, 3064)] {
+            let modulus = [[first].as_slice(), &[0xff; 383]].concat();
+            let key = yasna::construct_der(|key| {
+                key.write_sequence(|members| {
+                    members.next().write_bigint_bytes(&modulus, true);
+                    members.next().write_u8(3);
+                });
+            });
+            let info = yasna::construct_der(|info| {
+                info.write_sequence(|members| {
+                    members.next().write_sequence(|algorithm| {
+                        algorithm.next().write_oid(&vec![1, 2, 840, 113_549, 1, 1, 1].into());
+                        algorithm.next().write_null();
+                    });
+                    members.next().write_bitvec_bytes(&key, 8 * key.len());
+                });
+            });
+            assert_eq!(SubjectKey::parse(&info).map(|key| key.kind()), Some(KeyKind::Rsa(bits)));
+        }
     }
 }

@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 
 use aws_lc_rs::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
-use x509_parser::{num_bigint::BigUint, prelude::FromDer, public_key::RSAPublicKey};
+use x509_parser::num_bigint::BigUint;
 
 const MODULUS_BITS: RangeInclusive<u64> = 2048..=8192;
 /// The exponents that Go accepts, if they are odd.
@@ -15,9 +15,8 @@ const TRAILER: u8 = 0xbc;
 
 /// Returns whether the signature is valid. The key is in the DER of PKCS #1.
 pub(crate) fn verify(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
-    let Ok((_, key)) = RSAPublicKey::from_der(key) else { return false };
-    let (modulus, number) = (BigUint::from_bytes_be(key.modulus), BigUint::from_bytes_be(signature));
-    let exponent = key.try_exponent().unwrap_or(0);
+    let Some((modulus, exponent)) = parse_key(key) else { return false };
+    let number = BigUint::from_bytes_be(signature);
     let is_key =
         MODULUS_BITS.contains(&modulus.bits()) && modulus.bit(0) && EXPONENTS.contains(&exponent) && exponent % 2 == 1;
     if !is_key || signature.len() as u64 != modulus.bits().div_ceil(8) || number >= modulus {
@@ -31,6 +30,15 @@ pub(crate) fn verify(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     encoded.resize(bits.div_ceil(8) as usize, 0);
     encoded.reverse();
     is_encoding_of(&encoded, bits, message)
+}
+
+/// Returns the modulus and the exponent. Unlike x509-parser, yasna refuses what is not DER, as Go does.
+fn parse_key(key: &[u8]) -> Option<(BigUint, u64)> {
+    let members = yasna::parse_der(key, |key| {
+        key.read_sequence(|members| Ok((members.next().read_bigint_bytes()?, members.next().read_u64()?)))
+    });
+    let ((modulus, is_positive), exponent) = members.ok()?;
+    is_positive.then(|| (BigUint::from_bytes_be(&modulus), exponent))
 }
 
 /// Returns whether a number of at most these bits is the message's EMSA-PSS encoding.
@@ -68,6 +76,7 @@ mod tests {
             for signature in signatures {
                 assert!(verify(key, b"message", signature));
                 assert!(!verify(key, b"other", signature));
+                assert!(!verify(&[key.as_slice(), &[0]].concat(), b"message", signature));
                 assert!(!verify(key, b"message", &[&[0][..], signature].concat()));
                 assert!(!verify(key, b"message", &vec![0xff; signature.len()]));
                 for at in (0..signature.len()).step_by(61) {
@@ -82,7 +91,7 @@ mod tests {
     #[test]
     fn each_byte_of_the_encoding_is_checked() {
         let parts: Vec<Vec<u8>> = SAMPLES.split(' ').take(3).map(|part| STANDARD.decode(part).unwrap()).collect();
-        let modulus = BigUint::from_bytes_be(RSAPublicKey::from_der(&parts[0]).unwrap().1.modulus);
+        let modulus = parse_key(&parts[0]).unwrap().0;
         let encoded = BigUint::from_bytes_be(&parts[2]).modpow(&65_537_u32.into(), &modulus).to_bytes_be();
         assert!(is_encoding_of(&encoded, 2047, b"message"));
         for at in 0..encoded.len() {

@@ -1,7 +1,7 @@
 //! Address formats: email, hostname, IP, CIDR and MAC.
 
 use std::{
-    net::{Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::LazyLock,
 };
 
@@ -94,7 +94,7 @@ pub(super) fn is_email(text: &str) -> bool {
 
 fn is_phrase(name: &str) -> bool {
     match name.strip_prefix('"') {
-        Some(quoted) => quoted.strip_suffix('"').is_some_and(|q| !q.contains('"')),
+        Some(quoted) => quoted.strip_suffix('"').is_some_and(is_quoted_text),
         None => name
             .split([' ', '\t'])
             .filter(|w| !w.is_empty())
@@ -106,11 +106,22 @@ fn is_address(address: &str) -> bool {
     let Some((local, domain)) = address.rsplit_once('@') else { return false };
     let quoted = local.strip_prefix('"').and_then(|l| l.strip_suffix('"'));
     let local_fits = match quoted {
-        Some(text) => !text.is_empty() && !text.contains(['"', '\n', '\r']),
+        Some(text) => !text.is_empty() && is_quoted_text(text),
         None => is_dot_atom(local),
     };
     let literal = domain.strip_prefix('[').and_then(|d| d.strip_suffix(']'));
-    local_fits && literal.map_or_else(|| is_dot_atom(domain), is_ip)
+    local_fits && literal.map_or_else(|| is_dot_atom(domain), |ip| ip.parse::<IpAddr>().is_ok())
+}
+
+/// Returns whether this may stand between quotes, where a backslash escapes the next character.
+fn is_quoted_text(text: &str) -> bool {
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        if c == '"' || (c == '\\' && chars.next().is_none()) {
+            return false;
+        }
+    }
+    !text.contains(|c: char| c.is_ascii_control() && c != '\t')
 }
 
 fn is_dot_atom(text: &str) -> bool {

@@ -83,6 +83,7 @@ mod tests {
             &["", "a/b", "http://a b", "%zz", ":x"],
         );
         check("email", &["a@b", "A B <a.b@c.d>", "\"x y\"@z.w"], &["", "a", "a@", "@b", "a..b@c", "a@b c"]);
+        check("email", &[r#""a\"b"@c"#, "a@[1.2.3.4]"], &["\"a\0\"@c", r#""a\"@c"#, "\"\x7f\" <a@b>", "a@[01.2.3.4]"]);
         check(
             "hostname",
             &["a", "a-b.example.com", "1.é.éa"],
