@@ -27,6 +27,8 @@ pub(super) struct Scope<'a> {
     /// Results of [`Self::tolerates`] that each container or volume may ask for.
     pub(super) had_confined_admin: OnceCell<bool>,
     pub(super) had_unnamed_image: OnceCell<bool>,
+    /// Whether an update keeps a variable name that only the relaxed rule allows.
+    pub(super) keeps_relaxed_name: OnceCell<bool>,
 }
 
 impl<'a> Scope<'a> {
@@ -47,6 +49,7 @@ impl<'a> Scope<'a> {
             claims,
             had_confined_admin: OnceCell::new(),
             had_unnamed_image: OnceCell::new(),
+            keeps_relaxed_name: OnceCell::new(),
         }
     }
 
