@@ -68,8 +68,7 @@ fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
         let relaxed: HashSet<&str> = names_in(old).filter(|name| is_relaxed(name)).collect();
         names_in(scope.spec).any(|name| relaxed.contains(name))
     };
-    let is_kept = || *scope.keeps_relaxed_name.get_or_init(|| scope.tolerates(stays));
-    match errors.enabled(FeatureGate::RelaxedEnvironmentVariableValidation) || is_kept() {
+    match errors.enabled(FeatureGate::RelaxedEnvironmentVariableValidation) || scope.tolerates(stays) {
         true => names::relaxed_env_var_name,
         false => names::env_var_name,
     }

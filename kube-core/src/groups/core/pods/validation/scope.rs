@@ -1,6 +1,6 @@
 //! The pod-wide context needed to validate individual parts of a pod.
 
-use std::cell::OnceCell;
+use std::{cell::RefCell, panic::Location};
 
 use apimachinery::{
     Value,
@@ -24,11 +24,8 @@ pub(super) struct Scope<'a> {
     volumes: Vec<(&'a str, &'a Value)>,
     /// The resource claim names, sorted.
     claims: Vec<&'a str>,
-    /// Results of [`Self::tolerates`] that each container or volume may ask for.
-    pub(super) had_confined_admin: OnceCell<bool>,
-    pub(super) had_unnamed_image: OnceCell<bool>,
-    /// Whether an update keeps a variable name that only the relaxed rule allows.
-    pub(super) keeps_relaxed_name: OnceCell<bool>,
+    /// The results of [`Self::tolerates`], by call site.
+    tolerated: RefCell<Vec<(&'static Location<'static>, bool)>>,
 }
 
 impl<'a> Scope<'a> {
@@ -41,21 +38,22 @@ impl<'a> Scope<'a> {
             items(spec, &["resourceClaims"]).iter().map(name).filter(|n| !n.is_empty()).collect();
         claims.sort_unstable();
         claims.dedup();
-        Scope {
-            spec,
-            old,
-            metadata,
-            volumes: Vec::new(),
-            claims,
-            had_confined_admin: OnceCell::new(),
-            had_unnamed_image: OnceCell::new(),
-            keeps_relaxed_name: OnceCell::new(),
-        }
+        Scope { spec, old, metadata, volumes: Vec::new(), claims, tolerated: RefCell::default() }
     }
 
     /// Returns whether the old spec had a violation, which is then tolerated.
+    ///
+    /// Each item of a list may ask, so the result is memoized by call site. `had` must not depend on the item.
+    #[track_caller]
     pub(in crate::groups::core::pods) fn tolerates(&self, had: impl Fn(&Value) -> bool) -> bool {
-        self.old.is_some_and(had)
+        let Some(old) = self.old else { return false };
+        let site = Location::caller();
+        if let Some((_, result)) = self.tolerated.borrow().iter().find(|(known, _)| *known == site) {
+            return *result;
+        }
+        let result = had(old);
+        self.tolerated.borrow_mut().push((site, result));
+        result
     }
 
     /// Returns whether the spec belongs to a pod rather than a template.
@@ -129,5 +127,27 @@ pub(in crate::groups::core::pods) fn containers(spec: &Value) -> impl Iterator<I
 pub(in crate::groups::core::pods) fn each_container(spec: &Field<'_>, mut rule: impl FnMut(&Field<'_>, &Value)) {
     for member in CONTAINERS {
         spec.at(member).each_item(|field, value| rule(&field, value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn each_rule_searches_the_old_spec_once_and_has_its_own_result() {
+        let scope = Scope::new(&Value::Null, Some(&Value::Null), None);
+        let searches = Cell::new(0);
+        let search = |found: bool| {
+            searches.set(searches.get() + 1);
+            found
+        };
+        for _ in 0..3 {
+            assert!(scope.tolerates(|_| search(true)));
+            assert!(!scope.tolerates(|_| search(false)));
+        }
+        assert_eq!(searches.get(), 2);
     }
 }

@@ -59,9 +59,7 @@ fn escalation(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
     let added = context.value().at(&["capabilities", "add"]).and_then(Value::as_array).unwrap_or_default();
     for _ in added.iter().filter(|c| c.as_str() == Some("CAP_SYS_ADMIN")) {
-        if errors.enabled(Change::ToleratedSysAdmin)
-            && *scope.had_confined_admin.get_or_init(|| scope.tolerates(has_confined_admin))
-        {
+        if errors.enabled(Change::ToleratedSysAdmin) && scope.tolerates(has_confined_admin) {
             return;
         }
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";

@@ -164,5 +164,5 @@ fn may_omit_reference(scope: &Scope<'_>, errors: &Errors) -> bool {
         return !scope.is_pod();
     }
     let is_unnamed = |volume: &Value| volume.get("image").is_some_and(|image| text(image, &["reference"]).is_empty());
-    *scope.had_unnamed_image.get_or_init(|| scope.tolerates(|old| items(old, &["volumes"]).iter().any(is_unnamed)))
+    scope.tolerates(|old| items(old, &["volumes"]).iter().any(is_unnamed))
 }
