@@ -179,12 +179,24 @@ fn every_patch_is_bounded() {
 #[test]
 #[ignore = "needs prlimit"]
 fn error_lists_are_bounded() {
-    let server = Capped::start(384, &[]);
+    let server = Capped::start(384, &["--disable-admission-plugins=ServiceAccount"]);
     let finalizers = format!(r#"{{"metadata":{{"name":"a","finalizers":{}}}}}"#, list(r#""_""#, 500_000));
     server.refuses(("POST", MAPS, JSON), finalizers, 422, "metadata.finalizers: Invalid value");
     let rules = format!(r#"{{"metadata":{{"name":"a"}},"rules":{}}}"#, list("{}", 100_000));
     let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
     server.refuses(("POST", roles, JSON), rules, 422, "290000 more errors are not shown");
+    // Each of these errors shows the whole list.
+    let added = list(r#""CAP_SYS_ADMIN""#, 50_000);
+    let context = format!(r#"{{"allowPrivilegeEscalation":false,"capabilities":{{"add":{added}}}}}"#);
+    let containers = format!(r#"[{{"name":"a","image":"a","securityContext":{context}}}]"#);
+    server.refuses(("POST", PODS, JSON), pod(&containers), 422, "`capabilities.Add` CAP_SYS_ADMIN");
+    let hard: Value = (1..=20_000).map(|size| (format!("hugepages-{size}"), "1")).collect();
+    let selector = json!({"matchExpressions": vec![json!({"scopeName": "BestEffort", "operator": "Exists"}); 10_000]});
+    for (member, scopes) in [("scopes", json!(vec!["BestEffort"; 10_000])), ("scopeSelector", selector)] {
+        let quota = json!({"metadata": {"name": "a"}, "spec": {"hard": hard, member: scopes}}).to_string();
+        let quotas = "/api/v1/namespaces/default/resourcequotas";
+        server.refuses(("POST", quotas, JSON), quota, 422, "unsupported scope applied to resource");
+    }
 
     // In the rest, many errors have the same long path.
     let key = "k".repeat(300_000);

@@ -30,11 +30,25 @@ impl Errors {
 
     /// Adds an error.
     pub(crate) fn push(&mut self, error: FieldError) {
+        self.push_with(|| error);
+    }
+
+    /// Adds an error that is built only if it is kept. Use it for an item's error that shows more than the item.
+    pub(crate) fn push_with(&mut self, error: impl FnOnce() -> FieldError) {
         if self.is_full() {
             self.omitted += 1;
         } else {
-            self.found.push(error);
+            self.found.push(error());
         }
+    }
+
+    /// Adds an error `times` times, as upstream's nested loops do. Omitted ones cost nothing.
+    pub(crate) fn repeat(&mut self, mut times: usize, error: impl Fn() -> FieldError) {
+        while times > 0 && !self.is_full() {
+            self.found.push(error());
+            times -= 1;
+        }
+        self.omitted = self.omitted.saturating_add(times);
     }
 
     /// Returns whether further errors are only counted.
@@ -79,6 +93,15 @@ impl Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn omitted_errors_are_not_built() {
+        let mut errors = Errors::default();
+        errors.repeat(10_001, || FieldError::required("a", ""));
+        errors.repeat(2, || panic!("built"));
+        errors.push_with(|| panic!("built"));
+        assert_eq!((errors.found.len(), errors.omitted), (10_000, 4));
+    }
 
     #[test]
     fn omitted_errors_still_count() {

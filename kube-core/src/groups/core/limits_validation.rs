@@ -1,9 +1,9 @@
 //! Validates v1 LimitRanges and ResourceQuotas.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use apimachinery::meta::{
-    Quantity, names,
+    FieldError, Quantity, names,
     quantity::{Format, MILLI},
 };
 use registry::resource::WriteContext;
@@ -163,6 +163,7 @@ const SCOPES: &[(&str, &[&[&str]])] = &[
 const POD_COUNT: &[&str] = &["pods"];
 const POD_COMPUTE: &[&str] = &["cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
 const CLAIMS: &[&str] = &["persistentvolumeclaims", "requests.storage"];
+const WRONG_RESOURCE: &str = "unsupported scope applied to resource";
 
 /// Scopes that support only the `Exists` operator in selectors.
 const BARE_SCOPES: &[&str] =
@@ -183,10 +184,10 @@ pub(super) fn quota(_cx: &Cx<'_>, quota: &Field<'_>, errors: &mut Errors) {
     let spec = quota.at("spec");
     amounts(&spec.at("hard"), errors);
     let hard = spec.at("hard");
-    let counted: Vec<&str> = hard.keys().filter(|name| is_quota_resource(name)).collect();
-    scopes(&spec.at("scopes"), &counted, errors);
+    let unsupported = unsupported_resources(&hard);
+    scopes(&spec.at("scopes"), &unsupported, errors);
     if spec.at("scopeSelector").is_set() {
-        scope_selector(&spec, &counted, errors);
+        scope_selector(&spec, &unsupported, errors);
     }
 }
 
@@ -197,19 +198,19 @@ fn amounts(list: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-fn fits(scope: &str, resource: &str) -> bool {
-    let resources = SCOPES.iter().find(|(name, _)| *name == scope);
-    resources.is_none_or(|(_, lists)| lists.iter().any(|list| list.contains(&resource)))
+/// Counts, for each known scope, the standard resources in `hard` that it does not support.
+fn unsupported_resources(hard: &Field<'_>) -> HashMap<&'static str, usize> {
+    let counted: Vec<&str> = hard.keys().filter(|name| is_quota_resource(name)).collect();
+    let count = |lists: &[&[&str]]| counted.iter().filter(|name| !lists.iter().any(|list| list.contains(name))).count();
+    SCOPES.iter().map(|(scope, lists)| (*scope, count(lists))).collect()
 }
 
-fn scopes(scopes: &Field<'_>, counted: &[&str], errors: &mut Errors) {
+fn scopes(scopes: &Field<'_>, unsupported: &HashMap<&str, usize>, errors: &mut Errors) {
     let named: Vec<&str> = scopes.items().iter().filter_map(|scope| scope.as_str()).collect();
     for scope in &named {
-        if !SCOPES.iter().any(|(name, _)| name == scope) {
-            scopes.invalid("unsupported scope", errors);
-        }
-        for _ in counted.iter().filter(|resource| !fits(scope, resource)) {
-            scopes.invalid("unsupported scope applied to resource", errors);
+        match unsupported.get(scope) {
+            None => scopes.invalid("unsupported scope", errors),
+            Some(count) => errors.repeat(*count, || FieldError::invalid(scopes, scopes.value(), WRONG_RESOURCE)),
         }
     }
     for _ in CONFLICTS.iter().filter(|pair| pair.iter().all(|scope| named.contains(scope))) {
@@ -217,7 +218,7 @@ fn scopes(scopes: &Field<'_>, counted: &[&str], errors: &mut Errors) {
     }
 }
 
-fn scope_selector(spec: &Field<'_>, counted: &[&str], errors: &mut Errors) {
+fn scope_selector(spec: &Field<'_>, unsupported: &HashMap<&str, usize>, errors: &mut Errors) {
     let selector = spec.at("scopeSelector");
     let at = selector.at("matchExpressions");
     let mut named = Vec::new();
@@ -225,11 +226,10 @@ fn scope_selector(spec: &Field<'_>, counted: &[&str], errors: &mut Errors) {
         let expression = at.with(item);
         let (scope, operator, values) =
             (expression.at("scopeName"), expression.at("operator"), expression.at("values"));
-        if !SCOPES.iter().any(|(name, _)| *name == scope.text()) {
-            scope.invalid("unsupported scope", errors);
-        }
-        for _ in counted.iter().filter(|resource| !fits(scope.text(), resource)) {
-            at.invalid_as(shown(selector.value(), SCOPE_SELECTOR), "unsupported scope applied to resource", errors);
+        match unsupported.get(scope.text()) {
+            None => scope.invalid("unsupported scope", errors),
+            Some(count) => errors
+                .repeat(*count, || FieldError::invalid(at, shown(selector.value(), SCOPE_SELECTOR), WRONG_RESOURCE)),
         }
         if BARE_SCOPES.contains(&scope.text()) && operator.text() != "Exists" {
             operator.invalid(

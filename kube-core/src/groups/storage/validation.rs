@@ -67,13 +67,7 @@ fn topologies(topologies: &Field<'_>, errors: &mut Errors) {
         // Upstream compares each term with all earlier ones, starting from as many empty terms as there are terms.
         let empty = if required.is_empty() { topologies.len() } else { 0 };
         let before = terms.entry(required).or_insert(empty);
-        for _ in 0..*before {
-            let is_full = errors.is_full();
-            errors.push(FieldError::duplicate(expressions, ""));
-            if is_full {
-                break;
-            }
-        }
+        errors.repeat(*before, || FieldError::duplicate(expressions, ""));
         *before += 1;
     });
 }

@@ -159,7 +159,7 @@ fn claims(claims: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
             referenced.insert(claim_name);
         }
         if scope.claims().binary_search(&claim_name).is_err() {
-            errors.push(unknown_claim(&claim, claim_name, scope.claims()));
+            errors.push_with(|| unknown_claim(&claim, claim_name, scope.claims()));
         }
     });
 }

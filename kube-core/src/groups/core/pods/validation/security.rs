@@ -63,7 +63,7 @@ fn escalation(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
             return;
         }
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-        context.invalid_as(shown(), detail, errors);
+        errors.push_with(|| FieldError::invalid(context, shown(), detail));
     }
 }
 

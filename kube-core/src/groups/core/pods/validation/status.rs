@@ -123,10 +123,10 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, s
         if containers == "ephemeralContainers" || !container.is_some_and(|c| restarts(c, spec, code, restarts_all)) {
             let status = new.index(i);
             // Upstream's older checks repeat the error for each status of that name.
-            let is_once = errors.is_full() || has_rules && containers != "ephemeralContainers";
-            for _ in 0..if is_once { 1 } else { namesakes } {
-                status.at("state").forbidden("may not be transitioned to non-terminated state", errors);
-            }
+            let is_once = has_rules && containers != "ephemeralContainers";
+            errors.repeat(if is_once { 1 } else { namesakes }, || {
+                FieldError::forbidden(status.at("state"), "may not be transitioned to non-terminated state")
+            });
         }
     }
 }
