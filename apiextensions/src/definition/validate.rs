@@ -12,7 +12,7 @@ mod version;
 use std::collections::HashMap;
 
 use apimachinery::{
-    Value, go_text,
+    Str, Value, go_text,
     meta::{
         field_error::{BadValue, FieldError, is_full},
         names, validation,
@@ -57,7 +57,7 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut rules = Rules {
         known_review_version: conversion::knows_a_review_version(old),
         any_ca_bundle: !is_true(old, ESTABLISHED) || conversion::has_bad_ca_bundle(old),
-        old: Some(old),
+        old: Definition(old).versions().map(|version| (version.name(), version)).collect(),
         stored: StoredExpressions::of(old),
         ..Rules::default()
     };
@@ -92,8 +92,8 @@ struct Rules<'a> {
     known_review_version: bool,
     /// Whether an unparsable caBundle is allowed.
     any_ca_bundle: bool,
-    /// The object that an update replaces.
-    old: Option<&'a Value>,
+    /// The versions of the object that an update replaces, by name.
+    old: HashMap<Str, Version<'a>>,
     /// Its CEL expressions.
     stored: StoredExpressions,
     /// The checks that schemas are exempt from.
@@ -116,16 +116,14 @@ impl Rules<'_> {
 
     /// Returns whether the old CRD had the same selectable fields in a version of this name.
     fn keeps_fields(&self, version: Version<'_>) -> bool {
-        let same = |old: Version<'_>| {
-            old.name() == version.name() && old.list("selectableFields") == version.list("selectableFields")
-        };
-        self.old.is_some_and(|old| Definition(old).versions().any(same))
+        self.old
+            .get(&version.name())
+            .is_some_and(|old| old.list("selectableFields") == version.list("selectableFields"))
     }
 
     /// Returns whether a version's schema is unchanged.
     fn keeps_schema(&self, version: Version<'_>) -> bool {
-        let same = |old: Version<'_>| old.name() == version.name() && old.schema() == version.schema();
-        self.old.is_some_and(|old| Definition(old).versions().any(same))
+        self.old.get(&version.name()).is_some_and(|old| old.schema() == version.schema())
     }
 }
 

@@ -197,6 +197,13 @@ fn error_lists_are_bounded() {
         let quotas = "/api/v1/namespaces/default/resourcequotas";
         server.refuses(("POST", quotas, JSON), quota, 422, "unsupported scope applied to resource");
     }
+    // Each of these shows the object's name.
+    let metadata = json!({"name": "a".repeat(200_000)});
+    let volumes = json!({"metadata": metadata, "spec": {"volumes": vec![json!({"name": "a", "ephemeral": {}}); 5000]}});
+    server.refuses(("POST", PODS, JSON), volumes.to_string(), 422, "PVC name");
+    let policy = json!({"metadata": metadata, "spec": {"auditAnnotations": vec![json!({"key": "a"}); 5000]}});
+    let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
+    server.refuses(("POST", policies, JSON), policy.to_string(), 422, "prefix part must be no more than 253");
 
     // In the rest, many errors have the same long path.
     let key = "k".repeat(300_000);

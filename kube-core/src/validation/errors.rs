@@ -1,12 +1,14 @@
 //! The list of errors that validation has found.
 
-use apimachinery::meta::field_error::{FieldError, is_full};
+use apimachinery::meta::field_error::{BadValue, FieldError, MAX_TEXT, is_full};
 use registry::features::{Feature, Features};
 
 /// Validation errors in the order clients see them, and the feature gates that rules depend on.
 #[derive(Default)]
 pub(crate) struct Errors {
     found: Vec<FieldError>,
+    /// The total [`size`] of `found`.
+    bytes: usize,
     /// The number of errors after `found`, which are counted but not kept.
     omitted: usize,
     features: Features,
@@ -15,7 +17,7 @@ pub(crate) struct Errors {
 impl Errors {
     /// Creates an empty list with these features.
     pub(crate) fn with(features: &Features) -> Self {
-        Errors { found: Vec::new(), omitted: 0, features: features.clone() }
+        Errors { found: Vec::new(), bytes: 0, omitted: 0, features: features.clone() }
     }
 
     /// Creates an empty list with the same features.
@@ -38,22 +40,27 @@ impl Errors {
         if self.is_full() {
             self.omitted += 1;
         } else {
-            self.found.push(error());
+            self.keep(error());
         }
     }
 
     /// Adds an error `times` times, as upstream's nested loops do. Omitted ones cost nothing.
     pub(crate) fn repeat(&mut self, mut times: usize, error: impl Fn() -> FieldError) {
         while times > 0 && !self.is_full() {
-            self.found.push(error());
+            self.keep(error());
             times -= 1;
         }
         self.omitted = self.omitted.saturating_add(times);
     }
 
+    fn keep(&mut self, error: FieldError) {
+        self.bytes += size(&error);
+        self.found.push(error);
+    }
+
     /// Returns whether further errors are only counted.
     pub(crate) fn is_full(&self) -> bool {
-        self.omitted > 0 || is_full(&self.found)
+        self.omitted > 0 || self.bytes > MAX_TEXT || is_full(&self.found)
     }
 
     /// Adds another rule's errors.
@@ -69,16 +76,13 @@ impl Errors {
     /// Discards errors after the first `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.omitted = self.omitted.min(len.saturating_sub(self.found.len()));
-        self.found.truncate(len);
+        self.retain(len, |_| false);
     }
 
     /// Filters the errors after the first `len`. Those that were not kept still count.
     pub(crate) fn retain(&mut self, len: usize, mut keep: impl FnMut(&FieldError) -> bool) {
-        let mut position = 0;
-        self.found.retain(|error| {
-            position += 1;
-            position <= len || keep(error)
-        });
+        let dropped = self.found.extract_if(len.min(self.found.len()).., |error| !keep(error));
+        self.bytes -= dropped.map(|error| size(&error)).sum::<usize>();
     }
 
     /// Returns the errors.
@@ -88,6 +92,16 @@ impl Errors {
         }
         self.found
     }
+}
+
+/// Returns the bytes of an error's texts. A list or map that it shows is shared with the object.
+fn size(error: &FieldError) -> usize {
+    let value = match &error.value {
+        BadValue::Omitted => 0,
+        BadValue::Value(value) => value.as_str().map_or(0, str::len),
+        BadValue::Verbatim(text) => text.len(),
+    };
+    error.field.len() + value + error.detail.len()
 }
 
 #[cfg(test)]
@@ -101,6 +115,18 @@ mod tests {
         errors.repeat(2, || panic!("built"));
         errors.push_with(|| panic!("built"));
         assert_eq!((errors.found.len(), errors.omitted), (10_000, 4));
+    }
+
+    #[test]
+    fn the_values_that_are_kept_fill_the_list() {
+        let long = "x".repeat(MAX_TEXT / 3);
+        let mut errors = Errors::default();
+        errors.repeat(100, || FieldError::required("a", ""));
+        for value in [BadValue::from(long.as_str()), BadValue::verbatim(long.as_str())] {
+            errors.repeat(9, || FieldError::invalid("a", value.clone(), ""));
+            assert_eq!((errors.found.len(), errors.omitted), (103, 6));
+            errors.truncate(100);
+        }
     }
 
     #[test]

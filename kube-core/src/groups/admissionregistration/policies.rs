@@ -154,11 +154,11 @@ fn validation(validation: &Field<'_>, compiler: &mut Compiler, errors: &mut Erro
 
 fn audit_annotation(annotation: &Field<'_>, policy: &str, compiler: &mut Compiler, errors: &mut Errors) {
     let (key, value) = (annotation.at("key"), annotation.at("valueExpression"));
-    // In the audit log, the key is prefixed with the policy name.
-    let full = format!("{policy}/{}", key.text());
     if policy.is_empty() {
         key.invalid("requires metadata.name be non-empty", errors);
-    } else {
+    } else if !errors.is_full() {
+        // In the audit log, the key is prefixed with the policy name, which may be huge here.
+        let full = format!("{policy}/{}", key.text());
         for message in names::qualified_name(&full) {
             key.invalid_as(full.as_str(), message, errors);
         }

@@ -24,9 +24,6 @@ pub(super) const RULES: Rules = Rules::STATUS
     .validate_update(|_, _, _, _| {})
     .validate_status(|_, version, _, errors| status(&version.at("status"), errors));
 
-/// The maximum size of the reported errors, in bytes.
-const MAX_SHOWN: usize = 4 << 20;
-
 /// Validates that the name is a group and a resource joined by a dot.
 fn storage_version_name(name: &str) -> Vec<String> {
     let Some((group, resource)) = name.rsplit_once('.') else {
@@ -63,15 +60,13 @@ fn server(server: &Field<'_>, errors: &mut Errors) {
         decodable.invalid(format!("decodableVersions must include encodingVersion {}", encoding.text()), errors);
     }
     let all = decodable.items().iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
-    // Each error includes the whole list, so generate no more than a client would see.
-    let mut left = MAX_SHOWN / all.len().max(1) + 1;
     server.at("servedVersions").each(|version| {
         api_version(&version, errors);
-        if left > 0 && !decodes(version.text()) {
+        // Each error includes the whole list.
+        if !errors.is_full() && !decodes(version.text()) {
             let served = version.text();
             let why = format!("individual served version : {served} must be included in decodableVersions : [{all}]");
             version.invalid_text(why, errors);
-            left -= 1;
         }
     });
 }

@@ -316,6 +316,9 @@ impl Walk<'_> {
             for (i, value) in array.iter().enumerate() {
                 let old = corresponding.as_ref().and_then(|c| c.get(i));
                 outcome.merge(self.ratcheted(items, value, old, &path.index(i)));
+                if outcome.is_full() {
+                    break;
+                }
             }
         }
         if let Some(validation) = schema.validation.as_deref() {
@@ -391,12 +394,15 @@ impl Walk<'_> {
             let old = old.and_then(|old| old.member(&field.name)).filter(|_| !is_type);
             outcome.merge(self.ratcheted(&field.schema, value, old, &path.field(&field.name)));
         }
-        for name in validation.map_or(&[][..], |v| &v.required) {
-            if !members.contains_key(name) {
-                let path = dotted.field(name);
-                let error = FieldError::required(self.field(&path), "");
-                outcome.add(Fault { message: format!("{path} in body is required"), error });
+        for name in validation.map_or(&[][..], |v| &v.required).iter().filter(|name| !members.contains_key(name)) {
+            if outcome.is_full() || self.text.get() > MAX_TEXT {
+                outcome.add(self.textless(FieldErrorKind::Required));
+                break;
             }
+            let path = dotted.field(name);
+            let message = format!("{path} in body is required");
+            self.text.set(self.text.get() + 2 * message.len());
+            outcome.add(Fault { message, error: FieldError::required(self.field(&path), "") });
         }
         outcome
     }

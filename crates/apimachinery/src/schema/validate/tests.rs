@@ -93,6 +93,16 @@ fn what_an_object_has_too_few_or_too_many_of_is_checked_all_the_same() {
 }
 
 #[test]
+fn a_missing_member_is_still_an_error_after_many_failed_branches() {
+    let names: Vec<String> = (0..20).map(|i| format!("\"{i}{}\"", "a".repeat(10_000))).collect();
+    let item = format!(r#"{{"type":"object","required":["b"],"not":{{"required":[{}]}}}}"#, names.join(","));
+    let schema = format!(r#"{{"type":"array","items":{item}}}"#);
+    let valid = [r#"{"b":1}"#; 200].join(",");
+    check(&schema, &format!("[{valid}]"), &[]);
+    check(&schema, &format!("[{valid},{{}}]"), &["<nil>: Required value: too many errors"]);
+}
+
+#[test]
 fn restrictions_are_checked() {
     check(
         r#"{"type":"integer","minimum":2}"#,
