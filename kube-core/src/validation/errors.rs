@@ -11,13 +11,15 @@ pub(crate) struct Errors {
     bytes: usize,
     /// The number of errors after `found`, which are counted but not kept.
     omitted: usize,
+    /// The filters of [`Self::ignoring`].
+    ignored: Vec<fn(&FieldError) -> bool>,
     features: Features,
 }
 
 impl Errors {
     /// Creates an empty list with these features.
     pub(crate) fn with(features: &Features) -> Self {
-        Errors { found: Vec::new(), bytes: 0, omitted: 0, features: features.clone() }
+        Errors { found: Vec::new(), bytes: 0, omitted: 0, ignored: Vec::new(), features: features.clone() }
     }
 
     /// Creates an empty list with the same features.
@@ -32,7 +34,17 @@ impl Errors {
 
     /// Adds an error.
     pub(crate) fn push(&mut self, error: FieldError) {
-        self.push_with(|| error);
+        if !self.ignored.iter().any(|is_ignored| is_ignored(&error)) {
+            self.push_with(|| error);
+        }
+    }
+
+    /// Runs a rule, during which [`Self::push`] drops the errors that match. They cannot fill the list.
+    pub(crate) fn ignoring(&mut self, filters: &[fn(&FieldError) -> bool], rule: impl FnOnce(&mut Self)) {
+        let outer = self.ignored.len();
+        self.ignored.extend(filters);
+        rule(self);
+        self.ignored.truncate(outer);
     }
 
     /// Adds an error that is built only if it is kept. Use it for an item's error that shows more than the item.
@@ -127,6 +139,17 @@ mod tests {
             assert_eq!((errors.found.len(), errors.omitted), (103, 6));
             errors.truncate(100);
         }
+    }
+
+    #[test]
+    fn ignored_errors_leave_room_for_others() {
+        let error = |field| FieldError::required(field, "");
+        let mut errors = Errors::default();
+        errors.ignoring(&[|error| error.field == "a"], |errors| {
+            errors.extend((0..30_000).map(|_| error("a")).chain([error("b")]));
+        });
+        errors.push(error("a"));
+        assert_eq!(errors.into_vec(), [error("b"), error("a")]);
     }
 
     #[test]

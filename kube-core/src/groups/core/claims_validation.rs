@@ -37,9 +37,7 @@ pub(super) fn create(_cx: &WriteContext<'_>, claim: &Field<'_>, errors: &mut Err
 
 /// Validates a claim update. In the spec, only a bound claim's size and volume attributes class may change.
 pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    let found = errors.len();
-    create(cx, new, errors);
-    tolerate_old(old, found, errors);
+    errors.ignoring(&tolerated(old, errors), |errors| create(cx, new, errors));
     let (mut now, mut before) = (new.value().clone(), old.value().clone());
     let text = |value: &Value, path: &[&str]| value.str_at(path).unwrap_or_default().to_owned();
     let volume = ["spec", "volumeName"];
@@ -95,17 +93,21 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     attributes_change(new, old, errors);
 }
 
-/// Discards the errors after the first `found` that older servers did not report, if the old claim may have them.
-fn tolerate_old(old: &Field<'_>, found: usize, errors: &mut Errors) {
+/// Returns filters for the errors that older servers did not report, if the old claim may have them.
+fn tolerated(old: &Field<'_>, errors: &Errors) -> Vec<fn(&FieldError) -> bool> {
     let had_group = ["dataSource", "dataSourceRef"]
         .into_iter()
         .any(|source| old.value().at(&["spec", source, "apiGroup"]).is_some_and(|group| !group.is_null()));
     let mut of_selector = errors.afresh();
     old.at("spec").at("selector").label_selector(&mut of_selector);
-    errors.retain(found, |error| {
-        let is_value = error.field.starts_with("spec.selector.") && error.field.contains(".values[");
-        !((had_group && error.field.ends_with(".apiGroup")) || (is_value && of_selector.len() > 0))
-    });
+    let mut filters: Vec<fn(&FieldError) -> bool> = Vec::new();
+    if had_group {
+        filters.push(|error| error.field.ends_with(".apiGroup"));
+    }
+    if of_selector.len() > 0 {
+        filters.push(|error| error.field.starts_with("spec.selector.") && error.field.contains(".values["));
+    }
+    filters
 }
 
 /// Returns whether a claim may reduce a request that is not yet fulfilled: the feature is enabled or was already in

@@ -65,14 +65,15 @@ pub(super) fn revalidate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_
 
 /// Validates the spec. Invalid label values in its node affinity may stay if the old volume has some.
 fn whole(volume: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
-    let found = errors.len();
-    spec(&volume.at("spec"), Some(volume.at("metadata").at("name").text()), errors);
-    let Some(old) = old.filter(|_| errors.len() > found) else { return };
+    let rule = |errors: &mut Errors| spec(&volume.at("spec"), Some(volume.at("metadata").at("name").text()), errors);
+    let Some(old) = old else { return rule(errors) };
     let is_value = |error: &FieldError| error.field.contains(".matchExpressions[") && error.field.contains(".values[");
     let mut before = errors.afresh();
     node_selector(&old.at("spec").at("nodeAffinity").at("required"), &|| false, &mut before);
     if before.into_vec().iter().any(is_value) {
-        errors.retain(found, |error| !is_value(error));
+        errors.ignoring(&[is_value], rule);
+    } else {
+        rule(errors);
     }
 }
 

@@ -68,6 +68,8 @@ struct Walk<'w> {
     semantics: Semantics,
     /// The total length of the error messages built so far, including those of failed branches.
     text: Cell<usize>,
+    /// The same for the errors about required members, of which each object can have a whole list.
+    missing: Cell<usize>,
     /// The time spent comparing old and new values.
     compared: Cell<Duration>,
 }
@@ -75,12 +77,15 @@ struct Walk<'w> {
 /// The total message size after which errors are built without messages, since most would not be shown.
 const MAX_TEXT: usize = 32 << 20;
 
+/// The total message size for required members after which an object reports only the first that it lacks.
+const MAX_MISSING: usize = 1 << 20;
+
 /// Stands for a `type` that no value has.
 const UNKNOWN_TYPE: &[&str] = &["unknown"];
 
 impl<'w> Walk<'w> {
     fn new(at: &'w Path<'w>, of_default: bool, semantics: Semantics) -> Self {
-        Walk { at, of_default, semantics, text: Cell::new(0), compared: Cell::default() }
+        Walk { at, of_default, semantics, text: Cell::new(0), missing: Cell::new(0), compared: Cell::default() }
     }
 }
 
@@ -316,9 +321,6 @@ impl Walk<'_> {
             for (i, value) in array.iter().enumerate() {
                 let old = corresponding.as_ref().and_then(|c| c.get(i));
                 outcome.merge(self.ratcheted(items, value, old, &path.index(i)));
-                if outcome.is_full() {
-                    break;
-                }
             }
         }
         if let Some(validation) = schema.validation.as_deref() {
@@ -395,14 +397,13 @@ impl Walk<'_> {
             outcome.merge(self.ratcheted(&field.schema, value, old, &path.field(&field.name)));
         }
         for name in validation.map_or(&[][..], |v| &v.required).iter().filter(|name| !members.contains_key(name)) {
-            if outcome.is_full() || self.text.get() > MAX_TEXT {
-                outcome.add(self.textless(FieldErrorKind::Required));
-                break;
-            }
             let path = dotted.field(name);
             let message = format!("{path} in body is required");
-            self.text.set(self.text.get() + 2 * message.len());
+            self.missing.set(self.missing.get() + message.len());
             outcome.add(Fault { message, error: FieldError::required(self.field(&path), "") });
+            if self.missing.get() > MAX_MISSING {
+                break;
+            }
         }
         outcome
     }

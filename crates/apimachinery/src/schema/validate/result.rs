@@ -43,7 +43,7 @@ impl Outcome {
         self.matches = self.matches.saturating_add(1);
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.errors.len() >= MAX_ERRORS || self.text >= MAX_TEXT
     }
 
