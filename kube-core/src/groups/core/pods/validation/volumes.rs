@@ -4,7 +4,7 @@ use apimachinery::{
     Value,
     compatibility::Change,
     fields::{has, items, text},
-    meta::{go_text::quote, names},
+    meta::{FieldError, FieldErrorKind, go_text::quote, names},
 };
 
 use super::{
@@ -104,9 +104,8 @@ fn source(volume: &Field<'_>, value: &Value, scope: &Scope<'_>, errors: &mut Err
         if found {
             volume.at(one_too_many).forbidden(TOO_MANY, errors);
         } else {
-            let before = errors.len();
-            rule(&volume.at(place).with(held), errors);
-            tolerated(member, before, scope, errors);
+            let filter = tolerated(member, scope, errors);
+            errors.ignoring(filter.as_slice(), |errors| rule(&volume.at(place).with(held), errors));
             if *member == "ephemeral" {
                 claim_name(volume, scope, errors);
             }
@@ -121,19 +120,14 @@ fn source(volume: &Field<'_>, value: &Value, scope: &Scope<'_>, errors: &mut Err
     }
 }
 
-/// Drops errors for violations that older versions accepted and an update may keep.
-fn tolerated(member: &str, before: usize, scope: &Scope<'_>, errors: &mut Errors) {
-    if errors.len() == before {
-        return;
-    }
+/// Returns a filter for the violations that older versions accepted and an update may keep.
+fn tolerated(member: &str, scope: &Scope<'_>, errors: &Errors) -> Option<fn(&FieldError) -> bool> {
     match member {
-        "projected" if scope.tolerates(projected::has_odd_token_path) => errors.retain(before, |e| {
-            !(e.field.ends_with(".projected.path") && e.kind == apimachinery::meta::FieldErrorKind::Invalid)
-        }),
-        "image" if may_omit_reference(scope, errors) => {
-            errors.retain(before, |e| !e.field.ends_with(".image.reference"));
+        "projected" if scope.tolerates(projected::has_odd_token_path) => {
+            Some(|error| error.field.ends_with(".projected.path") && error.kind == FieldErrorKind::Invalid)
         }
-        _ => {}
+        "image" if may_omit_reference(scope, errors) => Some(|error| error.field.ends_with(".image.reference")),
+        _ => None,
     }
 }
 
@@ -166,4 +160,29 @@ fn may_omit_reference(scope: &Scope<'_>, errors: &Errors) -> bool {
     }
     let is_unnamed = |volume: &Value| volume.get("image").is_some_and(|image| text(image, &["reference"]).is_empty());
     scope.tolerates(|old| items(old, &["volumes"]).iter().any(is_unnamed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_number_of_tolerated_token_paths_hides_no_other_error() {
+        let spec = |last_expiry: u32| -> Value {
+            let token = |expiry| format!(r#"{{"serviceAccountToken":{{"path":"/a","expirationSeconds":{expiry}}}}}"#);
+            let sources = format!("{}{}", format!("{},", token(600)).repeat(20_000), token(last_expiry));
+            let spec = format!(r#"{{"volumes":[{{"name":"v","projected":{{"sources":[{sources}]}}}}]}}"#);
+            apimachinery::json::decode(spec.as_bytes()).expect("valid JSON")
+        };
+        let refused = |new: &Value, old: Option<&Value>| -> Vec<String> {
+            let mut errors = Errors::default();
+            volumes(&Field::root(new).at("volumes"), &Scope::new(new, old, None), &mut errors);
+            errors.into_vec().into_iter().map(|error| error.field).collect()
+        };
+        let old = spec(600);
+        assert_eq!(refused(&old, None)[0], "volumes[0].projected.path");
+        assert_eq!(refused(&old, Some(&old)), [""; 0]);
+        let expiry = "volumes[0].projected.sources[20000].serviceAccountToken.expirationSeconds";
+        assert_eq!(refused(&spec(1), Some(&old)), [expiry]);
+    }
 }
