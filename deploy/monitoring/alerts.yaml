@@ -160,14 +160,11 @@ groups:
         annotations:
           summary: The certificate {{ $labels.name }} of {{ $labels.instance }} has less than 14 days left.
       - alert: ExtensionCertificateExpiring
-        expr: |
-          apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver"} - time() < 14 * 86400
-            unless apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver"} - time()
-              >= apiserver_outbound_certificate_lifetime_seconds{job="apiserver"} / 4
+        expr: apiserver_outbound_certificate_overdue_timestamp_seconds{job="apiserver"} < time()
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: The certificate of {{ $labels.host }} has less than 14 days left.
+          summary: The certificate of {{ $labels.host }} is overdue for renewal.
       - alert: ClientCertificateExpiring
         # Prometheus 3 stores the bucket's bound as 604800.0.
         expr: |

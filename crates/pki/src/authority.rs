@@ -53,7 +53,7 @@ impl Authority {
 
     /// Like [`Authority::ensure`], for the CA of Services, which can vouch only for servers.
     pub(super) fn ensure_for_services(folder: &Folder, pass: Pass) -> Result<Self, PkiError> {
-        let mut params = params(subject("kube-apiserver service CA", None), pass.now + SERVICE_CA_LIFETIME);
+        let mut params = params(subject(x509::SERVICE_CA_NAME, None), pass.now + SERVICE_CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         Self::ensure_as(folder, "service-ca", &params, pass)

@@ -133,6 +133,9 @@ pub(crate) struct Backup {
 pub(crate) struct Certificate {
     pub(crate) name: String,
     pub(crate) seconds_left: i64,
+    /// Whether it expires soon, but its own program may yet renew it.
+    #[serde(default)]
+    pub(crate) awaits_renewal: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -16,6 +16,9 @@ use super::{
     signature::{PublicKey, SignatureAlgorithm},
 };
 
+/// The common name of the CA that `kube-apiserver certificate` generates.
+pub const SERVICE_CA_NAME: &str = "kube-apiserver service CA";
+
 /// A certificate. Its signature is untrusted until a chain is verified.
 #[derive(Clone, Debug)]
 pub struct Certificate {
@@ -26,6 +29,7 @@ pub struct Certificate {
     pub(super) raw_subject: Vec<u8>,
     pub(super) raw_issuer: Vec<u8>,
     pub(super) subject: Subject,
+    issuer_common_name: String,
     /// The inclusive validity bounds, in Unix seconds.
     pub(super) not_before: i64,
     pub(super) not_after: i64,
@@ -95,7 +99,7 @@ impl Certificate {
         if version > 3 {
             return Err(X509Error::new("invalid version"));
         }
-        name(parsed.issuer())?;
+        let issuer = name(parsed.issuer())?;
         let key = parsed.public_key();
         Ok(Certificate {
             der: CertificateDer::from(der.to_vec()),
@@ -104,6 +108,7 @@ impl Certificate {
             raw_subject: parsed.subject().as_raw().to_vec(),
             raw_issuer: parsed.issuer().as_raw().to_vec(),
             subject: name(parsed.subject())?,
+            issuer_common_name: issuer.common_name,
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
             raw_key: key.raw.to_vec(),
@@ -132,6 +137,11 @@ impl Certificate {
     /// Returns the subject.
     pub fn subject(&self) -> &Subject {
         &self.subject
+    }
+
+    /// Returns whether it names the CA of `kube-apiserver certificate` as its issuer. That is no proof of its origin.
+    pub fn names_service_ca(&self) -> bool {
+        self.issuer_common_name == SERVICE_CA_NAME
     }
 
     /// Returns the encoded subject, as used in hints to clients.

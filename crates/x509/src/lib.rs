@@ -36,7 +36,7 @@ mod signature;
 
 use std::fmt;
 
-pub use certificate::{Certificate, Subject};
+pub use certificate::{Certificate, SERVICE_CA_NAME, Subject};
 pub use chain::{BundleError, Purpose, Roots, RootsError};
 pub use flaws::Flaws;
 pub use handshake::{CertifiedKeyError, ClientVerifier, PrivateKeyError, ServerVerifier, certified_key};

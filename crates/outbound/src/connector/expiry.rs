@@ -30,7 +30,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
-use x509::ServerVerifier;
+use x509::{Certificate, ServerVerifier};
 
 use super::Connector;
 use crate::{
@@ -80,12 +80,19 @@ struct Chain {
     hash: u64,
     start: i64,
     end: i64,
+    /// Whether it is from `kube-apiserver certificate`, so that no program renews it.
+    is_renewed_by_hand: bool,
 }
 
 impl Chain {
-    /// Returns when `status` and the alert begin to warn.
+    /// Returns when its renewal is overdue, so that `status` fails and the alert fires.
     fn warns_at(&self) -> i64 {
-        self.end - ((self.end - self.start) / 4).min(14 * 86_400)
+        let lifetime = self.end - self.start;
+        if self.is_renewed_by_hand {
+            return self.end - (lifetime / 4).min(14 * 86_400);
+        }
+        // Half of what healthy programs leave: Linkerd renews in the last of 24 hours, and OLM on the last of 730 days.
+        self.end - (lifetime / 48).min(12 * 3600)
     }
 }
 
@@ -171,7 +178,8 @@ impl State {
         let hash = hash_of(presented.iter().map(|der| &der[..]).collect::<Vec<&[u8]>>());
         known.iter().find(|chain| chain.hash == hash).copied().or_else(|| {
             let (start, end) = self.verifier.limiting_validity(presented, name)?;
-            Some(Chain { hash, start, end })
+            let is_renewed_by_hand = Certificate::parse(presented.first()?).ok()?.names_service_ca();
+            Some(Chain { hash, start, end, is_renewed_by_hand })
         })
     }
 
@@ -260,6 +268,7 @@ fn hash_of(value: impl Hash) -> u64 {
 struct Gauges {
     expiration: Desc,
     lifetime: Desc,
+    overdue: Desc,
     trackers: Trackers,
 }
 
@@ -274,13 +283,19 @@ pub(crate) fn register(registry: &Registry) {
         "The whole validity period of the certificate whose expiration is reported for a host.",
         &["host"],
     );
+    let overdue = describe(
+        "apiserver_outbound_certificate_overdue_timestamp_seconds",
+        "When the renewal of the certificate whose expiration is reported for a host is overdue, in Unix seconds.",
+        &["host"],
+    );
+    let trackers = Trackers::clone(&TRACKERS.get());
     // Another server in the same process (in tests) may have registered its own.
-    let _ = registry.register(Box::new(Gauges { expiration, lifetime, trackers: Trackers::clone(&TRACKERS.get()) }));
+    let _ = registry.register(Box::new(Gauges { expiration, lifetime, overdue, trackers }));
 }
 
 impl Collector for Gauges {
     fn desc(&self) -> Vec<&Desc> {
-        vec![&self.expiration, &self.lifetime]
+        vec![&self.expiration, &self.lifetime, &self.overdue]
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
@@ -298,6 +313,7 @@ impl Collector for Gauges {
             family(desc, MetricType::GAUGE, series.collect())
         };
         let lifetimes = gauges(&self.lifetime, |chain| chain.end - chain.start);
-        gauges(&self.expiration, |chain| chain.end).into_iter().chain(lifetimes).collect()
+        let overdue = gauges(&self.overdue, Chain::warns_at);
+        gauges(&self.expiration, |chain| chain.end).into_iter().chain(lifetimes).chain(overdue).collect()
     }
 }

@@ -53,7 +53,7 @@ mod tests {
             ("APIServiceUnavailable", plain("APIService", "== 1")),
             ("APIServiceErrors", share("FailingAPI")),
             ("CertificateExpiring", expiring("Certificate")),
-            ("ExtensionCertificateExpiring", expiring("ExtensionCertificate")),
+            ("ExtensionCertificateExpiring", plain("ExtensionCertificate", "< time()")),
             ("ClientCertificateExpiring", Gap(CLIENT_CERTIFICATES)),
             ("BackupFailing", plain("Backup", "> 0")),
             ("BackupOverdue", plain("Backup", "> 2 *")),

@@ -9,7 +9,7 @@ use crate::{
     units::duration,
 };
 
-/// The remaining time below which a certificate is a problem, if it is also in the last quarter of its lifetime.
+/// The remaining time below which a certificate expires soon, if it is also in the last quarter of its lifetime.
 pub(super) const EXPIRING_SECONDS: i64 = 14 * 86_400;
 /// How far a backup may be behind.
 pub(super) const LAG_SECONDS: i64 = 90;
@@ -37,19 +37,25 @@ pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
     descriptors(["process_open_fds", "process_max_fds"].map(|name| series(name).first().map(value)), report);
     series("apiserver_service_endpoint_avoided").iter().for_each(|metric| report.add(avoided(metric)));
     for (prefix, kind, step) in CERTIFICATES {
-        let lifetimes: HashMap<&str, i64> =
-            series(&format!("{prefix}_lifetime_seconds")).iter().map(|it| (first_label(it), value(it))).collect();
+        let by_name = |suffix: &str| -> HashMap<&str, i64> {
+            series(&format!("{prefix}_{suffix}")).iter().map(|it| (first_label(it), value(it))).collect()
+        };
+        let lifetimes = by_name("lifetime_seconds");
+        let overdue = by_name("overdue_timestamp_seconds");
         for metric in series(&format!("{prefix}_expiration_timestamp_seconds")) {
             let name = first_label(metric);
             let seconds_left = value(metric) - now;
             let lifetime = lifetimes.get(name).copied().unwrap_or(i64::MAX);
-            if seconds_left < (lifetime / 4).clamp(0, EXPIRING_SECONDS) {
+            let expires_soon = seconds_left < (lifetime / 4).clamp(0, EXPIRING_SECONDS);
+            let is_overdue = overdue.get(name).map_or(expires_soon, |time| *time < now);
+            if is_overdue {
                 let time = duration(seconds_left.abs());
                 let message =
                     if seconds_left < 0 { format!("It expired {time} ago.") } else { format!("It expires in {time}.") };
                 report.add(Problem::new(kind, name, message, step));
             }
-            report.certificates.push(Certificate { name: name.to_owned(), seconds_left });
+            let awaits_renewal = expires_soon && !is_overdue;
+            report.certificates.push(Certificate { name: name.to_owned(), seconds_left, awaits_renewal });
         }
     }
     report.certificates.sort_by_key(|certificate| certificate.seconds_left);

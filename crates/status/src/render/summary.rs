@@ -79,7 +79,12 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     let window =
         duration(report.uptime_seconds.clamp(1, (report.timeline.len() as i64 * report.step_seconds as i64).max(1)));
     let requests = format!("{requests} to this replica in {window}, {errors} with 5xx, {throttled} throttled");
-    facts.extend([("Certificates", certificates), ("Webhooks", webhooks), ("Requests", requests)]);
+    facts.push(("Certificates", certificates));
+    for certificate in report.certificates.iter().filter(|it| it.awaits_renewal) {
+        let left = duration(certificate.seconds_left);
+        facts.push(("Expires soon", format!("{}, in {left}; renew it unless its program does", certificate.name)));
+    }
+    facts.extend([("Webhooks", webhooks), ("Requests", requests)]);
     if report.pending_deletions > 0 {
         facts.push(("Deletions", format!("{} in progress", report.pending_deletions)));
     }

@@ -289,16 +289,10 @@ tests:
   - interval: 1m
     input_series:
       - *up
-      - series: 'apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver", instance="bad"}'
-        values: 1200000x30
-      - series: 'apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver", instance="good"}'
-        values: 1220000x30
-      - series: 'apiserver_outbound_certificate_expiration_timestamp_seconds{job="apiserver", instance="good",
-          host="six-day"}'
-        values: 518400x30
-      - series: 'apiserver_outbound_certificate_lifetime_seconds{job="apiserver", instance="good",
-          host="six-day"}'
-        values: 518400x30
+      - series: 'apiserver_outbound_certificate_overdue_timestamp_seconds{job="apiserver", instance="bad"}'
+        values: 0x30
+      - series: 'apiserver_outbound_certificate_overdue_timestamp_seconds{job="apiserver", instance="good"}'
+        values: 3600x30
     promql_expr_test:
       - {expr: *firing, eval_time: 9m}
       - expr: *firing

@@ -80,10 +80,15 @@ impl Extension {
     }
 
     fn present(&self, leaves: &[Days], intermediate: Days) {
-        let issuer = CertifiedIssuer::signed_by(params("intermediate", intermediate), key(), &self.root).expect("a CA");
-        let chains = leaves.iter().map(|days| {
+        let leaves: Vec<_> = leaves.iter().map(|days| params("leaf", *days)).collect();
+        self.present_from(params(x509::SERVICE_CA_NAME, intermediate), &leaves);
+    }
+
+    fn present_from(&self, issuer: CertificateParams, leaves: &[CertificateParams]) {
+        let issuer = CertifiedIssuer::signed_by(issuer, key(), &self.root).expect("a CA");
+        let chains = leaves.iter().map(|leaf| {
             let key = key();
-            let leaf = params("leaf", *days).signed_by(&key, &issuer).expect("a certificate");
+            let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
             let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
             let chain = vec![leaf.der().clone(), issuer.der().clone()];
             Arc::new(CertifiedKey::from_der(chain, key, &default_provider()).expect("a pair"))
@@ -145,6 +150,30 @@ fn first_expiry_in_chain_counts() {
         let extension = Extension::start(chain);
         extension.admit(&server, &extension.client_config());
         assert_eq!(verdict(&server, &extension.host()), Some(expected), "{chain:?}");
+        delete_with_series(&server, &format!("{HOOKS}/hook"));
+    }
+}
+
+#[test]
+fn self_renewing_certificate_fails_only_when_overdue() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let server = Server::start();
+    for (issuer, days, left, is_overdue) in [
+        ("Linkerd", 1, HOUR, false),
+        ("Knative", 7, HOUR * 24, false),
+        ("CloudNativePG", 90, HOUR * 24 * 7, false),
+        ("OLM", 730, HOUR * 24, false),
+        ("Linkerd", 1, HOUR / 3, true),
+        ("OLM", 730, HOUR * 11, true),
+    ] {
+        let mut leaf = params("leaf", FRESH);
+        leaf.not_after = (SystemTime::now() + left).into();
+        leaf.not_before = leaf.not_after - HOUR * 24 * days;
+        let extension = Extension::start([FRESH; 3]);
+        extension.present_from(params(issuer, FRESH), &[leaf]);
+        extension.admit(&server, &extension.client_config());
+        assert_eq!(verdict(&server, &extension.host()).expect("a verdict").1, is_overdue, "{issuer} {left:?}");
+        assert_eq!(report(&server)["certificates"][0]["awaitsRenewal"], !is_overdue, "{issuer} {left:?}");
         delete_with_series(&server, &format!("{HOOKS}/hook"));
     }
 }
