@@ -88,6 +88,10 @@ pub(crate) async fn assemble<'a>(
 }
 
 impl Assembled<'_> {
+    pub(crate) fn services(&self) -> Arc<registry::Lister> {
+        self.storage.listers.of("", "services").clone()
+    }
+
     /// Binds the port, and starts the background tasks.
     pub(crate) async fn prepare(self) -> Result<PreparedServer> {
         let Assembled { mut assembly, storage, front, revocation, pipeline_slot, manifests } = self;

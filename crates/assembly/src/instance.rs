@@ -17,7 +17,7 @@ use generic_server::{
     transport::{Lifecycle, Tls},
 };
 use outbound::egress::Egress;
-use pki::{DataDirLock, Expiry, Pki, Renewal, is_unset};
+use pki::{DataDirLock, Expiry, Pki, Renewal, ServingAddresses, is_unset};
 use storage::encrypt::Encryption;
 
 #[allow(deprecated, reason = "released")]
@@ -29,6 +29,7 @@ use crate::{
         environment::{writable, writable_with_space},
     },
     idle::IdleExit,
+    service_address::ServiceAddress,
 };
 
 /// Idle timeout for blocking threads. They take turns, so with tokio's ten seconds even a little work would keep the
@@ -111,10 +112,11 @@ impl Files {
 
 /// Loads the certificates, and generates those that are missing.
 fn certificates(config: &ServerConfig, environment: &Environment) -> Result<Pki> {
+    let options = ServingAddresses::new(config.pki()).keeping_all();
     if !environment.is_dry_run() && !config.is_read_only {
-        return Ok(Pki::ensure_with(&config.pki())?);
+        return Ok(Pki::ensure_with(&options)?);
     }
-    let (pki, errors) = Pki::inspect_with(&config.pki());
+    let (pki, errors) = Pki::inspect_with(&options);
     for error in errors {
         environment.step::<()>(Err(error.into()))?;
     }
@@ -156,7 +158,14 @@ impl Instance {
     pub async fn launch(config: &ServerConfig, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
         let Files { lock, pki, tls, socket, report } = Files::open(config, environment)?;
         let tls = tls.expect("only a dry run goes without it");
-        let prepared = chain::assemble(config, &pki, lifecycle, environment).await?.prepare().await?;
+        let assembled = chain::assemble(config, &pki, lifecycle, environment).await?;
+        let service =
+            ServiceAddress { services: assembled.services(), certificate: ServingAddresses::new(config.pki()) };
+        // etcd may be down, and the server listens all the same.
+        if config.storage.etcd.is_none() {
+            service.certify_before_serving(&tls).await;
+        }
+        let prepared = assembled.prepare().await?;
         let expiry = Box::new(Expiry::with_options(&config.pki(), &pki));
         prepared.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
         let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());
@@ -178,6 +187,7 @@ impl Instance {
         }
         if !config.is_read_only {
             tokio::spawn(renewal.run(lifecycle.requested().clone()));
+            supervisor::spawn("service-address", lifecycle.requested(), move || service.clone().follow());
         }
         Ok(Instance { server, kubeconfig, lock, report })
     }

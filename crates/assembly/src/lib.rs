@@ -7,3 +7,4 @@ pub mod chain;
 mod compat;
 mod idle;
 pub mod instance;
+mod service_address;

@@ -156,7 +156,7 @@ fn has_ca(data_dir: &Path) -> bool {
     [SERVICE_CA.private, SERVICE_CA.public].iter().any(|name| data_dir.join(name).exists())
 }
 
-fn names_in(der: &[u8]) -> Option<BTreeSet<San>> {
+pub(super) fn names_in(der: &[u8]) -> Option<BTreeSet<San>> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     Some(names.value.general_names.iter().filter_map(San::of).collect())

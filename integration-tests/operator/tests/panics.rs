@@ -57,7 +57,7 @@ const FILES: [(&str, &str); 3] = [
     ),
 ];
 /// Tasks that both stores have. A name's first word is enough.
-const COMMON: [&str; 16] = [
+const COMMON: [&str; 17] = [
     "audit-batches",
     "audit-log",
     "audit-log-tidy",
@@ -72,6 +72,7 @@ const COMMON: [&str; 16] = [
     "revocation-file",
     "revocation-signing-requests",
     "revocation-store",
+    "service-address",
     "watch-cache",
     "watch-permissions",
 ];

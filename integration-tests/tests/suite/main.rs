@@ -95,6 +95,7 @@ mod reviews;
 mod revocation;
 mod safe_deletions;
 mod scenarios;
+mod service_address;
 mod service_certificates;
 mod service_controllers;
 mod several_servers;
