@@ -136,6 +136,12 @@ fn store_of_11a49776_opens_whole() {
     opens_whole("format3-11a49776", 3, &["stopped", "killed"]);
 }
 
+#[test]
+#[ignore = "needs xz"]
+fn store_of_9bfb7d4f_opens_whole() {
+    opens_whole("format3-9bfb7d4f", 3, &["stopped", "killed"]);
+}
+
 fn restores_whole(archive: &str) {
     let dir = unpack(archive);
     let (backup, mut server) = (dir.path().join("backup.tar"), Server::prepare());
@@ -176,6 +182,12 @@ fn backup_of_95ee99a2_restores_whole() {
 #[ignore = "needs xz"]
 fn backup_of_11a49776_restores_whole() {
     restores_whole("backup1-11a49776");
+}
+
+#[test]
+#[ignore = "needs xz"]
+fn backup_of_9bfb7d4f_restores_whole() {
+    restores_whole("backup1-9bfb7d4f");
 }
 
 /// Restores one moment of an unpacked continuous backup, and checks its objects and its CA.
@@ -224,6 +236,30 @@ fn resumed_chain_of_1ec01c09_restores_whole() {
 #[ignore = "needs xz"]
 fn continuous_backup_of_11a49776_restores_whole() {
     restores_every_moment("continuous1-11a49776");
+}
+
+#[test]
+#[ignore = "needs xz"]
+fn continuous_backup_of_9bfb7d4f_restores_whole() {
+    restores_every_moment("continuous1-9bfb7d4f");
+}
+
+#[test]
+#[ignore = "needs xz"]
+fn service_ca_of_9bfb7d4f_keeps_issuing() {
+    let dir = unpack("service-ca-9bfb7d4f");
+    let read = |name: &str| fs::read(dir.path().join(name)).expect("a file");
+    let bundle = read("pki/service-ca.crt");
+    let data_dir = format!("--data-dir={}", dir.path().display());
+    let output_dir = format!("--output-dir={}", dir.path().join("hook").display());
+    crate::continuous::run(&["certificate", "--service=hook", "--namespace=shop", &data_dir, &output_dir])
+        .expect("the command succeeds");
+
+    let (_, leaf) = x509::pem::Pem::parse(&read("hook/tls.crt")).chain().expect("a certificate");
+    let roots = x509::Roots::from_pem(&bundle).expect("a CA");
+    let expiry = x509::pem::Pem::parse(&bundle).chain().expect("a certificate").1.not_after().min(leaf.not_after());
+    roots.verify(&leaf, &[], x509::Purpose::Server("hook.shop.svc"), expiry).expect("the old caBundle accepts it");
+    assert!(leaf.names_service_ca(), "it gets the early warning");
 }
 
 #[test]
