@@ -39,7 +39,7 @@ struct Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NotationReader {
-    /// A comparison of whole structs, which sees every empty value.
+    /// A comparison of whole structs, which sees every empty list and map.
     DeepEqual,
     /// Field management, which compares only atomic lists in that way. Quantities that it takes for changed become null.
     FieldManager,
@@ -95,6 +95,8 @@ impl Note {
         match (self, reader) {
             (Note::Empty(_, scope), NotationReader::FieldManager) => scope.in_atomic_list,
             (Note::Empty(_, scope), NotationReader::Message) => !scope.in_meta_type,
+            // Differs: upstream stores empty bytes, and so counts them once. Here each repetition would count.
+            (Note::Empty(Value::String(_), _), NotationReader::DeepEqual) => false,
             (Note::Quantity, _) => reader == NotationReader::FieldManager,
             _ => true,
         }

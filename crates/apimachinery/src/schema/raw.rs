@@ -208,7 +208,10 @@ fn carry_at(new: &mut Value, old: &Value, path: &[&str], field: &RawField) -> Op
     match path.split_first() {
         None => {
             let (sent, stored) = (new.as_object()?, old.as_object()?);
-            if !(field.is_mutable && sent.sent_text().is_some()) && sent.iter().eq(stored.iter()) {
+            // A patch's 1.0 is stored as 1.
+            let has_stored_text = || sent.sent_text().is_none() && stored.sent_text() == Some(&json::encode_text(new));
+            if !(field.is_mutable && sent.sent_text().is_some()) && (sent.iter().eq(stored.iter()) || has_stored_text())
+            {
                 *new = old.clone();
             }
         }

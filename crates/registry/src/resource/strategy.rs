@@ -52,7 +52,7 @@ pub trait Strategy: Send + Sync {
     /// Completes a request's object, after its defaults, in ways that no stored object needs.
     fn default_request(&self, _object: &mut Value) {}
 
-    /// Returns whether an empty list, map or byte string in place of an absent one advances the generation.
+    /// Returns whether an empty list or map in place of an absent one advances the generation.
     fn counts_empty_values(&self) -> bool {
         false
     }

@@ -237,6 +237,8 @@ impl Registry {
         let aligned = if self.row.built_in { schema::align_quantities(&self.row.schema, old, &new) } else { None };
         let comparable = aligned.as_ref().unwrap_or(old);
         let mut to_store = self.note_change(write, &mut new, old, comparable);
+        let with_unstored = as_sent::with_unstored_values(comparable, &new, &to_store);
+        let comparable = with_unstored.as_ref().unwrap_or(comparable);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         let written = (aligned.is_some() || !notation.is_empty()).then_some((notation, old));
         let deletion = MalformedDeletion::of(notation, old).filter(|_| write.subresource.is_empty());

@@ -5,7 +5,7 @@ use std::num::IntErrorKind;
 use apimachinery::{
     Value,
     meta::{GvkRef, MetaMut, names},
-    schema::{align_quantities, builtin},
+    schema::{align_quantities, builtin, normalize_empty},
 };
 use registry::{
     features::{FeatureGate, Features},
@@ -227,9 +227,12 @@ fn create_daemon_set(_cx: &WriteContext<'_>, set: &mut Value) {
 
 fn update_daemon_set(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let template = ["spec", "template"];
-    let aligned = builtin::schema_of(GvkRef::new("apps", "v1", "DaemonSet"))
-        .and_then(|daemon_set| align_quantities(daemon_set, old, new));
-    let changed = match (new.at(&template), aligned.as_ref().unwrap_or(old).at(&template)) {
+    let schema = builtin::schema_of(GvkRef::new("apps", "v1", "DaemonSet")).expect("a built-in kind");
+    let aligned = align_quantities(schema, old, new);
+    // An empty map is not stored, and would be a change each time.
+    let mut to_store = new.clone();
+    normalize_empty(schema, &mut to_store);
+    let changed = match (to_store.at(&template), aligned.as_ref().unwrap_or(old).at(&template)) {
         (Some(new), Some(old)) => !new.semantic_eq(old),
         (new, old) => new.is_some() != old.is_some(),
     };
