@@ -20,7 +20,8 @@ const GETS_PER_PROGRESS: u64 = 64;
 pub(super) struct ProgressRequests {
     tickets: AtomicU64,
     revision: Mutex<Option<Answer>>,
-    progress: Mutex<Option<Instant>>,
+    /// The ticket and the time of the last progress request.
+    progress: Mutex<Option<(u64, Instant)>>,
     /// The store's revision in the last response.
     seen: AtomicU64,
     /// The number of gets that could not share a request.
@@ -86,13 +87,16 @@ impl ProgressRequests {
         self.seen.load(Ordering::Relaxed)
     }
 
-    /// Requests progress, first backing off if another caller just did.
+    /// Returns once progress has been requested after this call began, by any caller.
     pub(super) async fn progress(&self, store: &dyn Store, prefix: &str) {
+        let arrived = self.tickets.fetch_add(1, Ordering::SeqCst);
         let mut last = self.progress.lock().await;
-        if let Some(asked) = *last {
-            tokio::time::sleep_until(asked + PROGRESS_BACKOFF).await;
+        match *last {
+            Some((asked, _)) if asked > arrived => return,
+            Some((_, sent)) => tokio::time::sleep_until(sent + PROGRESS_BACKOFF).await,
+            None => {}
         }
-        *last = Some(Instant::now());
+        *last = Some((self.tickets.fetch_add(1, Ordering::SeqCst), Instant::now()));
         if let Err(error) = store.request_progress(prefix).await {
             // Waiting reads have their own deadline, and report the cache's revision.
             tracing::debug!(%error, "watch progress request failed");

@@ -481,12 +481,18 @@ impl Cache {
             if Instant::now() >= deadline {
                 return Err(CacheError::TooLarge { asked: revision, current: self.revision() });
             }
-            if self.store.delivered_revision().is_none() {
-                let asking = self.asking.progress(&*self.store, self.prefix());
-                // If the store does not respond, the deadline applies.
-                let _ = tokio::time::timeout_at(deadline, asking).await;
+            let ask = async {
+                if self.store.delivered_revision().is_none() {
+                    self.asking.progress(&*self.store, self.prefix()).await;
+                }
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+            };
+            // The answer to an earlier request may be enough, so a read never waits for its own turn to ask.
+            tokio::select! {
+                biased;
+                () = fresh => {}
+                _ = tokio::time::timeout_at(deadline, ask) => {}
             }
-            let _ = tokio::time::timeout_at(deadline.min(Instant::now() + PROGRESS_INTERVAL), fresh).await;
         }
     }
 

@@ -281,6 +281,30 @@ async fn reads_that_wait_share_their_questions_to_the_store() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waiters_for_one_revision_end_together() {
+    let remote = Remote::new();
+    let cache = cache_with(remote.clone(), options()).await;
+    let requests = || remote.questions[1].load(std::sync::atomic::Ordering::SeqCst);
+    for lag in [1, 50, 250] {
+        remote.hold();
+        let revision = put(&*remote, "a/x", "l f 1").await;
+        let before = requests();
+        let reads = (0..250).map(|_| async {
+            cache.read(ReadAt::NotOlderThan(revision)).await.unwrap();
+            tokio::time::Instant::now()
+        });
+        let release = async {
+            tokio::time::sleep(Duration::from_millis(lag)).await;
+            remote.release();
+            tokio::time::Instant::now()
+        };
+        let (ends, released) = tokio::join!(futures_util::future::join_all(reads), release);
+        assert!(ends.iter().all(|end| *end == released), "after a lag of {lag} ms");
+        assert!(requests() - before <= 1 + lag as usize / 10, "{} requests in {lag} ms", requests() - before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn get_sends_at_most_one_request() {
     let remote = Remote::new();
     let cache = cache_with(remote.clone(), options()).await;
