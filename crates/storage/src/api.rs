@@ -352,6 +352,11 @@ pub trait Store: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Returns a reader for each member that has its own copy of the data, including those that cannot be reached.
+    async fn member_readers(&self) -> Result<Vec<Box<dyn crate::MemberReader>>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Returns the alarms that etcd has raised, such as that of its quota. Other stores have none.
     async fn alarms(&self) -> Result<Vec<String>, Error> {
         Ok(Vec::new())

@@ -222,6 +222,10 @@ impl<L: Layer> Store for L {
         self.inner().unlisted_members().await
     }
 
+    async fn member_readers(&self) -> Result<Vec<Box<dyn crate::MemberReader>>, Error> {
+        self.inner().member_readers().await
+    }
+
     async fn quota(&self) -> Result<Option<u64>, Error> {
         self.inner().quota().await
     }

@@ -116,3 +116,37 @@ fn unreadable_objects_and_compactions_are_no_difference() {
     start(&mut server, &etcd.url(), &["--read-only"]);
     passes(&server);
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn damaged_member_spoils_no_cache() {
+    const KEY: &[u8] = b"/secrets/default/kept";
+    let mut members = Etcd::cluster(3, |_, _| Vec::new());
+    let urls: Vec<String> = members.iter().map(Etcd::url).collect();
+    let mut servers = [Server::prepare(), Server::prepare()];
+    start(&mut servers[0], &urls.join(","), &[]);
+    servers[0].made(SECRETS, json!({"metadata": {"name": "kept"}}));
+    // As under kubeadm, this server is given only one member.
+    start(&mut servers[1], &urls[2], &[]);
+    // A member that lacks the newest write would not be used at all.
+    servers[1].made(SECRETS, json!({"metadata": {"name": "newer"}}));
+
+    let file = members[2].dir().join("data/member/snap/db");
+    members[2].call("/v3/maintenance/defragment", &json!({})).expect("its database is written");
+    members[2].kill();
+    let mut data = std::fs::read(&file).expect("a database");
+    while let Some(at) = data.windows(KEY.len()).position(|bytes| bytes == KEY) {
+        data[at + 1] ^= 1;
+    }
+    std::fs::write(&file, data).expect("written");
+    members[2].run();
+
+    for server in &servers {
+        server.in_the_end("the members are named", || {
+            let report = server.request("GET", "/debug/status?windowSeconds=300", None).text();
+            report.contains(&format!("{} differs", urls[2])) && report.contains(&format!("{} matches", urls[0]))
+        });
+        assert_eq!(server.request("GET", &format!("{SECRETS}/kept?resourceVersion=0"), None).status, 200);
+        assert!(!server.log().contains("differs from etcd"), "{}", server.log());
+    }
+}

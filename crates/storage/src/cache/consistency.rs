@@ -5,24 +5,19 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::atomic::Ordering::Relaxed,
 };
 
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use super::{
     Cache,
-    object::CacheEntry,
+    key_scan::{Difference, KeyScan},
     snapshot::Snapshot,
     writer::{Phase, Shared},
 };
-use crate::{Epoch, Error, KeyValue, Range, Store};
-
-/// The number of keys in one request (same as upstream).
-pub(super) const PAGE: usize = 10_000;
+use crate::{Epoch, Error, Store};
 
 /// The outcome of a check.
 #[derive(Clone, Copy)]
@@ -34,12 +29,12 @@ enum Status {
     Error,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Difference {
-    #[error("the cache lacks {} at revision {}", .0.key, .0.mod_revision)]
-    Write(KeyValue),
-    #[error("the cache has {cached} keys, and the store has {stored}")]
-    Count { cached: usize, stored: usize },
+enum Finding {
+    Equal,
+    /// The store's members agree that the cache is wrong.
+    Wrong(Difference),
+    /// They disagree, or too few answer, so a reload could spoil a correct cache. The text has each one's answer.
+    Unconfirmed(Difference, String),
 }
 
 impl Cache {
@@ -56,7 +51,7 @@ impl Cache {
     }
 }
 
-/// Returns once the cache differs from the store.
+/// Returns once the cache is known to be wrong.
 pub(super) async fn until_different(store: &dyn Store, shared: &Shared, epoch: &Epoch) {
     while let Some(interval) = store.cache_check_interval() {
         // Up to half of an interval, as upstream, spreads the checks of all caches and servers.
@@ -69,12 +64,22 @@ pub(super) async fn until_different(store: &dyn Store, shared: &Shared, epoch: &
         match Box::pin(check(store, shared)).await {
             // After a restore, the same revision names another state.
             Ok(_) if epoch.is_over() => count(Status::Error),
-            Ok(None) => count(Status::Success),
-            Ok(Some(difference)) => {
+            Ok(Finding::Equal) => count(Status::Success),
+            Ok(Finding::Unconfirmed(difference, members)) => {
+                tracing::error!(
+                    name = shared.prefix,
+                    location = members,
+                    %difference,
+                    "etcd's members disagree or cannot confirm a difference, keeping the watch cache; \
+                     compare them with etcdctl endpoint hashkv --cluster"
+                );
+                count(Status::Failure);
+            }
+            Ok(Finding::Wrong(difference)) => {
                 tracing::error!(
                     name = shared.prefix,
                     %difference,
-                    "watch cache differs from etcd, reloading it; check etcd's version and that its members agree"
+                    "watch cache differs from etcd, reloading it; check etcd's version"
                 );
                 return count(Status::Failure);
             }
@@ -87,7 +92,7 @@ pub(super) async fn until_different(store: &dyn Store, shared: &Shared, epoch: &
     std::future::pending().await
 }
 
-async fn check(store: &dyn Store, shared: &Shared) -> Result<Option<Difference>, Error> {
+async fn check(store: &dyn Store, shared: &Shared) -> Result<Finding, Error> {
     if *shared.phase.borrow() != Phase::Live {
         return Err(Error::Unavailable("the cache has no watch".into()));
     }
@@ -103,28 +108,28 @@ async fn check(store: &dyn Store, shared: &Shared) -> Result<Option<Difference>,
     }
 }
 
-/// Looks up each stored key, since an SQL gateway sorts them by its database's collation.
-async fn compare(store: &dyn Store, prefix: &str, cached: Snapshot) -> Result<Option<Difference>, Error> {
-    let mut stored = 0;
-    let mut last: Option<Arc<str>> = None;
-    loop {
-        let start = last.as_ref().map(|key| format!("{key}\0"));
-        let range = Range { prefix: prefix.to_owned(), start, limit: PAGE, at: Some(cached.revision()) };
-        let mut page = store.range_keys(range).await?;
-        // A gateway that drops the NUL may repeat the previous key.
-        page.items.retain(|kv| Some(&kv.key) != last.as_ref());
-        let Some(end) = page.items.last() else { break };
-        last = Some(end.key.clone());
-        stored += page.items.len();
-        let cached = cached.clone();
-        let is_missing = move |kv: &KeyValue| cached.get(&kv.key).map(CacheEntry::revision) != Some(kv.mod_revision);
-        let missing = spawn_blocking(move || page.items.into_iter().find(is_missing)).await;
-        if let Some(kv) = supervisor::propagate(missing).ok_or(Error::Closed)? {
-            return Ok(Some(Difference::Write(kv)));
-        }
-        if page.remaining == 0 {
-            break;
-        }
+async fn compare(store: &dyn Store, prefix: &str, cached: Snapshot) -> Result<Finding, Error> {
+    let scan = KeyScan::run(prefix, &cached, |range| store.range_keys(range)).await?;
+    let Some(difference) = scan.difference else { return Ok(Finding::Equal) };
+    let members = store.member_readers().await?;
+    if members.len() < 2 {
+        return Ok(Finding::Wrong(difference));
     }
-    Ok((stored != cached.len()).then_some(Difference::Count { cached: cached.len(), stored }))
+    let mut scans = Vec::new();
+    for member in &members {
+        scans.push(KeyScan::run(prefix, &cached, |range| member.range_keys(range)));
+    }
+    let scans = join_all(scans).await;
+    let answers: Vec<&KeyScan> = scans.iter().flatten().collect();
+    // A majority is not enough, because any member may serve the reload.
+    let is_unanimous = answers.iter().all(|scan| scan.difference.is_some() && scan.digest == answers[0].digest);
+    if is_unanimous && answers.len() > members.len() / 2 {
+        return Ok(Finding::Wrong(difference));
+    }
+    let each = members.iter().zip(&scans).map(|(member, scan)| match scan {
+        Ok(KeyScan { difference: None, .. }) => format!("{} matches the cache", member.address()),
+        Ok(KeyScan { digest, .. }) => format!("{} differs with hash {digest:016x}", member.address()),
+        Err(_) => format!("{} did not answer", member.address()),
+    });
+    Ok(Finding::Unconfirmed(difference, each.collect::<Vec<_>>().join("; ")))
 }

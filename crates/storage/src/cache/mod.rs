@@ -22,6 +22,7 @@ mod encodings;
 mod follow;
 mod history;
 mod index;
+mod key_scan;
 mod listing;
 mod metrics;
 mod object;

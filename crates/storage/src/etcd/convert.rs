@@ -3,10 +3,10 @@
 use std::{error::Error as _, sync::Arc};
 
 use bytes::Bytes;
-use etcd_client::ResponseHeader;
+use etcd_client::{GetOptions, GetResponse, ResponseHeader};
 use tonic::Code;
 
-use crate::{Error, KeyValue, Revision};
+use crate::{Error, KeyValue, Range, RangeResult, Revision};
 
 /// The answers with which a member turns a request away before it proposes it.
 const TURNED_AWAY: [&str; 5] =
@@ -104,6 +104,20 @@ pub(super) fn prefix_end(prefix: &str) -> Vec<u8> {
         }
     }
     vec![0]
+}
+
+/// Returns the first key and the options of a request for a range without its values.
+pub(super) fn keys_request(range: &Range) -> (&str, GetOptions) {
+    let from = range.start.as_deref().unwrap_or_default().max(range.prefix.as_str()).max("\0");
+    let options = GetOptions::new().with_range(prefix_end(&range.prefix)).with_keys_only();
+    (from, options.with_limit(range.limit as i64).with_revision(range.at.unwrap_or(0) as i64))
+}
+
+/// Converts the response to such a request.
+pub(super) fn keys_of(mut answer: GetResponse) -> Result<RangeResult, Error> {
+    let items = answer.take_kvs().into_iter().map(key_value).collect::<Result<Vec<_>, _>>()?;
+    let remaining = (answer.count() as usize).saturating_sub(items.len());
+    Ok(RangeResult { items, remaining, revision: revision_of(answer.header()) })
 }
 
 /// Converts an etcd key-value pair. Fails with [`Error::Corrupt`] for a non-UTF-8 key, which no API server writes.

@@ -1,5 +1,6 @@
 //! The members of one cluster and their condition, and the choice of a member for each request.
 
+mod readers;
 mod unlisted;
 
 use std::{

@@ -45,7 +45,7 @@ use traces::Dial;
 
 use self::{
     address::Security,
-    convert::{Failure, key_value, prefix_end},
+    convert::{Failure, key_value, keys_of, keys_request, prefix_end},
     dial::Dialer,
     lease::Leases,
     members::{Link, Members},
@@ -412,17 +412,11 @@ impl Store for Etcd {
     }
 
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
-        let Range { prefix, start, limit, at } = range;
-        let at = at.unwrap_or(0);
-        let options = GetOptions::new().with_range(prefix_end(&prefix)).with_keys_only();
-        let options = options.with_limit(limit as i64).with_revision(at as i64);
-        let from = start.as_deref().unwrap_or_default().max(prefix.as_str()).max("\0");
-        let (mut answer, revision, _) = match self.shared.get(from.as_bytes(), &options).await {
-            Ok(answered) => answered,
-            Err(failed) => return Err(self.shared.explain(failed, at).await),
-        };
-        let items = answer.take_kvs().into_iter().map(key_value).collect::<Result<Vec<_>, _>>()?;
-        Ok(RangeResult { remaining: (answer.count() as usize).saturating_sub(items.len()), items, revision })
+        let (from, options) = keys_request(&range);
+        match self.shared.get(from.as_bytes(), &options).await {
+            Ok((answer, ..)) => keys_of(answer),
+            Err(failed) => Err(self.shared.explain(failed, range.at.unwrap_or(0)).await),
+        }
     }
 
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
@@ -520,6 +514,10 @@ impl Store for Etcd {
 
     async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
         self.shared.members.unlisted(&self.shared.options).await
+    }
+
+    async fn member_readers(&self) -> Result<Vec<Box<dyn crate::MemberReader>>, Error> {
+        self.shared.members.readers(&self.shared.options).await
     }
 
     async fn quota(&self) -> Result<Option<u64>, Error> {

@@ -6,7 +6,10 @@ use proptest::prelude::*;
 use tokio::time::sleep;
 
 use super::{remote::*, *};
-use crate::{Range, cache::consistency::PAGE};
+use crate::{
+    Range,
+    cache::key_scan::{MAX_PAGE_BYTES, PAGE},
+};
 
 async fn checked_cache(store: &Arc<Remote>) -> Arc<Cache> {
     let cache = cache_with(store.clone(), CacheOptions { page: PAGE, ..options() }).await;
@@ -108,7 +111,7 @@ async fn check_costs_one_request_per_page() {
     cache.detect_inconsistency();
     assert_eq!(next_check(&cache).await, "success");
     sleep(CHECK_INTERVAL - Duration::from_secs(2)).await;
-    assert_eq!(store.key_ranges.load(SeqCst), 2);
+    assert_eq!(store.key_ranges.lock().unwrap().len(), 2);
     assert_eq!(store.questions.each_ref().map(|count| count.load(SeqCst)), [0; 3]);
 
     store.hold();
@@ -117,4 +120,57 @@ async fn check_costs_one_request_per_page() {
     store.release();
     store.request_progress(PREFIX).await.unwrap();
     assert_eq!(next_check(&cache).await, "failure", "on the last page");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_are_bounded_by_bytes() {
+    let store = Remote::new();
+    // The average size says nothing about a page.
+    for n in 0..1000 {
+        let size = if (500..520).contains(&n) { 1 << 20 } else { 1 };
+        put(&*store.memory, &format!("n/{n:03}"), &format!("l f {}", "x".repeat(size))).await;
+    }
+    let cache = checked_cache(&store).await;
+    assert_eq!(next_check(&cache).await, "success");
+    let pages = store.key_ranges.lock().unwrap();
+    assert!(pages.len() == 3 && pages.iter().all(|bytes| *bytes <= MAX_PAGE_BYTES), "{pages:?}");
+}
+
+async fn lose_write(store: &Remote, name: &str) {
+    store.hold();
+    put(store, name, "l f lost").await;
+    store.lose_held();
+    store.release();
+    store.request_progress(PREFIX).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn reload_needs_members_that_agree() {
+    use Condition::{Down, Intact, Lacks};
+    for (members, is_event_lost, reloads) in [
+        ([Lacks("b"), Intact, Intact], false, false),
+        ([Lacks("b"), Lacks("b"), Intact], false, false),
+        ([Lacks("b"), Lacks("c"), Down], false, false),
+        ([Lacks("b"), Down, Down], false, false),
+        ([Intact, Intact, Lacks("b")], true, false),
+        ([Intact, Intact, Down], true, true),
+        ([Intact, Intact, Intact], true, true),
+    ] {
+        let store = Remote::new();
+        put(&*store, "n/b", "l f 1").await;
+        put(&*store, "n/c", "l f 1").await;
+        let cache = checked_cache(&store).await;
+        *store.members.lock().unwrap() = members.into();
+        if is_event_lost {
+            lose_write(&store, "n/a").await;
+        }
+        let watcher = cache.watch(Start::Now, all()).await.unwrap();
+        assert_eq!(next_check(&cache).await, "failure", "{members:?}");
+        assert_eq!(watcher.is_void(), reloads, "{members:?}");
+
+        *store.members.lock().unwrap() = vec![Intact; 3];
+        next_check(&cache).await;
+        assert_eq!(next_check(&cache).await, "success", "{members:?}");
+        assert_eq!(watcher.is_void(), is_event_lost, "{members:?}");
+    }
 }

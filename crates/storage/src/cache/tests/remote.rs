@@ -8,7 +8,7 @@ use std::sync::{
 use async_trait::async_trait;
 
 use super::*;
-use crate::{Epoch, Error, Event, KeyValue, Range, RangeResult, Sink, Watch};
+use crate::{Epoch, Error, Event, KeyValue, MemberReader, Range, RangeResult, Sink, Watch};
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -19,9 +19,44 @@ pub(super) struct Remote {
     refuse_ranges: AtomicBool,
     refuse_watches: AtomicBool,
     pub(super) ranges_panic: AtomicBool,
-    pub(super) key_ranges: AtomicUsize,
+    /// The bytes in the values of each range of keys.
+    pub(super) key_ranges: Mutex<Vec<usize>>,
+    /// The first one answers ranges of keys.
+    pub(super) members: Mutex<Vec<Condition>>,
     /// The numbers of revision requests, progress requests and gets.
     pub(super) questions: [AtomicUsize; 3],
+}
+
+/// The state of one member.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Condition {
+    Intact,
+    Lacks(&'static str),
+    Down,
+}
+
+impl Condition {
+    fn answer(self, mut page: RangeResult) -> Result<RangeResult, Error> {
+        match self {
+            Condition::Intact => {}
+            Condition::Lacks(name) => page.items.retain(|kv| !kv.key.ends_with(name)),
+            Condition::Down => return Err(Error::Unavailable("down".into())),
+        }
+        Ok(page)
+    }
+}
+
+struct Member(Arc<Memory>, Condition);
+
+#[async_trait]
+impl MemberReader for Member {
+    fn address(&self) -> &'static str {
+        "member"
+    }
+
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+        self.1.answer(self.0.range(range).await?)
+    }
 }
 
 #[derive(Default)]
@@ -67,7 +102,8 @@ impl Remote {
             refuse_ranges: AtomicBool::new(false),
             refuse_watches: AtomicBool::new(false),
             ranges_panic: AtomicBool::new(false),
-            key_ranges: AtomicUsize::new(0),
+            key_ranges: Mutex::default(),
+            members: Mutex::new(vec![Condition::Intact]),
             questions: Default::default(),
         })
     }
@@ -139,8 +175,14 @@ impl Store for Remote {
     }
 
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
-        self.key_ranges.fetch_add(1, Ordering::SeqCst);
-        self.range(range).await
+        let page = self.range(range).await?;
+        self.key_ranges.lock().unwrap().push(page.items.iter().map(|kv| kv.value.len()).sum());
+        self.members.lock().unwrap()[0].answer(page)
+    }
+
+    async fn member_readers(&self) -> Result<Vec<Box<dyn MemberReader>>, Error> {
+        let reader = |condition: &Condition| Box::new(Member(self.memory.clone(), *condition)) as Box<dyn MemberReader>;
+        Ok(self.members.lock().unwrap().iter().map(reader).collect())
     }
 
     fn cache_check_interval(&self) -> Option<Duration> {

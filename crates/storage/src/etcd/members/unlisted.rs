@@ -1,12 +1,12 @@
 //! Asks etcd for its members, and probes those that the flags do not list. Under kubeadm, they list only one.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use etcd_client::{Member, ResponseHeader};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{Condition, Link, Members};
+use super::{Link, Members};
 use crate::{
     Error, MemberHealth,
     etcd::{
@@ -18,26 +18,34 @@ use crate::{
 };
 
 /// The limit for the list of members, and then for the probes.
-const TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The members of a cluster, as etcd names them.
+pub(super) struct Roster {
+    pub(super) all: Vec<Member>,
+    /// The ID of each listed member that has answered, and its position in the flags. It may advertise another address.
+    pub(super) listed: HashMap<u64, usize>,
+}
 
 impl Members {
-    /// Implements [`crate::Store::unlisted_members`].
-    pub(in crate::etcd) async fn unlisted(
-        &self,
-        options: &EtcdOptions,
-    ) -> Result<Option<Vec<(String, MemberHealth)>>, Error> {
-        let links: Vec<Arc<Link>> =
-            self.conditions.borrow().iter().filter_map(Condition::ranked).map(|(link, _)| link.clone()).collect();
+    /// Returns the link of each listed member, if it is in the rotation.
+    pub(super) fn links(&self) -> Vec<Option<Arc<Link>>> {
+        self.conditions.borrow().iter().map(|condition| Some(condition.ranked()?.0.clone())).collect()
+    }
+
+    /// Returns `None` if etcd does not name its members.
+    pub(super) async fn roster(&self) -> Result<Option<Roster>, Error> {
         let mut calls = Vec::new();
-        for link in links {
-            calls.push(timeout(TIMEOUT, async move { link.connection.client.cluster_client().member_list().await }));
+        for (position, link) in self.links().into_iter().enumerate() {
+            let Some(link) = link else { continue };
+            let call = async move { (position, link.connection.client.cluster_client().member_list().await) };
+            calls.push(timeout(TIMEOUT, call));
         }
-        // A listed member is known by its ID, since it may advertise another address.
-        let (mut listed, mut all) = (Vec::new(), Vec::new());
-        for answer in join_all(calls).await.into_iter().flatten() {
+        let (mut listed, mut all) = (HashMap::new(), Vec::new());
+        for (position, answer) in join_all(calls).await.into_iter().flatten() {
             match answer.map_err(failure) {
                 Ok(list) => {
-                    listed.push(list.header().map_or(0, ResponseHeader::member_id));
+                    listed.insert(list.header().map_or(0, ResponseHeader::member_id), position);
                     all = list.members().to_vec();
                 }
                 Err(Failure::Final(_)) => return Ok(None),
@@ -51,16 +59,25 @@ impl Members {
         if all.iter().all(|member| member.id() == 0) {
             return Ok(None);
         }
+        Ok(Some(Roster { all, listed }))
+    }
+
+    /// Implements [`crate::Store::unlisted_members`].
+    pub(in crate::etcd) async fn unlisted(
+        &self,
+        options: &EtcdOptions,
+    ) -> Result<Option<Vec<(String, MemberHealth)>>, Error> {
+        let Some(Roster { mut all, listed }) = self.roster().await? else { return Ok(None) };
         let health = self.health();
         let is_down = |url: &String| url.parse().is_ok_and(|it: Address| health.contains(&(it.to_string(), false)));
-        all.retain(|member| !listed.contains(&member.id()) && !member.client_urls().iter().any(is_down));
+        all.retain(|member| !listed.contains_key(&member.id()) && !member.client_urls().iter().any(is_down));
         let probes: Vec<_> = all.iter().map(|member| probe_member(member, options)).collect();
         Ok(Some(join_all(probes).await))
     }
 }
 
 /// Returns the first address at which a member is up, or else its first.
-async fn probe_member(member: &Member, options: &EtcdOptions) -> (String, MemberHealth) {
+pub(super) async fn probe_member(member: &Member, options: &EtcdOptions) -> (String, MemberHealth) {
     let name = format!("member {:x}", member.id());
     if member.client_urls().is_empty() {
         return (name, MemberHealth::Down("it was added, and has not started".to_owned()));

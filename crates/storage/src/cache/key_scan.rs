@@ -1,0 +1,92 @@
+//! Reads a resource's keys and their revisions in pages, and compares them with a snapshot.
+
+use std::{
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    iter,
+    sync::Arc,
+};
+
+use tokio::task::spawn_blocking;
+
+use super::{object::CacheEntry, snapshot::Snapshot};
+use crate::{Error, KeyValue, Range, RangeResult};
+
+/// The most keys in one request (same as upstream).
+pub(super) const PAGE: usize = 10_000;
+/// The most bytes in the values of those keys, which etcd loads although it does not send them.
+pub(super) const MAX_PAGE_BYTES: usize = 8 << 20;
+/// The assumed size of a value that the cache lacks or cannot decode.
+const UNKNOWN_SIZE: usize = 256 << 10;
+
+/// How a snapshot differs from the store.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Difference {
+    #[error("the cache lacks {} at revision {}", .0.key, .0.mod_revision)]
+    Write(KeyValue),
+    #[error("the cache has {cached} keys, and the store has {stored}")]
+    Count { cached: usize, stored: usize },
+}
+
+/// What a store, or one of its members, has at a snapshot's revision.
+#[derive(Default)]
+pub(super) struct KeyScan {
+    /// A hash of all keys and their revisions, in any order.
+    pub(super) digest: u64,
+    /// The first difference from the snapshot.
+    pub(super) difference: Option<Difference>,
+}
+
+impl KeyScan {
+    /// Scans the keys under `prefix`, with one call of `read` for each page.
+    pub(super) async fn run<F>(prefix: &str, cached: &Snapshot, read: impl Fn(Range) -> F) -> Result<Self, Error>
+    where
+        F: Future<Output = Result<RangeResult, Error>>,
+    {
+        let mut scan = KeyScan::default();
+        let mut stored = 0;
+        let mut last: Option<Arc<str>> = None;
+        loop {
+            let start = last.as_ref().map(|key| format!("{key}\0"));
+            let limit = page_size(cached, start.as_deref());
+            let mut page = read(Range { prefix: prefix.to_owned(), start, limit, at: Some(cached.revision()) }).await?;
+            // A gateway that drops the NUL may repeat the previous key.
+            page.items.retain(|kv| Some(&kv.key) != last.as_ref());
+            let Some(end) = page.items.last() else { break };
+            last = Some(end.key.clone());
+            stored += page.items.len();
+            let cached = cached.clone();
+            let extended = spawn_blocking(move || scan.with(page.items, &cached)).await;
+            scan = supervisor::propagate(extended).ok_or(Error::Closed)?;
+            if page.remaining == 0 {
+                break;
+            }
+        }
+        if stored != cached.len() {
+            scan.difference.get_or_insert(Difference::Count { cached: cached.len(), stored });
+        }
+        Ok(scan)
+    }
+
+    /// Looks up each stored key, since an SQL gateway sorts them by its database's collation.
+    fn with(mut self, page: Vec<KeyValue>, cached: &Snapshot) -> Self {
+        for kv in page {
+            self.digest ^= BuildHasherDefault::<DefaultHasher>::new().hash_one((&kv.key, kv.mod_revision));
+            if cached.get(&kv.key).map(CacheEntry::revision) != Some(kv.mod_revision) {
+                self.difference.get_or_insert(Difference::Write(kv));
+            }
+        }
+        self
+    }
+}
+
+/// Returns how many keys from `start` on fit into a page, judging by the cached objects.
+fn page_size(cached: &Snapshot, start: Option<&str>) -> usize {
+    let sizes = cached.range("", start).map(|entry| entry.object().map_or(UNKNOWN_SIZE, |object| object.json_len()));
+    let mut bytes = 0;
+    let fitting = sizes.chain(iter::repeat(UNKNOWN_SIZE)).take(PAGE).take_while(|size| {
+        bytes += size;
+        bytes <= MAX_PAGE_BYTES
+    });
+    // One key may be a repetition.
+    fitting.count().max(2)
+}

@@ -1,0 +1,15 @@
+//! Reads from one chosen member of a replicated store, to learn whether the members agree.
+
+use async_trait::async_trait;
+
+use crate::{Error, Range, RangeResult};
+
+/// One member's copy of a store's data.
+#[async_trait]
+pub trait MemberReader: Send + Sync {
+    /// Returns the member's address, without credentials.
+    fn address(&self) -> &str;
+
+    /// Like [`Store::range_keys`](crate::Store::range_keys), but fails if this member does not answer.
+    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error>;
+}
