@@ -153,8 +153,10 @@ impl Health {
     }
 
     fn is_lenient(&self) -> bool {
+        // A cache that is loading again has been listed before.
+        let has_loaded = |cache: &Arc<storage::cache::Cache>| cache.synced().is_ok() || cache.listed_at() > 0;
         self.grace.is_some_and(|until| Instant::now() < until)
-            || self.loaded.as_ref().is_some_and(|caches| caches.iter().all(|cache| cache.synced().is_ok()))
+            || self.loaded.as_ref().is_some_and(|caches| caches.iter().all(has_loaded))
     }
 
     /// Returns the tasks that have a check under their own name.

@@ -16,9 +16,12 @@ use storage::{Expect, Memory, Store};
 
 use crate::late::Late;
 
+const GROUP: &str = "rbac.authorization.k8s.io";
+
 /// A server that learns of no write after its start.
 struct Lagging {
     memory: Arc<Memory>,
+    store: Arc<Late>,
     listers: Listers,
 }
 
@@ -33,19 +36,20 @@ impl Lagging {
             lister.cache().ready().await.expect("it syncs");
         }
         store.hold();
-        Lagging { memory, listers }
+        Lagging { memory, store, listers }
     }
 
-    /// Stores an object of the namespace `team`, as another server would.
+    /// Stores an object of the cluster or of the namespace `team`, as another server would.
     async fn put(&self, (group, plural): (&str, &str), name: &str, text: &str) {
         let lister = self.listers.of(group, plural);
         let mut object: Value = json::decode(text.as_bytes()).expect("JSON");
         object.set(&["kind"], lister.row.kind.clone());
         object.set(&["apiVersion"], lister.row.api_version());
         object.set(&["metadata", "name"], name);
-        object.set(&["metadata", "namespace"], "team");
+        let namespace = if plural.starts_with("cluster") { "" } else { "team" };
+        object.set(&["metadata", "namespace"], namespace);
         let bytes = StoredForm::new(&lister.row, &[]).encode(&object);
-        self.memory.put(&lister.key("team", name), bytes, Expect::Absent, None).await.expect("stored");
+        self.memory.put(&lister.key(namespace, name), bytes, Expect::Absent, None).await.expect("stored");
     }
 
     async fn may_read_secret(&self, user: &User, name: &str) -> bool {
@@ -61,7 +65,6 @@ impl Lagging {
 
 #[tokio::test(start_paused = true)]
 async fn new_binding_is_honored() {
-    const GROUP: &str = "rbac.authorization.k8s.io";
     let server = Lagging::start().await;
     let role = r#"{"rules":[{"verbs":["get"],"apiGroups":[""],"resources":["secrets"],"resourceNames":["shared"]}]}"#;
     server.put((GROUP, "roles"), "reader", role).await;
@@ -89,4 +92,38 @@ async fn new_object_is_found() {
     assert!(accounts.synced().await.expect("it has synced").is_empty());
     assert!(accounts.find("team", "builder").await.expect("the store answers").is_some());
     assert!(accounts.find("team", "other").await.expect("the store answers").is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn liveness_probe_passes_while_rbac_reloads() {
+    let server = Lagging::start().await;
+    let rbac = Rbac::new(&server.listers);
+    let may_get = async |name: &str, path: &str| {
+        let get = resource_info("get", GvrRef::new("", "", ""));
+        let info = RequestInfo { is_resource: false, path: path.into(), ..get };
+        let user = User { name: name.into(), ..User::default() };
+        rbac.authorize(&Attributes { user: &user, info: &info }).await.is_allowed()
+    };
+    server.put((GROUP, "clusterroles"), "pages", r#"{"rules":[{"verbs":["get"],"nonResourceURLs":["*"]}]}"#).await;
+    server.store.tell_one();
+    for name in ["probe", "former"] {
+        let binding = r#"{"roleRef":{"kind":"ClusterRole","name":"pages"},"subjects":[{"kind":"User","name":"NAME"}]}"#;
+        server.put((GROUP, "clusterrolebindings"), name, &binding.replace("NAME", name)).await;
+        server.store.tell_one();
+        assert!(may_get(name, "/metrics").await);
+    }
+    // No request sees this deletion before the reload.
+    let key = server.listers.of(GROUP, "clusterrolebindings").key("", "former");
+    server.memory.delete(&key, server.memory.revision().await.expect("it answers")).await.expect("deleted");
+    server.store.tell_one();
+
+    server.store.stall_in_reload();
+    let asked = tokio::time::Instant::now();
+    for path in ["/livez", "/livez/ping", "/healthz"] {
+        assert!(may_get("probe", path).await, "{path}");
+    }
+    assert!(asked.elapsed().is_zero(), "on a clock that only moves where all wait");
+    for (name, path) in [("probe", "/metrics"), ("probe", "/livezz"), ("former", "/livez"), ("other", "/livez")] {
+        assert!(!may_get(name, path).await, "{name} {path}");
+    }
 }

@@ -22,6 +22,8 @@ pub(crate) struct Late {
 struct Feeds {
     is_held: bool,
     held: Vec<(Arc<dyn Sink>, Vec<Event>)>,
+    sinks: Vec<Arc<dyn Sink>>,
+    refuses_ranges: bool,
 }
 
 struct Feed {
@@ -70,6 +72,13 @@ impl Late {
         }
     }
 
+    /// Makes all caches load again, and keeps them from finishing.
+    pub(crate) fn stall_in_reload(&self) {
+        let mut feeds = self.feeds.lock().expect("sound");
+        feeds.refuses_ranges = true;
+        feeds.sinks.drain(..).for_each(|sink| sink.panicked());
+    }
+
     async fn wait(&self) {
         for _ in 0..self.takes {
             tokio::task::yield_now().await;
@@ -96,6 +105,9 @@ impl Store for Late {
 
     async fn range(&self, range: Range) -> Result<RangeResult, Error> {
         self.wait().await;
+        if self.feeds.lock().expect("sound").refuses_ranges {
+            return Err(Error::Unavailable("refused".into()));
+        }
         self.memory.range(range).await
     }
 
@@ -104,6 +116,7 @@ impl Store for Late {
     }
 
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {
+        self.feeds.lock().expect("sound").sinks.push(sink.clone());
         self.memory.watch(prefix, after, Arc::new(Feed { feeds: self.feeds.clone(), to: sink })).await
     }
 

@@ -107,6 +107,19 @@ impl Rbac {
         Ok(policy)
     }
 
+    /// Returns the index for the last state of each cache, even of one that is loading again.
+    #[allow(clippy::disallowed_methods, reason = "a cache that has never loaded is empty, and so grants nothing")]
+    fn last_policy(&self) -> Arc<Policy> {
+        let _making = self.making.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let policy = self.indexed(self.sources.each_ref().map(|source| source.cache().latest()));
+        self.policy.store(Some(policy.clone()));
+        policy
+    }
+
+    fn is_reloading(&self) -> bool {
+        self.states().is_err() && self.sources.iter().all(|source| source.cache().listed_at() > 0)
+    }
+
     /// Returns the index for a state that includes the writes of other servers.
     async fn current_policy(&self) -> Result<Arc<Policy>, Status> {
         let [a, b, c, d] = self.sources.each_ref().map(|source| source.current());
@@ -138,6 +151,10 @@ impl Held {
     }
 }
 
+fn is_liveness_probe(attributes: &Attributes<'_>) -> bool {
+    !attributes.info.is_resource && matches!(attributes.info.path.split('/').nth(1), Some("livez" | "healthz"))
+}
+
 fn decide(policy: Result<Arc<Policy>, Status>, attributes: &Attributes<'_>) -> Decision {
     let policy = match policy {
         Ok(policy) => policy,
@@ -158,6 +175,13 @@ fn decide(policy: Result<Arc<Policy>, Status>, attributes: &Attributes<'_>) -> D
 #[async_trait]
 impl Authorizer for Rbac {
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
+        // A probe that waited for the caches would have the server killed in the middle of its repair.
+        if is_liveness_probe(attributes)
+            && self.is_reloading()
+            && let Ok(grant) = self.last_policy().decide(attributes.user, attributes.info)
+        {
+            return Decision::allow(grant.reason());
+        }
         decide(self.policy().await, attributes)
     }
 
