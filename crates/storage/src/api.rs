@@ -268,6 +268,11 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Returns what the store guarantees. A remote store knows that once it has answered a request.
+    fn guarantees(&self) -> crate::Guarantees {
+        crate::Guarantees::LOCAL
+    }
+
     /// Returns the gate that restores pass, if the store can be restored while it is open.
     fn restore_gate(&self) -> Option<RestoreGate> {
         None

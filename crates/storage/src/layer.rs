@@ -153,6 +153,10 @@ impl<L: Layer> Store for L {
         self.inner().delivered_revision()
     }
 
+    fn guarantees(&self) -> crate::Guarantees {
+        self.inner().guarantees()
+    }
+
     fn known_compaction(&self) -> Revision {
         self.inner().known_compaction()
     }

@@ -23,6 +23,7 @@ mod epoch;
 mod error;
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod guarantees;
 mod layer;
 pub mod limits;
 mod member_health;
@@ -37,6 +38,7 @@ mod watchers;
 pub use api::*;
 pub use epoch::Epoch;
 pub use error::Error;
+pub use guarantees::{Guarantees, Progress};
 pub use layer::Layer;
 pub use member_health::MemberHealth;
 pub use member_reader::MemberReader;

@@ -15,8 +15,8 @@ const BINDING: &str = "/registry/rolebindings/default/reader";
 const ENCRYPTION: &str = r#"{"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": [
     {"resources": ["secrets"], "providers": [{"aesgcm": {"keys": [{"name": "a", "secret": "MDEyMzQ1Njc4OWFiY2RlZg=="}]}}]}]}"#;
 
-/// Starts a relay to etcd that loses the deletion of [`BINDING`], and returns its URL.
-fn lossy_relay(etcd: &Etcd) -> String {
+/// Starts a relay to etcd whose responses pass through `respond`, and returns its URL.
+fn relay(etcd: &Etcd, respond: fn(TcpStream, TcpStream)) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let target = etcd.url().replace("http://", "");
@@ -25,12 +25,13 @@ fn lossy_relay(etcd: &Etcd) -> String {
             let Ok(far) = TcpStream::connect(&target) else { return };
             let back = (far.try_clone().expect("a socket"), near.try_clone().expect("a socket"));
             thread::spawn(move || copy(near, far));
-            thread::spawn(move || copy(back.0, back.1));
+            thread::spawn(move || respond(back.0, back.1));
         }
     });
     url
 }
 
+/// Copies a stream, and loses the deletion of [`BINDING`].
 fn copy(mut from: TcpStream, mut to: TcpStream) {
     // An `Event` of the type DELETE, and the start of its `KeyValue`.
     let is_deletion = |bytes: &[u8]| matches!(bytes, [8, 1, 18, _, 10, _, key @ ..] if key == BINDING.as_bytes());
@@ -46,6 +47,31 @@ fn copy(mut from: TcpStream, mut to: TcpStream) {
             break;
         }
     }
+    let _ = to.shutdown(Shutdown::Both);
+}
+
+/// Copies HTTP/2 frames as kine would send them: without a cluster ID, and with a progress report before each event.
+fn overtake(mut from: TcpStream, mut to: TcpStream) {
+    const CLUSTER_ID: u8 = 1 << 3;
+    const UNKNOWN_FIELD: u8 = 15 << 3;
+    const EVENTS: u8 = (11 << 3) | 2;
+    to.set_nodelay(true).expect("an open socket");
+    let mut copy_frame = || -> std::io::Result<()> {
+        let mut head = [0; 9];
+        from.read_exact(&mut head)?;
+        let mut data = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+        from.read_exact(&mut data)?;
+        // A gRPC message has a prefix of five bytes, and etcd's begin with their header.
+        if let (0, &[0, 0, _, _, _, 10, size, CLUSTER_ID, ..]) = (head[3], &data[..]) {
+            data[7] = UNKNOWN_FIELD;
+            let end = 7 + usize::from(size);
+            if data.get(end) == Some(&EVENTS) {
+                to.write_all(&[&[0, 0, size + 7], &head[3..], &[0, 0, 0, 0, size + 2], &data[5..end]].concat())?;
+            }
+        }
+        to.write_all(&[&head[..], &data].concat())
+    };
+    while copy_frame().is_ok() {}
     let _ = to.shutdown(Shutdown::Both);
 }
 
@@ -67,7 +93,7 @@ fn checks(server: &Server, group: &str, resource: &str, status: &str) -> f64 {
 #[ignore = "needs etcd"]
 fn lost_deletion_stops_granting_access() {
     let etcd = Etcd::start();
-    let relay = lossy_relay(&etcd);
+    let relay = relay(&etcd, copy);
     let (mut server, mut unchecked) = (Server::prepare(), Server::prepare());
     start(&mut server, &relay, &[]);
     let rules = json!([{"verbs": ["list"], "apiGroups": [""], "resources": ["secrets"]}]);
@@ -148,5 +174,20 @@ fn damaged_member_spoils_no_cache() {
         });
         assert_eq!(server.request("GET", &format!("{SECRETS}/kept?resourceVersion=0"), None).status, 200);
         assert!(!server.log().contains("differs from etcd"), "{}", server.log());
+    }
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn early_progress_ends_no_watch() {
+    let etcd = Etcd::start();
+    let mut server = Server::prepare();
+    start(&mut server, &relay(&etcd, overtake), &[]);
+    let mut watch = Watch::open(server.port(), &format!("{SECRETS}?watch=true")).expect("a watch");
+    for name in ["a", "b", "c"] {
+        server.made(SECRETS, json!({"metadata": {"name": name}}));
+        assert_eq!(watch.next_event().expect("an event")["type"], "ADDED");
+        etcd.delete(&format!("/registry/secrets/default/{name}"));
+        assert_eq!(watch.next_event().expect("an event")["type"], "DELETED");
     }
 }

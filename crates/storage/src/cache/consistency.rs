@@ -4,8 +4,10 @@
 //! lags passes. Differs: it reads no values, so an object that cannot be decrypted or decoded is checked like any other.
 
 use std::{
+    convert::Infallible,
     hash::{BuildHasher as _, RandomState},
     sync::atomic::Ordering::Relaxed,
+    time::Duration,
 };
 
 use futures_util::future::join_all;
@@ -18,6 +20,10 @@ use super::{
     writer::{Phase, Shared},
 };
 use crate::{Epoch, Error, Store};
+
+/// The pauses before the comparisons that follow a new watch. The second one allows for a slow commit, and for the
+/// store's unrequested progress reports to carry the cache past a write that the watch has missed.
+const START_CHECKS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(15)];
 
 /// The outcome of a check.
 #[derive(Clone, Copy)]
@@ -92,6 +98,26 @@ pub(super) async fn until_different(store: &dyn Store, shared: &Shared, epoch: &
     std::future::pending().await
 }
 
+/// Ends the cache's epoch if its list or its new watch has missed a write that was being committed. This is part of
+/// loading from a store without [complete reads](crate::Guarantees::complete_reads), so no setting turns it off.
+pub(super) async fn verify_start(store: &dyn Store, shared: &Shared, epoch: &Epoch) -> Infallible {
+    if !store.guarantees().complete_reads {
+        for pause in START_CHECKS {
+            sleep(pause).await;
+            let prefix = &shared.prefix;
+            match Box::pin(check(store, shared)).await {
+                Ok(Finding::Wrong(difference)) => {
+                    tracing::warn!(prefix, %difference, "watch cache missed a concurrent write, reloading it");
+                    epoch.end();
+                }
+                Ok(_) => {}
+                Err(error) => tracing::debug!(prefix, %error, "cannot verify the watch cache"),
+            }
+        }
+    }
+    std::future::pending().await
+}
+
 async fn check(store: &dyn Store, shared: &Shared) -> Result<Finding, Error> {
     if *shared.phase.borrow() != Phase::Live {
         return Err(Error::Unavailable("the cache has no watch".into()));
@@ -111,7 +137,7 @@ async fn check(store: &dyn Store, shared: &Shared) -> Result<Finding, Error> {
 async fn compare(store: &dyn Store, prefix: &str, cached: Snapshot) -> Result<Finding, Error> {
     let scan = KeyScan::run(prefix, &cached, |range| store.range_keys(range)).await?;
     let Some(difference) = scan.difference else { return Ok(Finding::Equal) };
-    let members = store.member_readers().await?;
+    let members = if store.guarantees().separate_copies { store.member_readers().await? } else { Vec::new() };
     if members.len() < 2 {
         return Ok(Finding::Wrong(difference));
     }

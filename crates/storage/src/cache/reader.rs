@@ -272,7 +272,7 @@ impl Cache {
         };
         // Each get sends at most one request. While the cache keeps up with the store, concurrent ones share it.
         let latest = async {
-            if !rereads && self.is_live() && self.has(self.asking.seen()) {
+            if !rereads && self.is_live() && self.has(self.asking.seen()) && self.store.guarantees().current_revisions {
                 match self.asking.revision_or_key(&*self.store, Some(key)).await? {
                     Asked::Own(found, revision) => return Ok((found.map(|kv| self.entry_of(kv)), revision)),
                     Asked::Shared(revision) if self.has(revision) => {
@@ -312,7 +312,11 @@ impl Cache {
         if after > self.revision() {
             // A revision that the store has not reached is from before a restore, and its watch would miss changes.
             let current = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
-            if after > current {
+            if after <= current {
+                return Ok(());
+            }
+            let deadline = Instant::now() + self.shared.options.patience;
+            if self.store.guarantees().current_revisions || Box::pin(self.fresh(after, deadline)).await.is_err() {
                 return Err(CacheError::Expired { asked: after, oldest: current });
             }
         }

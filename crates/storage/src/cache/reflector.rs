@@ -165,7 +165,10 @@ async fn round(
         Ok(opened) => {
             *watch = Some(opened);
             feed.attach();
-            feed.closed().await
+            tokio::select! {
+                error = feed.closed() => error,
+                never = consistency::verify_start(store, shared, epoch) => match never {},
+            }
         }
         Err(error) => error,
     }

@@ -13,7 +13,7 @@ use super::{
     convert::{Failure, failure, revision_of},
     own_writes::OwnWrites,
 };
-use crate::{Epoch, Event, KeyValue, Revision};
+use crate::{Epoch, Event, Guarantees, KeyValue, Revision};
 
 /// One unbroken history. Connections and watches belong to one, and end with it.
 pub(super) struct History {
@@ -58,6 +58,11 @@ impl History {
     /// Records the ID of the cluster that holds this history, unless it is known.
     pub(super) fn saw_cluster(&self, cluster: u64) {
         self.cluster.get_or_init(|| cluster);
+    }
+
+    /// Returns that ID.
+    pub(super) fn cluster(&self) -> Option<u64> {
+        self.cluster.get().copied()
     }
 
     /// Records a compaction.
@@ -116,23 +121,34 @@ impl History {
 
     /// Returns how the header of a linearizable read contradicts this history, if it does. `seen` is
     /// [`History::revision`] from before the read.
-    pub(super) fn header_contradiction(&self, seen: Revision, header: Option<&ResponseHeader>) -> Option<String> {
+    pub(super) fn header_contradiction(
+        &self,
+        seen: Revision,
+        header: Option<&ResponseHeader>,
+        guarantees: Guarantees,
+    ) -> Option<String> {
         let (cluster, revision) = (header.map_or(0, ResponseHeader::cluster_id), revision_of(header));
         if let Some(known) = self.cluster.get().filter(|known| **known != cluster) {
             return Some(format!("the cluster ID is {cluster:x}, and was {known:x}"));
         }
-        (revision < seen).then(|| format!("the revision is {revision}, and was {seen}"))
+        (guarantees.current_revisions && revision < seen).then(|| format!("the revision is {revision}, and was {seen}"))
     }
 
     /// Returns how a member's data contradicts the newest changes seen, if it does. This notices a restored store that
     /// has already passed the old revision.
-    pub(super) async fn contradiction(&self, kv: &mut KvClient) -> Result<Option<String>, Failure> {
+    pub(super) async fn contradiction(
+        &self,
+        kv: &mut KvClient,
+        guarantees: Guarantees,
+    ) -> Result<Option<String>, Failure> {
         let changes = self.newest().clone();
         for Change { key, revision, value } in changes.into_iter().flatten() {
             let then = GetOptions::new().with_revision(revision as i64);
             let (answer, is_exact) = match kv.get(&*key, Some(then)).await.map_err(failure) {
                 Ok(answer) => (answer, true),
                 Err(Failure::Compacted) => (kv.get(&*key, None).await.map_err(failure)?, false),
+                // The read of a deleted key finds nothing, so a stale revision may be all that refuses it.
+                Err(Failure::FutureRevision) if value.is_none() && !guarantees.current_revisions => continue,
                 Err(Failure::FutureRevision) => return Ok(Some(format!("revision {revision} is gone"))),
                 Err(failed) => return Err(failed),
             };

@@ -23,10 +23,9 @@ use super::{
     convert::{Failure, failure},
     dial::Connection,
     history::History,
-    progress::Progress,
     vote::{Identity, Verdict, Vote},
 };
-use crate::Error;
+use crate::{Error, Guarantees, Progress};
 
 /// The delay before a failed request is sent again.
 pub(super) const BACKOFF: Duration = Duration::from_millis(50);
@@ -42,8 +41,7 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     pub(super) kv: KvClient,
     pub(super) history: Arc<History>,
-    /// How the member responds to progress requests.
-    pub(super) progress: Progress,
+    pub(super) guarantees: Guarantees,
     /// Whether the member has answered that it has no `RangeStream`.
     pub(super) lacks_range_stream: AtomicBool,
 }
@@ -267,9 +265,12 @@ impl Members {
         any_ranked(&self.conditions.borrow())
     }
 
-    /// Returns whether a member in the rotation can report progress ahead of its events.
-    pub(super) fn is_any_loose(&self) -> bool {
-        self.conditions.borrow().iter().filter_map(Condition::ranked).any(|(link, _)| link.progress == Progress::Loose)
+    /// Returns what every member in the rotation guarantees.
+    pub(super) fn guarantees(&self) -> Guarantees {
+        let cluster = self.history().cluster();
+        let all = self.conditions.borrow();
+        let mut links = all.iter().filter_map(Condition::ranked);
+        guarantees_of(cluster, links.any(|(link, _)| link.guarantees.progress == Progress::Loose))
     }
 
     /// Returns whether no member in the rotation has refused a `RangeStream`.
@@ -430,6 +431,15 @@ impl Members {
                 tracing::info!(endpoints, after = ?begun.elapsed(), "etcd is reachable again");
             }
         }
+    }
+}
+
+/// Returns the guarantees of a server with this cluster ID. kine has none, and claims any version of etcd.
+pub(super) fn guarantees_of(cluster: Option<u64>, is_old: bool) -> Guarantees {
+    match cluster {
+        Some(0) => Guarantees::KINE,
+        _ if is_old => Guarantees::OLD_ETCD,
+        _ => Guarantees::ETCD,
     }
 }
 

@@ -59,7 +59,8 @@ pub use self::{
     migration::Export,
 };
 use crate::{
-    Epoch, Error, Expect, KeyValue, Range, RangeResult, RangeSummary, Revision, Sink, Store, StoreStatus, Watch, limits,
+    Epoch, Error, Expect, KeyValue, Progress, Range, RangeResult, RangeSummary, Revision, Sink, Store, StoreStatus,
+    Watch, limits,
 };
 
 /// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
@@ -233,7 +234,9 @@ impl Etcd {
             if at.is_none() {
                 at = Some(revision);
                 // If no key follows `from`, kine before v0.16.0 starts over, except in a read at a revision.
-                if kvs.first().is_some_and(|first| first.key() < from.as_slice()) {
+                let has_started_over = kvs.first().is_some_and(|first| first.key() < from.as_slice());
+                // kine counts the remaining keys in a later query, and reports the revision of that one.
+                if has_started_over || answer.more() && !link.guarantees.complete_reads {
                     continue;
                 }
             }
@@ -443,7 +446,7 @@ impl Store for Etcd {
     }
 
     fn is_progress_costly(&self, after: Revision) -> bool {
-        if !self.shared.members.is_any_loose() {
+        if self.guarantees().progress != Progress::Loose {
             return false;
         }
         let history = self.shared.members.history();
@@ -460,10 +463,14 @@ impl Store for Etcd {
                 let newest = answer.kvs().first().map_or(0, |kv| kv.mod_revision() as Revision);
                 Ok(Some(RangeSummary { keys: answer.count() as usize, newest, revision }))
             }
-            // SQL gateways have neither filters nor sorting.
+            // Other implementations of etcd's API may have neither filters nor sorting.
             Err(Failure::Final(Error::Unavailable(_))) if self.shared.members.is_reachable() => Ok(None),
             Err(failed) => Err(failed.into()),
         }
+    }
+
+    fn guarantees(&self) -> crate::Guarantees {
+        self.shared.members.guarantees()
     }
 
     fn known_compaction(&self) -> Revision {

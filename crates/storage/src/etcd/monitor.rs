@@ -11,8 +11,8 @@ use tokio::time::{Instant, error::Elapsed, sleep, timeout};
 use super::{
     convert::{Failure, failure, revision_of, root_cause},
     dial::{Connection, Dialer},
-    members::{BACKOFF, Condition, Link, Members},
-    progress::Progress,
+    members::{BACKOFF, Condition, Link, Members, guarantees_of},
+    progress,
     vote::Identity,
 };
 use crate::Error;
@@ -102,26 +102,27 @@ impl Monitor {
         })?;
         // Responses are bounded by the page size instead.
         let mut kv = connection.client.kv_client().max_decoding_message_size(usize::MAX);
-        let (peers, progress) = tokio::join!(self.identify(&connection), Progress::of(&connection.client));
+        let (peers, is_old) = tokio::join!(self.identify(&connection), progress::is_old(&connection.client));
         let failing = |failed: Failure| {
             if peers.is_none() {
                 self.members.absent(self.member);
             }
             condition_after(failed)
         };
-        let progress = progress.map_err(failing)?;
+        let is_old = is_old.map_err(failing)?;
         loop {
             let history = self.members.history();
             let (asked, seen) = (Instant::now(), history.revision());
             let answer = self.read(&mut kv).await.map_err(failing)?;
-            let contradiction = match history.header_contradiction(seen, answer.header()) {
-                None => history.contradiction(&mut kv).await.map_err(failing)?,
+            let guarantees = guarantees_of(answer.header().map(ResponseHeader::cluster_id), is_old);
+            let contradiction = match history.header_contradiction(seen, answer.header(), guarantees) {
+                None => history.contradiction(&mut kv, guarantees).await.map_err(failing)?,
                 found => found,
             };
             let identity = identity_of(&answer, peers.as_deref().unwrap_or_default());
             if self.members.admit(self.member, identity, &history, contradiction.as_deref(), asked) {
                 history.saw(answer.header());
-                let link = Link { connection, kv, history, progress, lacks_range_stream: false.into() };
+                let link = Link { connection, kv, history, guarantees, lacks_range_stream: false.into() };
                 return Ok((Arc::new(link), term_of(&answer)));
             }
             if !history.epoch.is_over() {
@@ -165,9 +166,8 @@ impl Monitor {
                     read.await
                 }
             };
-            // SQL gateways have no cluster ID, and may report a revision that trails their writes.
-            if let Some(header) = answer.as_ref().ok().and_then(GetResponse::header).filter(|h| h.cluster_id() != 0)
-                && let Some(why) = link.history.header_contradiction(seen, Some(header))
+            if let Some(header) = answer.as_ref().ok().and_then(GetResponse::header)
+                && let Some(why) = link.history.header_contradiction(seen, Some(header), link.guarantees)
             {
                 return why;
             }

@@ -1,5 +1,5 @@
 //! This client's recent writes. Each changed one known key, so a watch of other keys can skip its revision without
-//! asking etcd, which is costly where progress is [`Loose`](super::progress::Progress::Loose).
+//! asking etcd, which is costly where progress is not [`Exact`](crate::Progress::Exact).
 
 use std::{
     collections::BTreeMap,

@@ -10,33 +10,27 @@ use etcd_client::Client;
 use tokio::{sync::Notify, time::Instant};
 
 use super::convert::{Failure, failure};
-use crate::Revision;
+use crate::{Progress, Revision};
 
 /// Time after which an unanswered progress request counts as ignored, as happens since etcd 3.4.31 and 3.5.13 while a
 /// watch lags. (Upstream sends one every 100 ms while a read waits.)
 const IGNORED: Duration = Duration::from_millis(100);
 
-/// How a server orders its responses to progress requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
-    /// After all earlier events (3.4.31, 3.5.13 and later).
-    Exact,
-    /// Possibly ahead of in-flight events, so it takes several responses to confirm the first.
-    Loose,
-}
+/// How much later than an [early](Progress::Early) report the one that confirms it must arrive. kine answers progress
+/// requests every 100 ms, and only while the watch has nothing to send.
+const CONFIRMATION_GAP: Duration = Duration::from_millis(50);
 
 /// Number of progress requests needed to confirm one response from a loose server. The server picks at random between
 /// pending events and responses, so an event practically never trails this many.
 pub(super) const LOOSE_ANSWERS: u32 = 24;
 
-impl Progress {
-    /// Queries a member's version. One that does not tell it to this user is assumed to be old.
-    pub(super) async fn of(client: &Client) -> Result<Progress, Failure> {
-        match client.maintenance_client().status().await.map_err(failure) {
-            Ok(status) if is_exact(status.version()) => Ok(Progress::Exact),
-            Err(failed @ Failure::NotApplied(_)) => Err(failed),
-            _ => Ok(Progress::Loose),
-        }
+/// Returns whether a member's version has [loose](Progress::Loose) progress. One that does not tell its version to
+/// this user is assumed to.
+pub(super) async fn is_old(client: &Client) -> Result<bool, Failure> {
+    match client.maintenance_client().status().await.map_err(failure) {
+        Ok(status) => Ok(!is_exact(status.version())),
+        Err(failed @ Failure::NotApplied(_)) => Err(failed),
+        Err(_) => Ok(true),
     }
 }
 
@@ -78,7 +72,7 @@ impl Prompts {
     }
 }
 
-/// An in-flight progress request.
+/// One stream's progress request in flight, and the reports that are not certain yet.
 #[derive(Default)]
 pub(super) struct Asking {
     /// Number of responses still needed.
@@ -89,6 +83,8 @@ pub(super) struct Asking {
     again: bool,
     /// When the last request was sent.
     sent: Option<Instant>,
+    /// An early report that awaits confirmation, and when it arrived.
+    unconfirmed: Option<(Revision, Instant)>,
 }
 
 impl Asking {
@@ -113,6 +109,17 @@ impl Asking {
         }
     }
 
+    /// Handles a report that was not requested. Returns the confirmed revision, if any.
+    pub(super) fn reported(&mut self, told: Progress, revision: Revision, now: Instant) -> Option<Revision> {
+        if told != Progress::Early {
+            return Some(revision);
+        }
+        if self.unconfirmed.is_some_and(|(_, arrived)| now < arrived + CONFIRMATION_GAP) {
+            return None;
+        }
+        self.unconfirmed.replace((revision, now)).map(|(earlier, _)| earlier)
+    }
+
     /// Handles a response for a watch that is known to be complete up to `reached`. Returns the confirmed revision, if
     /// any, and whether another request must be sent.
     pub(super) fn answered(
@@ -123,7 +130,7 @@ impl Asking {
         now: Instant,
     ) -> (Option<Revision>, bool) {
         let known = match told {
-            Progress::Exact => revision,
+            Progress::Exact | Progress::Early => self.reported(told, revision, now),
             // It answers a request that was repeated.
             Progress::Loose if self.left == 0 => return (None, false),
             Progress::Loose => {
@@ -134,11 +141,11 @@ impl Asking {
                     (self.left, self.sent) = (self.left - 1, Some(now));
                     return (None, true);
                 }
-                self.first
+                Some(self.first)
             }
         };
         self.left = 0;
-        (Some(known), std::mem::take(&mut self.again) && self.begin(now))
+        (known, std::mem::take(&mut self.again) && self.begin(now))
     }
 }
 
@@ -172,6 +179,15 @@ mod tests {
         assert!(asking.begin(now));
         assert_eq!(asking.answered(Progress::Exact, 400, 0, now), (Some(400), false));
         assert_eq!(asking.answered(Progress::Loose, 500, 0, now), (None, false), "not asked for");
+    }
+
+    #[test]
+    fn early_report_needs_a_later_one() {
+        let (mut asking, now) = (Asking::default(), Instant::now());
+        assert_eq!(asking.reported(Progress::Early, 7, now), None);
+        assert_eq!(asking.answered(Progress::Early, 8, 0, now), (None, false), "both may have overtaken an event");
+        assert_eq!(asking.answered(Progress::Early, 9, 0, now + CONFIRMATION_GAP), (Some(7), false));
+        assert_eq!(asking.reported(Progress::Early, 10, now + 2 * CONFIRMATION_GAP), Some(9));
     }
 
     #[test]

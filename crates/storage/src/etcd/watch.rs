@@ -120,6 +120,10 @@ impl Feed {
             }
             sleep(BACKOFF).await;
             stream = match self.connect().await {
+                // Its backlog may lack a change, so the sink must know that this is a new watch.
+                Ok(stream) if !stream.link.guarantees.complete_reads => {
+                    return Error::Unavailable("the watch was interrupted".into());
+                }
                 Ok(stream) => stream,
                 Err(error) => return error,
             };
@@ -153,7 +157,7 @@ impl Feed {
                         let revision = self.history.saw_revision(response.revision());
                         self.skip_own_writes();
                         let after = self.watcher.after;
-                        let (known, again) = asking.answered(link.progress, revision, after, Instant::now());
+                        let (known, again) = asking.answered(link.guarantees.progress, revision, after, Instant::now());
                         match known {
                             // A loose answer must not pass an event that is known to be on its way.
                             Some(revision) => {
@@ -163,6 +167,13 @@ impl Feed {
                             None => {}
                         }
                         again
+                    }
+                    Ok(Some(response)) if response.is_progress() => {
+                        let revision = self.history.saw_revision(response.revision());
+                        if let Some(known) = asking.reported(link.guarantees.progress, revision, Instant::now()) {
+                            self.progress(known);
+                        }
+                        false
                     }
                     Ok(Some(response)) => {
                         let is_backlog = response.fragment || response.events.len() >= FULL_BATCH;
@@ -205,11 +216,7 @@ impl Feed {
         if response.created {
             return None;
         }
-        let revision = self.history.saw_revision(response.revision());
-        if response.events.is_empty() {
-            self.progress(revision);
-            return None;
-        }
+        self.history.saw_revision(response.revision());
         let events: Vec<Event> = response.events.into_iter().filter_map(Change::into_event).collect();
         // After a restore, or when an old etcd reports progress ahead of a lagging watch. Skipping it would lose it.
         if events.first().is_some_and(|event| event.revision <= self.watcher.after) {

@@ -103,6 +103,11 @@ struct Version {
 }
 
 impl Response {
+    /// Returns whether this only reports progress.
+    pub(super) fn is_progress(&self) -> bool {
+        self.events.is_empty() && !self.created && !self.canceled && self.compact_revision == 0
+    }
+
     /// Returns the revision in the header.
     pub(super) fn revision(&self) -> Revision {
         self.header.as_ref().map_or(0, |header| header.revision)

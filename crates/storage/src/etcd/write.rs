@@ -17,9 +17,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     convert::{Failure, failure, key_value, revision_of},
     members::{BACKOFF, Link, Members},
-    progress::Progress,
 };
-use crate::{Epoch, Error, KeyValue, Revision};
+use crate::{Epoch, Error, KeyValue, Progress, Revision};
 
 /// How long a write in doubt may take to show up in a cluster that answers reads.
 const GRACE: Duration = Duration::from_secs(2);
@@ -211,7 +210,7 @@ fn answer_of(response: &TxnResponse, link: &Link, key: &str) -> Result<Answer, F
     // kine reports success for the delete of a key that it has no record of.
     let is_void = |done: &TxnOpResponse| matches!(done, TxnOpResponse::Delete(delete) if delete.deleted() == 0);
     let is_applied = response.succeeded() && !response.op_responses().iter().any(is_void);
-    if is_applied && link.progress == Progress::Loose {
+    if is_applied && link.guarantees.progress != Progress::Exact {
         link.history.own.record(revision_of(response.header()), key);
     }
     let revision = link.history.saw(response.header());

@@ -136,7 +136,7 @@ async fn pages_are_bounded_by_bytes() {
     assert!(pages.len() == 3 && pages.iter().all(|bytes| *bytes <= MAX_PAGE_BYTES), "{pages:?}");
 }
 
-async fn lose_write(store: &Remote, name: &str) {
+pub(super) async fn lose_write(store: &Remote, name: &str) {
     store.hold();
     put(store, name, "l f lost").await;
     store.lose_held();

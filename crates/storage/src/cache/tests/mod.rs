@@ -6,6 +6,7 @@ mod compression;
 mod consistency;
 mod embedded;
 mod feed;
+mod guarantees;
 mod history;
 mod listing;
 mod model;

@@ -8,12 +8,13 @@ use std::sync::{
 use async_trait::async_trait;
 
 use super::*;
-use crate::{Epoch, Error, Event, KeyValue, MemberReader, Range, RangeResult, Sink, Watch};
+use crate::{Epoch, Error, Event, Guarantees, KeyValue, MemberReader, Range, RangeResult, Sink, Watch};
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(super) struct Remote {
     pub(super) memory: Arc<Memory>,
+    guarantees: Guarantees,
     link: Arc<Mutex<Link>>,
     epoch: Mutex<Epoch>,
     refuse_ranges: AtomicBool,
@@ -95,7 +96,12 @@ impl Sink for Relay {
 
 impl Remote {
     pub(super) fn new() -> Arc<Remote> {
+        Remote::with(Guarantees::ETCD)
+    }
+
+    pub(super) fn with(guarantees: Guarantees) -> Arc<Remote> {
         Arc::new(Remote {
+            guarantees,
             memory: Memory::new(),
             link: Arc::default(),
             epoch: Mutex::new(Epoch::starting_at(0)),
@@ -158,7 +164,9 @@ impl Store for Remote {
     async fn get(&self, key: &str) -> Result<(Option<KeyValue>, Revision), Error> {
         self.questions[2].fetch_add(1, Ordering::SeqCst);
         tokio::task::yield_now().await;
-        self.memory.get(key).await
+        let (found, revision) = self.memory.get(key).await?;
+        let is_stale = found.is_none() && !self.guarantees.current_revisions;
+        Ok((found, if is_stale { 0 } else { revision }))
     }
 
     async fn get_at(&self, key: &str, at: Revision) -> Result<Option<KeyValue>, Error> {
@@ -185,6 +193,10 @@ impl Store for Remote {
         Ok(self.members.lock().unwrap().iter().map(reader).collect())
     }
 
+    fn guarantees(&self) -> Guarantees {
+        self.guarantees
+    }
+
     fn cache_check_interval(&self) -> Option<Duration> {
         Some(CHECK_INTERVAL)
     }
@@ -206,7 +218,7 @@ impl Store for Remote {
     async fn revision(&self) -> Result<Revision, Error> {
         self.questions[0].fetch_add(1, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(5)).await;
-        self.memory.revision().await
+        if self.guarantees.current_revisions { self.memory.revision().await } else { Ok(0) }
     }
 
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
