@@ -103,7 +103,11 @@ impl<'a> GuaranteedUpdate<'a> {
         (key, name): (&'a str, &'a str),
         verb: &'static str,
     ) -> Result<Self, Status> {
-        let entry = registry.entry(key, ReadAt::Latest).await?;
+        let entry = if registry.is_in_store() {
+            registry.cache().get_unshared(key).await.map_err(|error| crate::read_error(&error))?
+        } else {
+            registry.entry(key, ReadAt::Latest).await?
+        };
         Ok(GuaranteedUpdate { registry, subject: Subject { key, name, verb }, state: State { entry, is_latest: true } })
     }
 

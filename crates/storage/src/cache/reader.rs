@@ -294,6 +294,16 @@ impl Cache {
         }
     }
 
+    /// Like [`Cache::get`] of the latest state, in one round trip. Writers would wait in vain to share a request, since
+    /// their own writes keep the cache behind.
+    pub async fn get_unshared(&self, key: &str) -> Result<Option<CacheEntry>, CacheError> {
+        if self.is_current() || self.phase() == Phase::Stopped {
+            return self.get(key, ReadAt::Latest).await;
+        }
+        let (found, _) = self.store.get(key).await.map_err(CacheError::Store)?;
+        Ok(found.map(|kv| self.entry_of(kv)))
+    }
+
     /// Runs the slow path of [`Cache::get`].
     async fn get_in_time(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, CacheError> {
         Ok(self.in_time(at, Some(Listed::key(key)), &mut false).await?.part().get(key).cloned())

@@ -328,6 +328,19 @@ async fn get_sends_at_most_one_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unshared_get_waits_for_no_other() {
+    let remote = Remote::new();
+    let cache = cache_with(remote.clone(), options()).await;
+    let key = format!("{PREFIX}a/x");
+    remote.hold();
+    let revision = put(&*remote, "a/x", "l f 1").await;
+    let mut unanswered = Box::pin(cache.get(&key, ReadAt::Latest));
+    assert!(unanswered.as_mut().now_or_never().is_none());
+    let found = tokio::time::timeout(Duration::from_secs(1), cache.get_unshared(&key)).await;
+    assert_eq!(found.unwrap().unwrap().unwrap().revision(), revision);
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_past_snapshot_is_freed() {
     let store = Memory::new();
     let window = WindowLimits { min_changes: 1, max_changes: 1, ..WindowLimits::default() };
