@@ -268,6 +268,11 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Returns what the store guarantees. A remote store knows that once it has answered a request.
+    fn guarantees(&self) -> crate::Guarantees {
+        crate::Guarantees::LOCAL
+    }
+
     /// Returns the gate that restores pass, if the store can be restored while it is open.
     fn restore_gate(&self) -> Option<RestoreGate> {
         None
@@ -350,6 +355,11 @@ pub trait Store: Send + Sync + 'static {
     /// does not name its members.
     async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
         Ok(None)
+    }
+
+    /// Returns a reader for each member that has its own copy of the data, including those that cannot be reached.
+    async fn member_readers(&self) -> Result<Vec<Box<dyn crate::MemberReader>>, Error> {
+        Ok(Vec::new())
     }
 
     /// Returns the alarms that etcd has raised, such as that of its quota. Other stores have none.

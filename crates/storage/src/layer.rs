@@ -153,6 +153,10 @@ impl<L: Layer> Store for L {
         self.inner().delivered_revision()
     }
 
+    fn guarantees(&self) -> crate::Guarantees {
+        self.inner().guarantees()
+    }
+
     fn known_compaction(&self) -> Revision {
         self.inner().known_compaction()
     }
@@ -220,6 +224,10 @@ impl<L: Layer> Store for L {
 
     async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
         self.inner().unlisted_members().await
+    }
+
+    async fn member_readers(&self) -> Result<Vec<Box<dyn crate::MemberReader>>, Error> {
+        self.inner().member_readers().await
     }
 
     async fn quota(&self) -> Result<Option<u64>, Error> {

@@ -272,7 +272,7 @@ impl Cache {
         };
         // Each get sends at most one request. While the cache keeps up with the store, concurrent ones share it.
         let latest = async {
-            if !rereads && self.is_live() && self.has(self.asking.seen()) {
+            if !rereads && self.is_live() && self.has(self.asking.seen()) && self.store.guarantees().current_revisions {
                 match self.asking.revision_or_key(&*self.store, Some(key)).await? {
                     Asked::Own(found, revision) => return Ok((found.map(|kv| self.entry_of(kv)), revision)),
                     Asked::Shared(revision) if self.has(revision) => {
@@ -294,6 +294,16 @@ impl Cache {
         }
     }
 
+    /// Like [`Cache::get`] of the latest state, in one round trip. Writers would wait in vain to share a request, since
+    /// their own writes keep the cache behind.
+    pub async fn get_unshared(&self, key: &str) -> Result<Option<CacheEntry>, CacheError> {
+        if self.is_current() || self.phase() == Phase::Stopped {
+            return self.get(key, ReadAt::Latest).await;
+        }
+        let (found, _) = self.store.get(key).await.map_err(CacheError::Store)?;
+        Ok(found.map(|kv| self.entry_of(kv)))
+    }
+
     /// Runs the slow path of [`Cache::get`].
     async fn get_in_time(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, CacheError> {
         Ok(self.in_time(at, Some(Listed::key(key)), &mut false).await?.part().get(key).cloned())
@@ -312,7 +322,11 @@ impl Cache {
         if after > self.revision() {
             // A revision that the store has not reached is from before a restore, and its watch would miss changes.
             let current = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
-            if after > current {
+            if after <= current {
+                return Ok(());
+            }
+            let deadline = Instant::now() + self.shared.options.patience;
+            if self.store.guarantees().current_revisions || Box::pin(self.fresh(after, deadline)).await.is_err() {
                 return Err(CacheError::Expired { asked: after, oldest: current });
             }
         }
@@ -481,12 +495,18 @@ impl Cache {
             if Instant::now() >= deadline {
                 return Err(CacheError::TooLarge { asked: revision, current: self.revision() });
             }
-            if self.store.delivered_revision().is_none() {
-                let asking = self.asking.progress(&*self.store, self.prefix());
-                // If the store does not respond, the deadline applies.
-                let _ = tokio::time::timeout_at(deadline, asking).await;
+            let ask = async {
+                if self.store.delivered_revision().is_none() {
+                    self.asking.progress(&*self.store, self.prefix()).await;
+                }
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+            };
+            // The answer to an earlier request may be enough, so a read never waits for its own turn to ask.
+            tokio::select! {
+                biased;
+                () = fresh => {}
+                _ = tokio::time::timeout_at(deadline, ask) => {}
             }
-            let _ = tokio::time::timeout_at(deadline.min(Instant::now() + PROGRESS_INTERVAL), fresh).await;
         }
     }
 

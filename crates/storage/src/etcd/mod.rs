@@ -45,7 +45,7 @@ use traces::Dial;
 
 use self::{
     address::Security,
-    convert::{Failure, key_value, prefix_end},
+    convert::{Failure, key_value, keys_of, keys_request, prefix_end},
     dial::Dialer,
     lease::Leases,
     members::{Link, Members},
@@ -59,7 +59,8 @@ pub use self::{
     migration::Export,
 };
 use crate::{
-    Epoch, Error, Expect, KeyValue, Range, RangeResult, RangeSummary, Revision, Sink, Store, StoreStatus, Watch, limits,
+    Epoch, Error, Expect, KeyValue, Progress, Range, RangeResult, RangeSummary, Revision, Sink, Store, StoreStatus,
+    Watch, limits,
 };
 
 /// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
@@ -233,7 +234,9 @@ impl Etcd {
             if at.is_none() {
                 at = Some(revision);
                 // If no key follows `from`, kine before v0.16.0 starts over, except in a read at a revision.
-                if kvs.first().is_some_and(|first| first.key() < from.as_slice()) {
+                let has_started_over = kvs.first().is_some_and(|first| first.key() < from.as_slice());
+                // kine counts the remaining keys in a later query, and reports the revision of that one.
+                if has_started_over || answer.more() && !link.guarantees.complete_reads {
                     continue;
                 }
             }
@@ -412,17 +415,11 @@ impl Store for Etcd {
     }
 
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
-        let Range { prefix, start, limit, at } = range;
-        let at = at.unwrap_or(0);
-        let options = GetOptions::new().with_range(prefix_end(&prefix)).with_keys_only();
-        let options = options.with_limit(limit as i64).with_revision(at as i64);
-        let from = start.as_deref().unwrap_or_default().max(prefix.as_str()).max("\0");
-        let (mut answer, revision, _) = match self.shared.get(from.as_bytes(), &options).await {
-            Ok(answered) => answered,
-            Err(failed) => return Err(self.shared.explain(failed, at).await),
-        };
-        let items = answer.take_kvs().into_iter().map(key_value).collect::<Result<Vec<_>, _>>()?;
-        Ok(RangeResult { remaining: (answer.count() as usize).saturating_sub(items.len()), items, revision })
+        let (from, options) = keys_request(&range);
+        match self.shared.get(from.as_bytes(), &options).await {
+            Ok((answer, ..)) => keys_of(answer),
+            Err(failed) => Err(self.shared.explain(failed, range.at.unwrap_or(0)).await),
+        }
     }
 
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
@@ -449,7 +446,7 @@ impl Store for Etcd {
     }
 
     fn is_progress_costly(&self, after: Revision) -> bool {
-        if !self.shared.members.is_any_loose() {
+        if self.guarantees().progress != Progress::Loose {
             return false;
         }
         let history = self.shared.members.history();
@@ -466,10 +463,14 @@ impl Store for Etcd {
                 let newest = answer.kvs().first().map_or(0, |kv| kv.mod_revision() as Revision);
                 Ok(Some(RangeSummary { keys: answer.count() as usize, newest, revision }))
             }
-            // SQL gateways have neither filters nor sorting.
+            // Other implementations of etcd's API may have neither filters nor sorting.
             Err(Failure::Final(Error::Unavailable(_))) if self.shared.members.is_reachable() => Ok(None),
             Err(failed) => Err(failed.into()),
         }
+    }
+
+    fn guarantees(&self) -> crate::Guarantees {
+        self.shared.members.guarantees()
     }
 
     fn known_compaction(&self) -> Revision {
@@ -520,6 +521,10 @@ impl Store for Etcd {
 
     async fn unlisted_members(&self) -> Result<Option<Vec<(String, crate::MemberHealth)>>, Error> {
         self.shared.members.unlisted(&self.shared.options).await
+    }
+
+    async fn member_readers(&self) -> Result<Vec<Box<dyn crate::MemberReader>>, Error> {
+        self.shared.members.readers(&self.shared.options).await
     }
 
     async fn quota(&self) -> Result<Option<u64>, Error> {
