@@ -1,24 +1,27 @@
 //! Moves slow work off the reactor. Its threads serve all clients, so no request may block one for more than a few
 //! milliseconds.
 //!
-//! Work on large documents runs a few requests at a time, one per CPU, on threads that the runtime swaps out of the
-//! reactor ([`tokio::task::block_in_place`]). Requests wait for a turn in per-client queues served round-robin, so many
-//! large requests from one client do not delay another's. A turn lasts until the request completes or waits on
-//! something else (the store, a webhook), then passes to the next.
+//! Work on large documents runs a few requests at a time, on threads that the runtime swaps out of the reactor
+//! ([`tokio::task::block_in_place`]). Requests wait for a turn in a queue for each user, so neither many large requests
+//! nor slow ones delay another user's. A turn lasts until the request completes or waits on something else (the store,
+//! a webhook), then passes to the next.
 //!
 //! Small documents, the vast majority, are never offloaded.
 
+mod turns;
+
 use std::{
     cell::Cell,
-    collections::VecDeque,
     future::{Future, poll_fn},
     pin::Pin,
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::LazyLock,
     task::Poll,
 };
 
-use apimachinery::{Str, meta::status::Status};
-use tokio::{runtime, sync::oneshot};
+use apimachinery::meta::status::Status;
+use tokio::runtime;
+
+use self::turns::{Ticket, Turns};
 
 /// The maximum size in bytes of a body processed inline, provided it has at most [`VALUES`] values.
 pub const INLINE: usize = 64 << 10;
@@ -31,20 +34,20 @@ pub const VALUES: usize = 512;
 /// The queue key for rendering objects for requests that were admitted earlier. Watches and conversions share it.
 pub const SHOWN: &str = "";
 
-/// The maximum number of requests waiting for a turn. Each holds the data it has read.
-const MAX_WAITING: usize = 1024;
+static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(platform::capacity::cpus()));
 
 /// Runs slow work on behalf of `who`. The work may await any number of times.
 ///
 /// # Errors
-/// 429 if too much work is already queued.
+/// None: work waits for its turn for as long as the caller does.
 pub async fn run<T>(who: &str, mut work: Pin<&mut (impl Future<Output = T> + Send)>) -> Result<T, Status> {
     if IS_OFF.get() {
         return Ok(work.await); // the caller already holds a slot for each poll
     }
     leave_connection().await;
+    let mut ticket = Ticket::default();
     loop {
-        let turn = turn(who).await?;
+        let turn = TURNS.take(who, &mut ticket).await;
         let polled = poll_fn(|context| {
             Poll::Ready(blocking(|| {
                 let _off = Off::begin();
@@ -63,13 +66,13 @@ pub async fn run<T>(who: &str, mut work: Pin<&mut (impl Future<Output = T> + Sen
 /// Runs synchronous work on an object of the given size, inline if the object is small.
 ///
 /// # Errors
-/// 429 if too much work is already queued.
+/// None: work waits for its turn for as long as the caller does.
 pub async fn sized<T>(who: &str, size: usize, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
     if size <= INLINE || IS_OFF.get() {
         return Ok(work());
     }
     leave_connection().await;
-    let turn = turn(who).await?;
+    let turn = TURNS.take(who, &mut Ticket::default()).await;
     let done = blocking(work);
     drop(turn);
     Ok(done)
@@ -110,11 +113,6 @@ async fn leave_connection() {
     tokio::task::yield_now().await;
 }
 
-async fn turn(who: &str) -> Result<Turn, Status> {
-    static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(platform::capacity::cpus(), MAX_WAITING));
-    TURNS.take(who).await.ok_or_else(|| Status::too_many_requests("too many large requests", 1))
-}
-
 /// Calls a slow function off the reactor threads. A single-threaded runtime (in tests) has no other threads.
 fn blocking<T>(work: impl FnOnce() -> T) -> T {
     let several = |handle: runtime::Handle| handle.runtime_flavor() == runtime::RuntimeFlavor::MultiThread;
@@ -127,153 +125,47 @@ async fn woken() {
     poll_fn(|_| if std::mem::replace(&mut asked, true) { Poll::Ready(()) } else { Poll::Pending }).await;
 }
 
-/// A fixed number of concurrent turns, granted round-robin to waiters.
-#[derive(Clone)]
-struct Turns(Arc<Mutex<State>>);
-
-struct State {
-    free: usize,
-    most_waiting: usize,
-    waiting: usize,
-    /// Each waiting client's requests, in order. Clients with none have no entry.
-    queues: VecDeque<(Str, VecDeque<oneshot::Sender<Turn>>)>,
-}
-
-/// A permit to work, passed to the next waiter on drop. Empty if it was never claimed.
-struct Turn(Option<Turns>);
-
-impl Turns {
-    fn new(count: usize, most_waiting: usize) -> Self {
-        Turns(Arc::new(Mutex::new(State { free: count, most_waiting, waiting: 0, queues: VecDeque::new() })))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Waits for a turn. Returns none if too many requests are waiting.
-    async fn take(&self, who: &str) -> Option<Turn> {
-        let waiting = {
-            let mut state = self.state();
-            if state.free > 0 {
-                state.free -= 1;
-                return Some(Turn(Some(self.clone())));
-            }
-            state.enqueue(who)?
-        };
-        waiting.await.ok()
-    }
-}
-
-impl State {
-    fn enqueue(&mut self, who: &str) -> Option<oneshot::Receiver<Turn>> {
-        if self.waiting >= self.most_waiting {
-            self.forget_gone();
-            if self.waiting >= self.most_waiting {
-                return None;
-            }
-        }
-        let (turn, waiting) = oneshot::channel();
-        match self.queues.iter_mut().find(|(known, _)| known == who) {
-            Some((_, queue)) => queue.push_back(turn),
-            None => self.queues.push_back((who.into(), VecDeque::from([turn]))),
-        }
-        self.waiting += 1;
-        Some(waiting)
-    }
-
-    /// Drops waiters whose clients have disconnected.
-    fn forget_gone(&mut self) {
-        for (_, queue) in &mut self.queues {
-            queue.retain(|turn| !turn.is_closed());
-        }
-        self.queues.retain(|(_, queue)| !queue.is_empty());
-        self.waiting = self.queues.iter().map(|(_, queue)| queue.len()).sum();
-    }
-
-    /// Pops the next waiter from the first queue, which moves to the back.
-    fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
-        let (who, mut queue) = self.queues.pop_front()?;
-        let next = queue.pop_front();
-        if !queue.is_empty() {
-            self.queues.push_back((who, queue));
-        }
-        self.waiting -= usize::from(next.is_some());
-        next
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        let Some(turns) = self.0.take() else { return };
-        loop {
-            let next = {
-                let mut state = turns.state();
-                let Some(next) = state.next() else {
-                    state.free += 1;
-                    return;
-                };
-                next
-            };
-            match next.send(Turn(Some(turns.clone()))) {
-                Ok(()) => return,
-                // The waiter is gone.
-                Err(mut turn) => turn.0 = None,
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::{
         pin::pin,
-        sync::atomic::{AtomicUsize, Ordering},
+        sync::{
+            Arc,
+            atomic::{AtomicUsize, Ordering},
+        },
+        time::Duration,
     };
 
     use futures_util::FutureExt;
 
     use super::*;
 
-    #[tokio::test]
-    async fn those_who_ask_have_turns_in_rotation() {
-        let turns = Turns::new(1, 8);
-        let held = turns.take("a").await.expect("free");
-        let order = Mutex::new(Vec::new());
-        let ask = |who: &'static str, which: usize| {
-            let (turns, order) = (turns.clone(), &order);
-            async move {
-                let turn = turns.take(who).await.expect("room");
-                order.lock().expect("not poisoned").push((who, which));
-                drop(turn);
-            }
-        };
-        let all = async { tokio::join!(ask("a", 1), ask("a", 2), ask("a", 3), ask("b", 1), ask("c", 1)) };
-        let mut all = pin!(all);
-        assert!(all.as_mut().now_or_never().is_none(), "nobody has a turn while it is held");
-        drop(held);
-        all.await;
-        let expect = [("a", 1), ("b", 1), ("c", 1), ("a", 2), ("a", 3)];
-        assert_eq!(*order.lock().expect("not poisoned"), expect);
-    }
-
-    #[tokio::test]
-    async fn who_leaves_the_queue_costs_nobody_a_turn() {
-        let turns = Turns::new(1, 2);
-        let held = turns.take("a").await.expect("free");
-        let mut stays = Box::pin(turns.take("b"));
-        assert!(stays.as_mut().now_or_never().is_none());
-        let mut leaves = Box::pin(turns.take("a"));
-        assert!(leaves.as_mut().now_or_never().is_none());
-        assert!(turns.take("c").await.is_none(), "the queue is full");
-        drop(leaves);
-        let mut comes = Box::pin(turns.take("c"));
-        assert!(comes.as_mut().now_or_never().is_none(), "there is room again");
-        drop(held);
-        drop(stays.await.expect("a turn"));
-        // The turn passed to the next waiter, which releases it unused.
-        drop(comes);
-        assert!(turns.take("d").now_or_never().flatten().is_some());
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn abandoned_work_blocks_no_other_user() {
+        let cpus = platform::capacity::cpus();
+        let (begin, mut begun) = tokio::sync::mpsc::unbounded_channel();
+        let mut requests = tokio::task::JoinSet::new();
+        let mut releases = Vec::new();
+        for _ in 0..cpus + 2_000 {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            releases.push(release);
+            let begin = begin.clone();
+            let endless = async move { begin.send(()).is_ok() && released.recv().is_ok() };
+            requests.spawn(async move { run("slow", pin!(endless)).await });
+        }
+        for _ in 0..cpus {
+            begun.recv().await.expect("a lone user gets every CPU");
+        }
+        let other = || tokio::time::timeout(Duration::from_secs(60), sized("other", usize::MAX, || 1));
+        assert_eq!(other().await, Ok(Ok(1)));
+        requests.abort_all();
+        while requests.len() > cpus {
+            assert!(requests.join_next().await.expect("a request").is_err(), "it has waited until now");
+        }
+        assert_eq!(other().await, Ok(Ok(1)));
+        drop(releases);
+        requests.shutdown().await;
+        assert!(begun.is_empty(), "work that was abandoned in the queue never runs");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

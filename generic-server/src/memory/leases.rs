@@ -1,7 +1,8 @@
 //! The budget for decoding and storing large writes, and the queue for it.
 //!
 //! A flow, one user's writes to one resource, holds no more than it leaves free, so neither a flood nor a slow webhook
-//! blocks the others. A flow's requests are served in order, and the user who holds the least goes first.
+//! blocks the others. All flows of a user leave an eighth of the budget to other users. A flow's requests are served in
+//! order, and the user who holds the least goes first.
 //!
 //! A lease is held while webhooks are called, and a webhook may itself send a large write in the same flow. So when a
 //! flow stalls, its newest requests go first, since they are the ones that the others may be waiting for, and it may
@@ -18,9 +19,6 @@ use tokio::sync::oneshot;
 
 /// The time after which a request that waits for something else counts as stalled.
 const STALL: Duration = Duration::from_millis(250);
-
-/// The maximum number of waiting requests in a flow.
-const MAX_WAITING: usize = 256;
 
 /// A budget in bytes.
 pub(super) struct Leases {
@@ -59,15 +57,12 @@ impl Leases {
         Leases { budget, state: Mutex::new(State { next_id: 0, flows: Vec::new() }) }
     }
 
-    /// Waits for a lease. Returns none if too many requests are waiting.
-    pub(super) async fn take(&'static self, user: &str, resource: &str, bytes: usize) -> Option<Lease> {
+    /// Waits for a lease.
+    pub(super) async fn take(&'static self, user: &str, resource: &str, bytes: usize) -> Lease {
         let (grant, mut granted) = oneshot::channel();
         let lease = {
             let mut state = self.state();
             let (flow, holder) = state.join(user, resource, bytes);
-            if flow.waiting.len() == MAX_WAITING {
-                return None;
-            }
             let id = holder.id;
             flow.waiting.push_back((holder, grant));
             Lease { leases: self, id }
@@ -76,7 +71,7 @@ impl Leases {
             // No event marks the beginning of a stall, so look again after a while.
             self.state().dispatch(self.budget);
             if tokio::time::timeout(STALL, &mut granted).await.is_ok() {
-                return Some(lease);
+                return lease;
             }
         }
     }
@@ -85,9 +80,10 @@ impl Leases {
     pub(super) fn try_take(&'static self, user: &str, resource: &str, bytes: usize) -> Option<Lease> {
         let mut state = self.state();
         let free = self.budget - state.held(|_| true);
+        let of_user = state.held(|flow| flow.user == user);
         let (flow, holder) = state.join(user, resource, bytes);
         let id = holder.id;
-        if !flow.has_room(bytes, free) {
+        if !flow.has_room(bytes, free) || of_user + bytes > user_share(self.budget) {
             state.flows.retain(Flow::is_used);
             return None;
         }
@@ -121,17 +117,23 @@ impl State {
     fn dispatch(&mut self, budget: usize) {
         loop {
             let free = budget - self.held(|_| true);
-            let ready = self.flows.iter().enumerate().filter_map(|(i, flow)| Some((i, flow.next(free, budget)?)));
-            let first = ready.min_by_key(|&(i, at)| {
-                let flow = &self.flows[i];
-                (self.held(|other| other.user == flow.user), flow.waiting[at].0.id)
+            let ready = self.flows.iter().enumerate().filter_map(|(i, flow)| {
+                let at = flow.next(free, budget)?;
+                let (next, _) = &flow.waiting[at];
+                let of_user = self.held(|other| other.user == flow.user);
+                (of_user + next.bytes <= user_share(budget)).then_some((of_user, next.id, i, at))
             });
-            let Some((i, at)) = first else { return };
+            let Some((_, _, i, at)) = ready.min() else { return };
             let (holder, grant) = self.flows[i].waiting.remove(at).expect("found above");
             self.flows[i].holders.push(holder);
             _ = grant.send(()); // a request that is gone is about to drop its lease
         }
     }
+}
+
+/// Returns the most that one user may hold. Slow work keeps its lease even after its deadline.
+fn user_share(budget: usize) -> usize {
+    budget - budget / 8
 }
 
 impl Flow {
@@ -188,7 +190,7 @@ mod tests {
 
     use super::*;
 
-    type Waiting = Pin<Box<dyn Future<Output = Option<Lease>>>>;
+    type Waiting = Pin<Box<dyn Future<Output = Lease>>>;
 
     fn queued(leases: &'static Leases, user: &'static str, resource: &'static str, bytes: usize) -> Waiting {
         let mut waiting: Waiting = Box::pin(leases.take(user, resource, bytes));
@@ -201,31 +203,40 @@ mod tests {
         static LEASES: Leases = Leases::new(80);
         let held = [(); 4].map(|()| LEASES.try_take("a", "pods", 10).expect("room"));
         assert!(LEASES.try_take("a", "pods", 10).is_none());
-        assert!(LEASES.try_take("a", "secrets", 40).is_some() && LEASES.try_take("b", "pods", 40).is_some());
+        assert!(LEASES.try_take("a", "secrets", 30).is_some() && LEASES.try_take("b", "pods", 40).is_some());
         assert!(LEASES.try_take("b", "pods", 41).is_none());
         drop(held);
         assert!(LEASES.state().flows.is_empty());
     }
 
     #[tokio::test]
+    async fn user_leaves_room_for_others() {
+        static LEASES: Leases = Leases::new(80);
+        let _held = (LEASES.take("a", "pods", 40).await, LEASES.take("a", "nodes", 30).await);
+        let _waiting: Vec<_> = (0..600).map(|_| queued(&LEASES, "a", "secrets", 10)).collect();
+        assert!(LEASES.try_take("a", "jobs", 10).is_none());
+        assert!(LEASES.take("b", "pods", 10).now_or_never().is_some());
+    }
+
+    #[tokio::test]
     async fn lightest_user_goes_first() {
         static LEASES: Leases = Leases::new(80);
-        let (_first, second) = (LEASES.take("a", "pods", 40).await, LEASES.take("a", "nodes", 40).await);
+        let (_first, second) = (LEASES.take("a", "pods", 40).await, LEASES.take("a", "nodes", 30).await);
         let gone = queued(&LEASES, "c", "pods", 40);
-        let (mut of_a, of_b) = (queued(&LEASES, "a", "secrets", 40), queued(&LEASES, "b", "pods", 40));
+        let (mut of_a, of_b) = (queued(&LEASES, "a", "secrets", 30), queued(&LEASES, "b", "pods", 40));
         drop((gone, second));
         assert!(of_a.as_mut().now_or_never().is_none());
-        drop(of_b.await.expect("granted"));
-        assert!(of_a.await.is_some());
+        drop(of_b.await);
+        assert!(of_a.now_or_never().is_some());
     }
 
     #[tokio::test]
     async fn stalled_flow_serves_newest() {
         static LEASES: Leases = Leases::new(80);
-        let caller = LEASES.take("a", "pods", 30).await.expect("room");
+        let caller = LEASES.take("a", "pods", 30).await;
         let (mut older, callback) = (queued(&LEASES, "a", "pods", 30), queued(&LEASES, "a", "pods", 30));
         caller.set_idle(Some(Instant::now()));
-        let _callback = callback.await.expect("granted");
+        let _callback = callback.await;
         assert!(older.as_mut().now_or_never().is_none());
     }
 }

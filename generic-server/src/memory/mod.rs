@@ -81,7 +81,7 @@ pub(crate) async fn reserve(
     let needed = needed.min(MAX_LEASE);
     let wait = request.deadline.map_or(MAX_WAIT, |at| at.saturating_duration_since(Instant::now()) * 3 / 4);
     let taken = tokio::time::timeout(wait, LEASES.take(&request.user.name, &request.info.resource, needed));
-    let lease = unless_evicted(&mut body, taken).await?.ok().flatten().ok_or_else(exhausted)?;
+    let lease = unless_evicted(&mut body, taken).await?.map_err(|_| exhausted())?;
     request.extensions.insert(Leased(needed));
     Ok(Some(lease))
 }
