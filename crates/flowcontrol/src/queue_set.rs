@@ -100,6 +100,8 @@ pub struct QueueSet {
     synced: Nanos,
     /// The queue served last; ties go to the next one.
     robin: usize,
+    /// The seats that were given out of order, at the cost of the first in order, since one was last served.
+    seats_overtaking: u64,
     arrivals: usize,
     waiting: usize,
     executing: usize,
@@ -124,6 +126,7 @@ impl QueueSet {
             virtual_time: 0,
             synced: 0,
             robin: 0,
+            seats_overtaking: 0,
             arrivals: 0,
             waiting: 0,
             executing: 0,
@@ -349,12 +352,18 @@ impl QueueSet {
     /// Dispatches as many requests as there are seats for.
     fn dispatch(&mut self, now: Nanos, grants: &mut Vec<Grant>) {
         while self.waiting > 0 && self.seats_in_use < self.limit {
-            let Some(index) = self.next_queue() else { return };
+            let Some(first) = self.first_to_finish(|_, _| true) else { return };
+            let index = self.overtaker(first).unwrap_or(first);
             let queue = &mut self.queues[index];
             let Some(oldest) = queue.oldest() else { return };
             let seats = oldest.work.max_seats();
             if !self.accommodates(seats) {
                 return; // it is next and waits for seats, so narrower requests cannot starve it
+            }
+            if index == first {
+                self.seats_overtaking = 0;
+            } else if !self.is_blocked_anyway(first) {
+                self.seats_overtaking += seats;
             }
             let queue = &mut self.queues[index];
             let Some(request) = queue.pop() else { return };
@@ -369,16 +378,31 @@ impl QueueSet {
         }
     }
 
-    /// Returns the queue to serve next.
+    /// Returns the queue to serve ahead of the one that is first to finish.
     ///
     /// Differs: upstream always takes the first to finish. But a queue is charged for its requests only when they end,
     /// so one that fills the level with long requests stays first for about as long as they take. Here a queue without
     /// seats goes ahead of it, if it asks for fewer than that one holds, and for no more than an equal share.
-    fn next_queue(&self) -> Option<usize> {
-        let first = self.first_to_finish(|_, _| true)?;
+    /// Such queues together take about as many seats from it as it asks for, so that they cannot starve it.
+    fn overtaker(&self, first: usize) -> Option<usize> {
+        if self.seats_overtaking >= self.seats_wanted(first) && !self.is_blocked_anyway(first) {
+            return None;
+        }
         let share = self.limit / self.active_queues.max(1) as u64;
         let held = self.queues[first].seats_in_use;
-        self.first_to_finish(|queue, seats| queue.seats_in_use == 0 && seats < held && seats <= share).or(Some(first))
+        self.first_to_finish(|queue, seats| queue.seats_in_use == 0 && seats < held && seats <= share)
+    }
+
+    /// Returns the seats that must be free for a queue's oldest request.
+    fn seats_wanted(&self, index: usize) -> u64 {
+        self.queues[index].oldest().map_or(0, |oldest| oldest.work.max_seats().min(self.limit))
+    }
+
+    /// Returns whether a queue's oldest request would wait even without the queues that hold less than it asks for.
+    fn is_blocked_anyway(&self, index: usize) -> bool {
+        let wanted = self.seats_wanted(index);
+        let held: u64 = self.queues.iter().map(|queue| queue.seats_in_use).filter(|held| *held >= wanted).sum();
+        held + wanted > self.limit
     }
 
     /// Returns the queue whose oldest request would finish first in virtual time. `is_eligible` gets that one's seats.

@@ -224,6 +224,33 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn wide_request_runs_beside_slow_one(seats in 4_u64..=10, spare in 0_u64..3, flows in 4_u64..8) {
+        let list = |at, runs| Request { at, flow: 1, work: Work::seats(seats), runs };
+        let wide = list(50 * MILLISECOND + 1, MILLISECOND);
+        // The light requests overlap, so their seats never come free at once by chance.
+        let light = (2..2 + flows).flat_map(|flow| steady(flow, flow * MILLISECOND, 10 * MILLISECOND, 100));
+        let all: Vec<Request> = light.chain([list(0, 60_000 * MILLISECOND), wide]).collect();
+        let position = all.iter().filter(|request| request.at < wide.at).count();
+        let outcomes = Simulation::run(queues(64, 1, 1_000), 2 * seats + spare, all);
+        let waited = began(&outcomes[position]).expect("it is queued") - wide.at;
+        prop_assert!(waited <= 100 * MILLISECOND, "waited {} ms", waited / MILLISECOND);
+    }
+}
+
+#[test]
+fn light_flow_uses_seats_that_wide_ones_cannot() {
+    let list = Request { at: 0, flow: 1, work: Work::seats(8), runs: 60_000 * MILLISECOND };
+    let light: Vec<Request> = steady(2, 100 * MILLISECOND, 20 * MILLISECOND, 100).collect();
+    let outcomes = Simulation::run(queues(64, 1, 10), 20, [&[list; 3], &light[..]].concat());
+    for (request, outcome) in light.iter().zip(&outcomes[3..]) {
+        assert_eq!(began(outcome), Some(request.at));
+    }
+}
+
 #[test]
 fn light_flows_leave_a_wide_one_its_share() {
     // Four queues share 64 seats. The wide flow's 16 are enough for 200 of its requests in a second.
