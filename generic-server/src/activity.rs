@@ -34,11 +34,13 @@ pub(crate) struct Activity {
 struct State {
     /// The number of responses that are pending or not fully consumed.
     open: usize,
-    /// How many of those are long-running: watches and streams.
+    /// How many of those are pending. Their handlers have deadlines of their own, unless they are long-running.
+    pending: usize,
+    /// How many are long-running: watches and streams.
     lasting: usize,
     /// What the connection expects while no response is open.
     waits: Waits,
-    /// When a request last began, a response ended, or a head's first byte arrived.
+    /// When a request last began, a response began or ended, or a head's first byte arrived.
     since: Instant,
     /// Whether no request has been seen since a head began.
     unseen: bool,
@@ -61,6 +63,7 @@ enum Waits {
 /// request.
 pub(crate) struct InUse {
     usage: Arc<Activity>,
+    is_pending: bool,
     lasts: bool,
 }
 
@@ -70,7 +73,7 @@ impl Activity {
     pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
         // An HTTP/2 client may connect before it has a request to send.
         let waits = if http2 { Waits::Request } else { Waits::Head };
-        let state = State { open: 0, lasting: 0, waits, since: Instant::now(), unseen: true, body: None };
+        let state = State { open: 0, pending: 0, lasting: 0, waits, since: Instant::now(), unseen: true, body: None };
         Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
     }
 
@@ -82,11 +85,12 @@ impl Activity {
     pub(crate) fn begin(self: &Arc<Self>) -> InUse {
         let mut state = self.state();
         state.open += 1;
+        state.pending += 1;
         state.since = Instant::now();
         state.unseen = false;
         drop(state);
         self.guest.iter().for_each(Guest::is_served);
-        InUse { usage: self.clone(), lasts: false }
+        InUse { usage: self.clone(), is_pending: true, lasts: false }
     }
 
     /// Records incoming bytes. Returns whether they start a head.
@@ -136,6 +140,8 @@ impl Activity {
             (0, Waits::Head, None) => Some(state.since + HEAD_TIMEOUT),
             (0, Waits::Request, None) => Some(state.since + IDLE_TIMEOUT),
             (_, _, _) if state.lasting > 0 => None,
+            // An upload or a proxied request may take any time. Looking again later saves a wakeup for each response.
+            (_, _, _) if state.pending > 0 => Some(Instant::now() + GRACE),
             // Stalled: the newest request has timed out, and the client has not consumed its response.
             (_, _, _) => Some(state.since + self.request_timeout + GRACE),
         }
@@ -165,6 +171,13 @@ impl Activity {
 }
 
 impl InUse {
+    /// Records that the handler has returned a response, which the client now has to read.
+    pub(crate) fn responds(&mut self) {
+        let mut state = self.usage.state();
+        state.pending -= usize::from(std::mem::take(&mut self.is_pending));
+        state.since = Instant::now();
+    }
+
     /// Marks the response as long-running, keeping the connection in use until it ends.
     pub(crate) fn lasts(&mut self) {
         if !self.lasts {
@@ -178,6 +191,7 @@ impl Drop for InUse {
     fn drop(&mut self) {
         let mut state = self.usage.state();
         state.open -= 1;
+        state.pending -= usize::from(self.is_pending);
         state.lasting -= usize::from(self.lasts);
         state.since = Instant::now();
         if state.waits == Waits::Head {
@@ -215,11 +229,26 @@ mod tests {
         assert!(usage.read());
         assert!(!usage.read() && usage.in_head());
         assert_eq!(lasts(&usage, None).await, (32, true), "the next head");
-        let open = usage.begin();
+        let mut open = usage.begin();
+        open.responds();
         assert!(!usage.in_head());
         assert_eq!(lasts(&usage, None).await, (90, false), "an answer that nobody takes");
         drop(open);
         assert_eq!(lasts(&usage, Some(Instant::now())).await, (1, true), "told to go");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pending_request_keeps_its_connection() {
+        for (http2, told) in [(false, None), (true, None), (true, Some(Instant::now()))] {
+            let usage = Activity::new(http2, TIMEOUT, None);
+            let mut upload = usage.begin();
+            drop(usage.begin());
+            let respond = async {
+                tokio::time::sleep(Duration::from_secs(3601)).await;
+                upload.responds();
+            };
+            assert_eq!(tokio::join!(lasts(&usage, told), respond).0, (3601 + 90, false));
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -74,6 +74,8 @@ const MAX_HEADER_LIST: u32 = (1 << 20) + 320;
 /// and end the connection. Go's server runs one handler for each stream and queues four.
 const MAX_CANCELLED_PER_STREAM: usize = 5;
 
+const UNREAD: &str = "the client did not read a response within the request timeout";
+
 /// Connection settings from the serving flags.
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
@@ -386,7 +388,9 @@ where
             ended = turns.within(connection.as_mut(), &stream) => return ended.map_err(Into::into),
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
             () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
-            idle = usage.overdue(told) => if !idle || told.is_some() {
+            idle = usage.overdue(told) => if !idle {
+                return Err(UNREAD.into());
+            } else if told.is_some() {
                 return Ok(());
             },
         }
@@ -449,7 +453,9 @@ where
             ended = connection.as_mut() => return ended.map_err(Into::into),
             () = closing(), if told.is_none() => {}
             () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
-            idle = usage.overdue(told) => if !idle || told.is_some() {
+            idle = usage.overdue(told) => if !idle {
+                return Err(UNREAD.into());
+            } else if told.is_some() {
                 return Ok(());
             },
         }
@@ -487,6 +493,7 @@ where
         request.extensions_mut().insert(peer);
         (server.service)(request).await
     };
+    in_use.responds();
     for (name, value) in &server.options.response_headers {
         response.headers_mut().insert(name.clone(), value.clone());
     }
