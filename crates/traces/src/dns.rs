@@ -17,8 +17,9 @@ use thread_safe::lock;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// The concurrent lookups of names that resolved last time, and as many of other names. Names that never resolve thus
-/// cannot hold up those of etcd or of a working webhook.
-const MAX_THREADS: usize = 32;
+/// cannot hold up those of etcd or of a working webhook. With one silent name server, each lookup takes five seconds,
+/// and this many resolve 5,000 nodes within [`TIMEOUT`].
+const MAX_THREADS: usize = 1024;
 /// The names that are remembered for that.
 const MAX_KNOWN: usize = 10_000;
 /// The time that a caller waits, as with Go's default dialer.
@@ -169,7 +170,7 @@ fn listed(file: &str, host: &str) -> Vec<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use std::sync::{
-        OnceLock,
+        Barrier, OnceLock,
         atomic::{AtomicUsize, Ordering::SeqCst},
     };
 
@@ -190,8 +191,8 @@ mod tests {
             Err(Cause::NameServers)
         });
         let mut waiting = JoinSet::new();
-        for (names, threads) in [(1, 1), (100, MAX_THREADS)] {
-            for number in 0..100 {
+        for (names, threads) in [(1, 1), (2 * MAX_THREADS, MAX_THREADS)] {
+            for number in 0..2 * MAX_THREADS {
                 waiting.spawn(async move { RESOLVER.resolve(&format!("silent{}.test", number % names)).await });
             }
             while SILENT.load(SeqCst) < threads {
@@ -203,6 +204,21 @@ mod tests {
         RECOVERED.get_or_init(|| ());
         assert!(waiting.join_all().await.iter().all(|answer| *answer == Err(Cause::NameServers)));
         assert!(lock(&RESOLVER.running).is_empty());
+    }
+
+    #[tokio::test]
+    async fn slow_lookups_of_many_nodes_overlap() {
+        // A fifth of the largest cluster, since five lookups in a row fit into the timeout.
+        const NODES: usize = 1_000;
+        static ALL_ASKED: Barrier = Barrier::new(NODES);
+        static RESOLVER: Resolver = Resolver::new(|_| {
+            ALL_ASKED.wait();
+            Ok(Vec::new())
+        });
+        let resolve = |number| async move { RESOLVER.resolve(&format!("node{number}.test")).await };
+        let lookups: JoinSet<_> = (0..NODES).map(resolve).collect();
+        let answers = tokio::time::timeout(4 * TIMEOUT, lookups.join_all()).await.expect("none waits for another");
+        assert!(answers.iter().all(Result::is_ok));
     }
 
     #[test]
