@@ -36,9 +36,10 @@ impl Flood {
         match self {
             Flood::Gets => Request::get(format!("{maps}/map-0")),
             Flood::Cel => {
-                let widget = json!({"apiVersion": "flood.test/v1", "kind": "Widget", "metadata": {"name": "widget"},
-                    "ports": (0..200).collect::<Value>()});
-                Request::create_json("/apis/flood.test/v1/namespaces/default/widgets?dryRun=All", &widget)
+                let widget = json!({"apiVersion": "flood.test/v1", "kind": "Widget",
+                    "metadata": {"generateName": "widget-"}, "ports": (0..200).collect::<Value>()});
+                // A dry run would never wait for the store, and then for a CPU again.
+                Request::create_json("/apis/flood.test/v1/namespaces/default/widgets", &widget)
             }
             Flood::Lists => Request::get(maps),
             Flood::Gzip => Request::get(maps).accept_gzip(),
