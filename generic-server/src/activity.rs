@@ -38,6 +38,8 @@ struct State {
     pending: usize,
     /// How many are long-running: watches and streams.
     lasting: usize,
+    /// Whether it has carried a stream that its client may pause for any time, such as a log.
+    has_streamed: bool,
     /// What the connection expects while no response is open.
     waits: Waits,
     /// When a request last began, a response began or ended, or a head's first byte arrived.
@@ -73,7 +75,16 @@ impl Activity {
     pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
         // An HTTP/2 client may connect before it has a request to send.
         let waits = if http2 { Waits::Request } else { Waits::Head };
-        let state = State { open: 0, pending: 0, lasting: 0, waits, since: Instant::now(), unseen: true, body: None };
+        let state = State {
+            open: 0,
+            pending: 0,
+            lasting: 0,
+            has_streamed: false,
+            waits,
+            since: Instant::now(),
+            unseen: true,
+            body: None,
+        };
         Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
     }
 
@@ -147,6 +158,17 @@ impl Activity {
         }
     }
 
+    /// Restarts the idle timeout, and returns true, if the end of a paused stream may still be in the send buffers. The
+    /// connection must then be left to close by itself once they are empty.
+    pub(crate) fn extend_for_stream(&self) -> bool {
+        let mut state = self.state();
+        let extends = state.has_streamed && state.waits == Waits::Request;
+        if extends {
+            state.since = Instant::now();
+        }
+        extends
+    }
+
     /// Waits until only long-running responses are open, and the others have had time to leave the buffers.
     pub(crate) async fn only_streams(&self) {
         let has_only_streams = || {
@@ -176,6 +198,11 @@ impl InUse {
         let mut state = self.usage.state();
         state.pending -= usize::from(std::mem::take(&mut self.is_pending));
         state.since = Instant::now();
+    }
+
+    /// Marks the response as a stream that its client may pause for any time.
+    pub(crate) fn streams(&self) {
+        self.usage.state().has_streamed = true;
     }
 
     /// Marks the response as long-running, keeping the connection in use until it ends.

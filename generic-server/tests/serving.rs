@@ -11,8 +11,8 @@ use bytes::Bytes;
 use generic_server::{
     Body,
     transport::{
-        BindOptions, CertificateFiles, ConnectionOptions, Lifecycle, Listener, Peer, ShutdownOptions, SniCertificate,
-        Tls, TlsOptions, serve,
+        BindOptions, CertificateFiles, ConnectionOptions, Lasting, Lifecycle, Listener, Peer, ShutdownOptions,
+        SniCertificate, Tls, TlsOptions, serve,
     },
 };
 use http::{Request, Response, StatusCode};
@@ -655,4 +655,46 @@ async fn a_client_that_stops_reading_holds_back_the_producer_and_nobody_else() {
     let response = sender.send_request(get("/")).await.expect("another stream is served");
     assert_eq!(text(response).await, "ok");
     drop(stalled);
+}
+
+/// Lets an hour pass at once. The clock runs otherwise, since a paused one would jump whenever a socket is waited for.
+async fn skip_an_hour() {
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(3600)).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn late_response_waits_for_its_reader_only_if_it_is_a_stream() {
+    /// More than the sockets hold. As one piece, it ends up in the connection's own buffer.
+    const SIZE: usize = 32 << 20;
+    let late = |request: Request<Incoming>| async move {
+        skip_an_hour().await;
+        let mut response = Response::new(Body::full(vec![0; SIZE]));
+        if request.uri().path() == "/log" {
+            response.extensions_mut().insert(Lasting);
+        }
+        response
+    };
+    let authority = Authority::new("ca");
+    let server = start(authority.options(), ConnectionOptions::default(), ShutdownOptions::default(), late);
+    for alpn in [&b"h2"[..], b"http/1.1"] {
+        for (path, expected) in [("/log", Some(SIZE)), ("/list", None)] {
+            let client = Client { alpn, ..Client::default() };
+            let stream = client.connect(&server, &authority.certificate).await.expect("connects");
+            let mut request = get(path);
+            request.headers_mut().insert("host", "localhost".parse().expect("a value"));
+            let response = if alpn == b"h2" {
+                http2(stream).await.send_request(request).await
+            } else {
+                let connected = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+                let (mut sender, connection) = connected.expect("HTTP/1.1");
+                tokio::spawn(connection);
+                sender.send_request(request).await
+            };
+            let body = response.expect("a response").into_body();
+            skip_an_hour().await;
+            assert_eq!(body.collect().await.ok().map(|body| body.to_bytes().len()), expected, "{path}");
+        }
+    }
 }

@@ -392,6 +392,9 @@ where
                 return Err(UNREAD.into());
             } else if told.is_some() {
                 return Ok(());
+            } else if usage.extend_for_stream() {
+                connection.as_mut().graceful_shutdown();
+                continue;
             },
         }
         told = Some(Instant::now());
@@ -457,6 +460,9 @@ where
                 return Err(UNREAD.into());
             } else if told.is_some() {
                 return Ok(());
+            } else if usage.extend_for_stream() {
+                connection.as_mut().graceful_shutdown();
+                continue;
             },
         }
         told = Some(Instant::now());
@@ -502,6 +508,9 @@ where
     }
     if response.extensions_mut().remove::<Lasting>().is_some() {
         in_use.lasts();
+        if response.status().is_success() && response.extensions().get::<OnStall>().is_none() {
+            in_use.streams();
+        }
     }
     match response.extensions_mut().remove::<OnStall>() {
         // A stalled watch no longer keeps its connection from being closed as idle.
