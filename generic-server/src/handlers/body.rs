@@ -106,7 +106,7 @@ async fn receive(request: &mut Request) -> Result<(Bytes, Option<Buffered>), Sta
     let Some(mut body) = request.body.take() else { return Ok((Bytes::new(), None)) };
     let announced = request.header(http::header::CONTENT_LENGTH).and_then(|l| l.parse::<usize>().ok());
     if announced.is_none_or(|announced| announced <= LIMIT)
-        && let Some(whole) = collect(&mut body, announced.unwrap_or(LIMIT), &request.user.name).await?
+        && let Some(whole) = collect(&mut body, announced.unwrap_or(LIMIT), request).await?
     {
         return Ok(whole);
     }
@@ -119,7 +119,7 @@ async fn receive(request: &mut Request) -> Result<(Bytes, Option<Buffered>), Sta
 async fn collect(
     body: &mut RequestBody,
     expected: usize,
-    user: &str,
+    request: &Request,
 ) -> Result<Option<(Bytes, Option<Buffered>)>, Status> {
     let (mut first, mut all, mut buffered) = (Bytes::new(), Vec::new(), None);
     while let Some(frame) = unless_evicted(&mut buffered, body.frame()).await? {
@@ -133,13 +133,17 @@ async fn collect(
             first = data; // small single-chunk bodies are not copied
             continue;
         }
-        if length > all.capacity() {
-            let capacity = (2 * length).max(offload::INLINE).min(expected).max(length);
-            if capacity > offload::INLINE {
-                buffered.get_or_insert_with(|| Buffered::new(user)).grow_to(capacity)?;
-            }
-            all.reserve_exact(capacity - all.len());
+        let mut capacity = all.capacity();
+        if length > capacity {
+            capacity = (2 * length).max(offload::INLINE).min(expected).max(length);
         }
+        if capacity > offload::INLINE {
+            let buffered = buffered.get_or_insert_with(|| Buffered::new(&request.user.name));
+            if !buffered.try_grow_to(capacity) {
+                Box::pin(memory::wait_for_room(request, buffered, expected.max(capacity))).await?;
+            }
+        }
+        all.reserve_exact(capacity - all.len());
         all.extend_from_slice(&std::mem::take(&mut first));
         all.extend_from_slice(&data);
     }

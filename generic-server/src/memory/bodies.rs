@@ -1,25 +1,30 @@
 //! The budget for large request bodies that are arriving, or waiting to be decoded.
 //!
-//! When it is used up, a body evicts another, whose request ends with a 429: the newest of a user who holds more, or
-//! else one whose sender is slow. If there is neither, the body itself is refused.
+//! When it is used up, bodies wait unread, and the user who holds the least goes first. A body that has waited gets room
+//! for all of its rest, and one may exceed the budget, so that half-read bodies cannot wait for each other.
+//!
+//! A waiting body evicts one whose sender has stalled, or, if the queue stands still, the newest of a user who holds
+//! more. That request ends with a 429.
 
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use apimachinery::{Str, meta::status::Status};
 use platform::capacity;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use crate::grants::{Grant, Withdrawal};
 
 /// The smallest budget, in bytes: 32 bodies of the maximum size.
 const BUDGET: usize = 96 << 20;
 
-/// The time after which a body that is still arriving counts as slow.
-const SLOW: Duration = Duration::from_secs(1);
+/// The time without data after which a sender has stalled. A busy client with hundreds of uploads pauses each for seconds.
+const SLOW: Duration = Duration::from_secs(10);
+/// The time without a grant after which the queue stands still.
+const STANDSTILL: Duration = Duration::from_secs(1);
 /// The time after which the body of a long-running request can be evicted.
 const SLOW_STREAM: Duration = Duration::from_secs(60);
 
@@ -47,12 +52,16 @@ struct State {
     next_id: u64,
     /// The bodies, oldest first.
     all: BTreeMap<u64, Body>,
+    /// The bodies that wait for room, with their whole sizes.
+    waiting: BTreeMap<u64, (usize, oneshot::Sender<()>)>,
+    /// When one of them last got it.
+    granted: Option<Instant>,
 }
 
 struct Body {
     user: Str,
     bytes: usize,
-    /// When it began to arrive; `None` once it is complete.
+    /// When it began or last made progress; `None` while it waits for room, and once it is complete.
     arriving: Option<Instant>,
     /// Tells the request when it is dropped.
     _evict: oneshot::Sender<()>,
@@ -85,15 +94,46 @@ impl Buffered {
         STREAMED.streamed(user, bytes).ok_or_else(refused)
     }
 
-    /// Grows the body to this many bytes, evicting others if necessary.
+    /// Notes that data has arrived, and makes the body at least this many bytes large if there is room.
+    pub(crate) fn try_grow_to(&self, bytes: usize) -> bool {
+        let state = &mut *self.bodies.state();
+        let Some(body) = state.all.get_mut(&self.id) else { return false };
+        let more = bytes.saturating_sub(body.bytes);
+        if more > 0 && state.used + more > self.bodies.budget {
+            return false;
+        }
+        body.arriving = Some(Instant::now());
+        body.bytes += more;
+        state.used += more;
+        true
+    }
+
+    /// Waits until there is room for the whole body, which has at most this many bytes.
     ///
     /// # Errors
-    /// 429 if there is no room.
-    pub(crate) fn grow_to(&self, bytes: usize) -> Result<(), Status> {
+    /// 429 if the body is evicted first.
+    pub(super) async fn wait_for(&self, whole: usize) -> Result<(), Status> {
+        let (grant, mut granted) = oneshot::channel();
+        {
+            let mut state = self.bodies.state();
+            state.all.get_mut(&self.id).ok_or_else(refused)?.arriving = None;
+            state.waiting.insert(self.id, (whole, grant));
+        }
+        loop {
+            // No event marks the beginning of a stall, so look again after a while.
+            self.bodies.dispatch();
+            if let Ok(outcome) = tokio::time::timeout(STANDSTILL, &mut granted).await {
+                return outcome.map_err(|_| refused());
+            }
+        }
+    }
+
+    /// Grows a body that cannot wait to this many bytes, evicting others if necessary.
+    fn grow_to(&self, bytes: usize) -> Result<(), Status> {
         let mut state = self.bodies.state();
         let more = bytes - state.all.get(&self.id).ok_or_else(refused)?.bytes;
         while state.used + more > self.bodies.budget {
-            let victim = state.victim(self.id, more, self.bodies.slow).ok_or_else(refused)?;
+            let victim = state.of_heavier_user(self.id, more).ok_or_else(refused)?;
             state.remove(victim);
         }
         state.used += more;
@@ -110,6 +150,7 @@ impl Buffered {
 impl Drop for Buffered {
     fn drop(&mut self) {
         self.bodies.state().remove(self.id);
+        self.bodies.dispatch();
     }
 }
 
@@ -126,14 +167,24 @@ pub(crate) async fn unless_evicted<T>(body: &mut Option<Buffered>, wait: impl Fu
     }
 }
 
-fn refused() -> Status {
+pub(super) fn refused() -> Status {
     let budget = capacity::by_memory(BUDGET);
     Status::too_many_requests(format!("too many large requests: the limit on buffered bodies is {budget} bytes"), 1)
 }
 
 impl Bodies {
     const fn new(budget: usize, slow: Duration) -> Self {
-        Bodies { budget, slow, state: Mutex::new(State { used: 0, next_id: 0, all: BTreeMap::new() }) }
+        Bodies {
+            budget,
+            slow,
+            state: Mutex::new(State {
+                used: 0,
+                next_id: 0,
+                all: BTreeMap::new(),
+                waiting: BTreeMap::new(),
+                granted: None,
+            }),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -149,6 +200,31 @@ impl Bodies {
             .all
             .insert(id, Body { user: user.into(), bytes: 0, arriving: Some(Instant::now()), _evict, withdrawal: None });
         Buffered { bodies: self, id, evicted }
+    }
+
+    /// Gives room to waiting bodies while there is any, or any can be made.
+    fn dispatch(&self) {
+        let state = &mut *self.state();
+        while !state.waiting.is_empty() {
+            let held = state.held();
+            let of_user = |body: &Body| held[body.user.as_str()];
+            let first = state.waiting.iter().min_by_key(|(id, _)| of_user(&state.all[*id]));
+            let (&id, (whole, _)) = first.expect("the queue is not empty");
+            let more = whole.saturating_sub(state.all[&id].bytes);
+            if state.used <= self.budget {
+                state.grant(id, more);
+                continue;
+            }
+            let own = of_user(&state.all[&id]);
+            let stalled = state.all.iter().find(|(_, body)| body.is_slow(self.slow) && of_user(body) >= own);
+            let victim = match stalled {
+                Some((stalled, _)) => Some(*stalled),
+                None if state.granted.is_some_and(|at| at.elapsed() >= STANDSTILL) => state.of_heavier_user(id, more),
+                None => None,
+            };
+            let Some(victim) = victim else { return };
+            state.remove(victim);
+        }
     }
 
     fn streamed(&'static self, user: &str, bytes: usize) -> Option<(Buffered, Grant)> {
@@ -176,7 +252,18 @@ impl Body {
 }
 
 impl State {
+    fn grant(&mut self, id: u64, more: usize) {
+        let (_, grant) = self.waiting.remove(&id).expect("it waits");
+        let body = self.all.get_mut(&id).expect("a removed body leaves the queue");
+        body.bytes += more;
+        body.arriving = Some(Instant::now());
+        self.granted = body.arriving;
+        self.used += more;
+        _ = grant.send(()); // a request that is gone is about to drop its body
+    }
+
     fn remove(&mut self, id: u64) -> Option<Body> {
+        self.waiting.remove(&id);
         self.all.remove(&id).inspect(|body| self.used -= body.bytes)
     }
 
@@ -187,19 +274,20 @@ impl State {
         held
     }
 
-    /// Chooses the body that makes room for `more` bytes of the body `id`.
-    fn victim(&self, id: u64, more: usize, slow: Duration) -> Option<u64> {
+    /// Returns the newest body of the user who holds the most, unless the user of `id` would hold as much with `more`.
+    fn of_heavier_user(&self, id: u64, more: usize) -> Option<u64> {
         let held = self.held();
         let own = held[self.all.get(&id)?.user.as_str()];
         let of_user = |body: &Body| held[body.user.as_str()];
-        let others = || self.all.iter().filter(|(other, _)| **other != id);
-        let of_heaviest = others().max_by_key(|(_, body)| of_user(body)).filter(|(_, body)| of_user(body) > own + more);
-        of_heaviest.or_else(|| others().find(|(_, body)| body.is_slow(slow) && of_user(body) >= own)).map(|(id, _)| *id)
+        let holding = self.all.iter().filter(|(_, body)| body.bytes > 0);
+        let (newest, body) = holding.max_by_key(|(_, body)| of_user(body))?;
+        (of_user(body) > own + more).then_some(*newest)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::{FutureExt as _, future::join_all};
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
@@ -238,12 +326,56 @@ mod tests {
         assert_eq!(OLD.state().used, 0);
     }
 
-    #[test]
-    fn slow_body_makes_room() {
-        static BODIES: Bodies = Bodies::new(30, Duration::ZERO);
-        let mut held = ["light", "a", "a"].map(|user| sent(&BODIES, user, 10).expect("room"));
+    /// Returns a body that may exceed the budget, unless it would have to wait.
+    fn granted(bodies: &'static Bodies, user: &str) -> Option<Buffered> {
+        let body = bodies.begin(user);
+        body.wait_for(10).now_or_never()?.ok()?;
+        Some(body)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_bodies_make_room() {
+        static BODIES: Bodies = Bodies::new(35, Duration::ZERO);
+        let mut held = ["light", "a", "a", "a"].map(|user| granted(&BODIES, user).expect("room"));
         held[1].complete();
-        assert!(sent(&BODIES, "a", 10).is_some());
-        assert_eq!(evicted(&mut held), [false, false, true]);
+        held[3].complete();
+        let mut newest = [granted(&BODIES, "a").expect("a stalled sender is evicted")];
+        assert_eq!(evicted(&mut held), [false, false, true, false]);
+        held.iter().chain(&newest).for_each(Buffered::complete);
+        assert!(granted(&BODIES, "b").is_none());
+        tokio::time::advance(STANDSTILL).await;
+        assert!(granted(&BODIES, "a").is_none() && granted(&BODIES, "b").is_some());
+        assert_eq!(evicted(&mut newest), [true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn burst_waits_within_the_budget() {
+        static BODIES: Bodies = Bodies::new(100, Duration::MAX);
+        let send = async |user: usize, whole: usize| {
+            let body = BODIES.begin(&user.to_string());
+            for bytes in 1..=whole {
+                if !body.try_grow_to(bytes) {
+                    body.wait_for(whole).await.expect("nothing is evicted");
+                }
+                assert!(BODIES.state().used <= 100 + 20);
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        for users in [1, 2, 200] {
+            let burst = join_all((0..200).map(|number| send(number % users, 1 + number % 20)));
+            tokio::time::timeout(SLOW_STREAM, burst).await.expect("no deadlock");
+            assert_eq!(BODIES.state().used, 0);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lightest_user_gets_room_first() {
+        static BODIES: Bodies = Bodies::new(15, Duration::MAX);
+        let [_first, second] = [(); 2].map(|()| granted(&BODIES, "a").expect("room"));
+        let bodies = ["a", "b"].map(|user| BODIES.begin(user));
+        let mut waiting = bodies.each_ref().map(|body| body.wait_for(10).boxed());
+        assert!(waiting.iter_mut().all(|wait| wait.now_or_never().is_none()));
+        drop(second);
+        assert_eq!(waiting.map(|wait| wait.now_or_never()), [None, Some(Ok(()))]);
     }
 }

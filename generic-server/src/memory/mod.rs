@@ -1,9 +1,9 @@
 //! The process-wide bound on the memory of writes. A large write passes through two budgets:
 //!
-//! 1. [`bodies`] counts its body as it arrives. Nothing waits for this budget, because an HTTP/2 stream takes
-//!    memory even while it is not read.
+//! 1. [`bodies`] counts its body as it arrives. One that waits for this budget counts as unread, because an HTTP/2
+//!    stream takes memory even then.
 //! 2. [`leases`] holds an estimate of what decoding and storing it takes, from when the body is complete until the
-//!    response is ready. Requests wait for this one, and a sender's speed has no effect on it.
+//!    response is ready. A sender's speed has no effect on this one.
 //!
 //! Small writes, the vast majority, use neither.
 
@@ -24,7 +24,7 @@ use registry::Change;
 
 pub(crate) use self::bodies::{Buffered, unless_evicted};
 use self::leases::{Lease, Leases};
-use crate::request::Request;
+use crate::{request::Request, transport::STREAM_WINDOW};
 
 /// The estimate up to which a write needs no lease.
 pub(crate) const FREE: usize = 1 << 20;
@@ -66,6 +66,20 @@ pub(crate) fn count_any(document: &[u8], wanted: &[u8]) -> usize {
     document.chunks(224).map(|chunk| wanted.iter().map(|one| count(chunk, *one)).sum::<usize>()).sum()
 }
 
+/// Waits until there is room for a body of at most `whole` bytes.
+///
+/// # Errors
+/// 429 if too many bodies wait, if this one is evicted, or after three quarters of the request's remaining time.
+pub(crate) async fn wait_for_room(request: &Request, body: &Buffered, whole: usize) -> Result<(), Status> {
+    let mut unread = Some(Buffered::unread(&request.user.name, whole.min(STREAM_WINDOW as usize))?);
+    let room = tokio::time::timeout(max_wait(request), body.wait_for(whole));
+    unless_evicted(&mut unread, room).await?.map_err(|_| bodies::refused())?
+}
+
+fn max_wait(request: &Request) -> Duration {
+    request.deadline.map_or(MAX_WAIT, |at| at.saturating_duration_since(Instant::now()) * 3 / 4)
+}
+
 /// Waits until there is memory for a write. Its body leaves the budget for bodies then.
 ///
 /// # Errors
@@ -79,8 +93,8 @@ pub(crate) async fn reserve(
         return Ok(None);
     }
     let needed = needed.min(MAX_LEASE);
-    let wait = request.deadline.map_or(MAX_WAIT, |at| at.saturating_duration_since(Instant::now()) * 3 / 4);
-    let taken = tokio::time::timeout(wait, LEASES.take(&request.user.name, &request.info.resource, needed));
+    let taken =
+        tokio::time::timeout(max_wait(request), LEASES.take(&request.user.name, &request.info.resource, needed));
     let lease = unless_evicted(&mut body, taken).await?.map_err(|_| exhausted())?;
     request.extensions.insert(Leased(needed));
     Ok(Some(lease))

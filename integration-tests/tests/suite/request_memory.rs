@@ -282,7 +282,6 @@ fn stalled_senders_block_nobody() {
     let review = format!("{{{}}}", " ".repeat(1 << 20));
     let request = head("/apis/authentication.k8s.io/v1/selfsubjectreviews", "bobtoken", review.len()) + &review;
     assert_eq!(raw(port, request.as_bytes()).expect("an answer").status, 201);
-    thread::sleep(Duration::from_secs(1)); // after which a sender counts as slow
     assert_eq!(server.send("POST", MAPS, JSON, config_map("large", 1_000_000)).status, 201);
     server.assert_peak_below(160);
 }
