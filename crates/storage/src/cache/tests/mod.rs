@@ -44,6 +44,15 @@ impl Decode for Words {
     }
 }
 
+/// Makes large objects that share their memory.
+struct Large(Bytes);
+
+impl Decode for Large {
+    fn decode(&self, _: &str, _: &Bytes, _: Revision) -> Result<Decoded, DecodeError> {
+        Ok(Decoded { bytes: self.0.clone(), ..Decoded::default() })
+    }
+}
+
 const PREFIX: &str = "/r/things/";
 
 fn options() -> CacheOptions {

@@ -40,15 +40,6 @@ async fn paused_watcher_holds_only_unsent_objects() {
     }
 }
 
-/// Makes large objects that share their memory.
-struct Large(Bytes);
-
-impl Decode for Large {
-    fn decode(&self, _: &str, _: &Bytes, _: Revision) -> Result<Decoded, DecodeError> {
-        Ok(Decoded { bytes: self.0.clone(), ..Decoded::default() })
-    }
-}
-
 #[tokio::test]
 async fn paused_watcher_is_evicted_beyond_the_budget() {
     let count = platform::capacity::by_memory(100);

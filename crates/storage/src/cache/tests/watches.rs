@@ -295,23 +295,20 @@ async fn stopping_ends_watchers_however_many() {
 
 #[tokio::test]
 async fn frames_are_shared_while_they_are_hot_and_not_kept_beyond() {
-    let (store, cache) = memory_and_cache().await;
-    let mut watchers = Vec::new();
-    for _ in 0..2 {
-        watchers.push(cache.watch(Start::Now, all()).await.unwrap());
+    let hot = platform::capacity::by_memory(4);
+    let store = Memory::new();
+    let cache = Cache::start(store.clone(), PREFIX.into(), Arc::new(Large(vec![0; 1 << 20].into())), options());
+    let mut first = cache.watch(Start::Now, all()).await.unwrap();
+    let mut second = cache.watch(Start::Now, all()).await.unwrap();
+    for i in 0..4 + hot {
+        put(&*store, &format!("a/{i}"), "").await;
     }
-    let big = "x".repeat(1_000_000);
-    for i in 0..8 {
-        put(&*store, &format!("a/{i}"), &format!("l f {big}")).await;
-    }
+    let frame = async |watcher: &mut Watcher, own: &'static str| {
+        watcher.next().await.unwrap().unwrap().frame(FormId::JSON, |_, _| Ok::<_, ()>(own.into()))
+    };
     let mut shared = Vec::new();
-    for _ in 0..8 {
-        let mut frames = Vec::new();
-        for watcher in &mut watchers {
-            frames.push(watcher.next().await.unwrap().unwrap().json_frame(|_, _| panic!("no bookmark")));
-        }
-        assert_eq!(frames[0], frames[1]);
-        shared.push(frames[0].as_ptr() == frames[1].as_ptr());
+    for _ in 0..4 + hot {
+        shared.push(frame(&mut first, "first").await == frame(&mut second, "second").await);
     }
-    assert_eq!(shared, [false, false, false, false, true, true, true, true], "4 MiB are hot");
+    assert_eq!(shared, [vec![false; 4], vec![true; hot]].concat(), "{hot} MiB are hot");
 }
