@@ -9,9 +9,9 @@ use std::{
     collections::{BTreeMap, HashSet},
     sync::{
         Arc, Mutex, Weak,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    thread,
+    thread::{self, JoinHandle},
     time::Instant,
     vec,
 };
@@ -98,26 +98,31 @@ fn batch_len(objects: &[Arc<Object>]) -> usize {
 /// Notes that objects of this size have become outdated, and enforces the budget if it may be exceeded.
 pub(super) fn note_outdated(bytes: usize) {
     static UNCHECKED: AtomicUsize = AtomicUsize::new(0);
-    static IS_CHECKING: AtomicBool = AtomicBool::new(false);
+    static LAST_CHECK: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
     let budget = capacity::by_memory(BUDGET);
-    if outdated_bytes() <= budget
-        || UNCHECKED.fetch_add(bytes, Relaxed) + bytes < budget / CHECKS
-        || IS_CHECKING.swap(true, Relaxed)
-    {
+    if outdated_bytes() <= budget || UNCHECKED.fetch_add(bytes, Relaxed) + bytes < budget / CHECKS {
+        return;
+    }
+    let mut last = lock(&LAST_CHECK);
+    if let Some(finished) = last.take_if(|thread| thread.is_finished()) {
+        // Detaching a thread as it ends can crash in glibc. The check catches its own panics.
+        let _ = finished.join();
+    }
+    if last.is_some() {
         return;
     }
     UNCHECKED.store(0, Relaxed);
     let check = move || {
         let queues = lock(&QUEUES).values().filter_map(Weak::upgrade).collect();
         let responses = supervisor::catch_blocking("evict-unsent", || evict(queues, budget)).unwrap_or(0);
-        IS_CHECKING.store(false, Relaxed);
         if responses > 0 {
             tracing::warn!(responses, budget, "ended lists or watches whose slow clients kept old objects in memory");
         }
     };
     // The caller is on the store's write path, and the check visits every unsent object.
-    if server_local::spawn(thread::Builder::new().name("evict-unsent".into()), check).is_err() {
-        check();
+    match server_local::spawn(thread::Builder::new().name("evict-unsent".into()), check) {
+        Ok(thread) => *last = Some(thread),
+        Err(_) => check(),
     }
 }
 
