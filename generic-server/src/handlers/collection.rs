@@ -99,11 +99,6 @@ impl Collection for Backed<'_> {
     }
 }
 
-/// Returns the error that ends a watch whose client would miss objects if it resumed from its last event.
-pub(super) fn too_slow() -> Status {
-    Status::expired("the watch was read too slowly and cannot be resumed; list again")
-}
-
 /// The source of a watch's events.
 #[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
 pub(super) enum Feed {
@@ -112,16 +107,18 @@ pub(super) enum Feed {
 }
 
 impl Feed {
+    /// Returns whether the cache has initial events that it has not handed out.
+    pub(super) fn is_in_initial_state(&self) -> bool {
+        matches!(self, Feed::Cache(watcher) if watcher.is_in_initial_state())
+    }
+
     /// Returns the next event. A failure has a status if the client must be told.
     pub(super) async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
         Some(match self {
             Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
-                if watcher.is_void() {
-                    return Some(Status::expired(
-                        "the storage was restored to an earlier state, or its cache lost a change",
-                    ));
-                }
-                watcher.is_in_initial_state().then(too_slow)
+                watcher.is_void().then(|| {
+                    Status::expired("the storage was restored to an earlier state, or its cache lost a change")
+                })
             }),
             Feed::External(events) => events.next().await?.map_err(Some),
         })

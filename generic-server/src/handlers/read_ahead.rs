@@ -18,7 +18,7 @@ type Next = Option<Result<WatchEvent, Option<Status>>>;
 
 /// A feed, and what has been taken from it but not yet sent.
 pub(super) struct ReadAhead {
-    feed: Feed,
+    pub(super) feed: Feed,
     queue: VecDeque<Next>,
 }
 

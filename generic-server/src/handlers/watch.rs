@@ -45,6 +45,8 @@ use crate::{
     transport::{Lifecycle, OnStall},
 };
 
+const TOO_SLOW: &str = "the client read them too slowly";
+
 /// Serves the request.
 #[boxed::future]
 pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
@@ -99,6 +101,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     };
     let (entry, lister) = (target.entry.clone(), target.registry.lister().clone());
     let stalled = CancellationToken::new();
+    let is_websocket = is_websocket(&target.request.headers);
+    let timeout = watch.timeout;
     let frames = Frames {
         view,
         entry,
@@ -109,6 +113,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         failed: false,
         stalled: stalled.clone(),
         has_feed_failed: false,
+        is_websocket,
     };
     if matches!((start, &watch.scope), (Start::Initial(_), Scope::All)) {
         frames.view.expect_bulk(&frames.lister);
@@ -117,6 +122,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let opened = collection.watch((&target, &frames.view), &options.selection, (start, watch));
     let feed = span.within(pin!(opened)).await?;
     drop(span);
+    let on_stall = on_stall(frames.lister.clone(), timeout, stalled);
     let events = match feed {
         Ok(feed) if frames.view.webhook_version().is_some() => {
             Ok(in_own_task(events(feed, frames, &target.request, listing)))
@@ -124,14 +130,32 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         Ok(feed) => Ok(events(feed, frames, &target.request, listing)),
         Err(status) => Err(frames.status(&status)),
     };
-    if is_websocket(&target.request.headers) {
+    if is_websocket {
         let events = events.unwrap_or_else(|error| stream::iter([error]).boxed());
-        return websocket::watch(&mut target.request, events, media, stalled);
+        return websocket::watch(&mut target.request, events, media, on_stall);
     }
     let body = events.map_or_else(Body::full, |events| Body::stream(events.map(Ok::<_, Infallible>)));
     let mut response = response::bytes(StatusCode::OK, content_type, body);
-    response.extensions_mut().insert(OnStall::Cancel(stalled));
+    response.extensions_mut().insert(on_stall);
     Ok(if may_compress { compress::watch_list(&target.request, response) } else { response })
+}
+
+/// Lets a client pause until its watch times out, or its cache is replaced or listed again. The watch then keeps a whole
+/// old state in memory, which no budget counts.
+fn on_stall(lister: Arc<Lister>, timeout: Option<Duration>, cancel: CancellationToken) -> OnStall {
+    let begun = Instant::now();
+    let listed_at = lister.cache().listed_at();
+    let is_overdue = move || {
+        timeout.is_some_and(|timeout| begun.elapsed() >= timeout)
+            || is_outdated(&lister)
+            || lister.cache().listed_at() != listed_at
+    };
+    OnStall { is_overdue: Arc::new(is_overdue), cancel: Some(cancel) }
+}
+
+/// Returns whether the schema has been replaced, so that it would prune the fields which the new one adds.
+fn is_outdated(lister: &Lister) -> bool {
+    lister.is_outdated() || lister.generation().is_some_and(|generation| generation.has_ended())
 }
 
 /// Returns the default watch timeout: between the minimum and twice that, so watches do not all end at once.
@@ -237,12 +261,11 @@ fn events(
                 ))
             );
             frames.has_feed_failed = matches!(next, Some(Err(_)));
-            let next = match next {
-                Some(Ok(_)) if frames.stalled.is_cancelled() => Some(Err(is_initial.then(collection::too_slow))),
-                next => next,
-            };
+            let is_stalled = frames.stalled.is_cancelled();
             let event = match next {
-                Some(Ok(event)) if shows && (is_initial || !frames.is_outdated()) => event,
+                Some(Ok(_)) if is_stalled && is_initial => break (frames.incomplete(TOO_SLOW), false),
+                Some(Ok(event)) if shows && !is_stalled && (is_initial || !is_outdated(&frames.lister)) => event,
+                Some(Err(_)) if watcher.feed.is_in_initial_state() => break (frames.incomplete(TOO_SLOW), false),
                 Some(Err(Some(status))) => {
                     frames.failed = true;
                     break (frames.status(&status), false);
@@ -268,7 +291,8 @@ fn events(
                         error = status.message,
                         "watch closed because conversion failed; check the CRD's conversion webhook"
                     );
-                    break (frames.last().await?, false);
+                    let is_partial = is_initial && frames.revision > 0;
+                    break (if is_partial { frames.incomplete(&status.message) } else { frames.last().await? }, false);
                 }
                 Err(status) => {
                     frames.failed = true;
@@ -300,10 +324,11 @@ struct Frames {
     revision: u64,
     /// Whether an event failed to render. The client has been notified, and the watch ends.
     failed: bool,
-    /// Canceled if the client has stopped reading.
+    /// Canceled if the watch is overdue, and its client has stopped reading.
     stalled: CancellationToken,
     /// Whether the feed has ended the watch, which it counts itself.
     has_feed_failed: bool,
+    is_websocket: bool,
 }
 
 impl Drop for Frames {
@@ -315,9 +340,18 @@ impl Drop for Frames {
 }
 
 impl Frames {
-    /// Returns whether the schema has been replaced, so that it would prune the fields which the new one adds.
-    fn is_outdated(&self) -> bool {
-        self.lister.is_outdated() || self.lister.generation().is_some_and(|generation| generation.has_ended())
+    /// Ends the watch within its initial events. A client that resumed from its last event would miss objects.
+    ///
+    /// Most clients start over after a 410, but the official Python client resumes, so a 500 comes first and makes it
+    /// raise. WebSockets get only the 410: Python does not watch over them, and fabric8 does, and resumes after a 500.
+    fn incomplete(&mut self, cause: &str) -> Bytes {
+        self.failed = true;
+        let message = format!("the initial events are incomplete, so list again instead of resuming: {cause}");
+        let expired = self.status(&Status::expired(message.as_str()));
+        if self.is_websocket {
+            return expired;
+        }
+        [self.status(&Status::new(500, "InternalError", message)), expired].concat().into()
     }
 
     /// Ends the watch. Returns an error if the client has a revision from after a change of the CRD: its next watch
@@ -341,19 +375,18 @@ impl Frames {
             Some(selection) => converted::seen(&self.lister, &self.view, selection, event).await?,
             None => Some(event),
         };
-        match event {
-            Some(event) => self.shown(&event).await.map(Some),
-            None => Ok(None),
-        }
+        let Some(event) = event else { return Ok(None) };
+        let frame = self.shown(&event).await?;
+        self.revision = self.revision.max(event.revision());
+        Ok(Some(frame))
     }
 
     /// Encodes an event for the client. Large objects are re-encoded off the reactor.
     async fn shown(&mut self, event: &WatchEvent) -> Result<Bytes, Status> {
-        let (size, revision) = match event {
-            WatchEvent::Object { object, .. } => (object.json_len(), object.revision()),
-            WatchEvent::Bookmark { revision, .. } => (0, *revision),
+        let size = match event {
+            WatchEvent::Object { object, .. } => object.json_len(),
+            WatchEvent::Bookmark { .. } => 0,
         };
-        self.revision = self.revision.max(revision);
         if size <= offload::INLINE || (self.view.is_raw() && self.view.is_stored()) {
             return self.frame(event).await;
         }

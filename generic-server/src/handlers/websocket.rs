@@ -13,17 +13,22 @@ use streaming::{
     reader::{self, Encoding, Pieces},
     websocket::{Handshake, Refusal, asked_protocols},
 };
-use tokio_util::sync::CancellationToken;
 
-use crate::{body::Body, proxy::upgrade::switch, request::Request, response::Response, transport::Progress};
+use crate::{
+    body::Body,
+    proxy::upgrade::switch,
+    request::Request,
+    response::Response,
+    transport::{OnStall, Progress},
+};
 
-/// Sends each watch event as a message: text for JSON, otherwise binary. If the client stalls, cancels the token and
-/// closes the connection.
+/// Sends each watch event as a message: text for JSON, otherwise binary. Closes the connection if the watch is
+/// overdue and its client stalls.
 pub(super) fn watch(
     request: &mut Request,
     events: BoxStream<'static, Bytes>,
     media: Media,
-    stalled: CancellationToken,
+    on_stall: OnStall,
 ) -> Result<Response, Status> {
     let handshake = match handshake(request) {
         Ok(handshake) => handshake,
@@ -40,7 +45,11 @@ pub(super) fn watch(
         let sending = pin!(reader::messages(progress.of_writes(client), encoding, events));
         tokio::select! {
             () = sending => {}
-            () = progress.stalled() => stalled.cancel(),
+            () = progress.stalled(&on_stall) => {
+                if let Some(token) = &on_stall.cancel {
+                    token.cancel();
+                }
+            }
         }
     })
 }

@@ -1,5 +1,7 @@
-//! Ends a watch whose client takes none of the data that waits for it. A connection that cannot write does not poll its
-//! bodies, so a separate task does this.
+//! Ends a watch that is overdue, and whose client takes none of the data that waits for it. A connection that cannot
+//! write does not poll its bodies, so a separate task does this.
+//!
+//! A stall alone ends nothing: a client's handler may pause, and a proxy's buffers hide a slow reader's progress.
 
 use std::{
     io,
@@ -24,21 +26,30 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::socket::Congestion;
 use crate::body::{Body, BodyError};
 
-/// How long data may wait for a client that makes no progress.
+/// How long the data of an overdue watch may wait for a client that makes no progress.
 const MAX_STALL: Duration = Duration::from_secs(30);
+/// How often a stalled watch is asked whether it is overdue.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a stalled watch has to produce its last event.
 const ENDING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most bytes that the connection gets at once, so that progress within a large event shows.
 const SLICE: usize = 32 << 10;
 
 /// A response extension that marks a watch.
-#[derive(Clone, Default)]
-pub(crate) enum OnStall {
-    /// The body fails, since it may have stopped in the middle of an event.
-    #[default]
-    Abort,
-    /// The token is canceled, and the body then ends by itself.
-    Cancel(CancellationToken),
+#[derive(Clone)]
+pub(crate) struct OnStall {
+    /// Returns whether the watch has a reason to end, such as its timeout.
+    pub(crate) is_overdue: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Makes the body end by itself. Without it the body fails, since it may have stopped in the middle of an event.
+    pub(crate) cancel: Option<CancellationToken>,
+}
+
+impl OnStall {
+    /// Aborts a stalled watch after its timeout.
+    pub(crate) fn abort_after(timeout: Duration) -> Self {
+        let begun = Instant::now();
+        OnStall { is_overdue: Arc::new(move || begun.elapsed() >= timeout), cancel: None }
+    }
 }
 
 /// Since when a client has left data waiting, if it has. Clones share it.
@@ -65,10 +76,14 @@ impl Progress {
         MAX_STALL.saturating_sub(since.elapsed().saturating_sub(excused))
     }
 
-    /// Waits until the client has stalled.
-    pub(crate) async fn stalled(&self) {
-        while !self.time_left().is_zero() {
-            sleep(self.time_left()).await;
+    /// Waits until the client has stalled, and its watch is overdue.
+    pub(crate) async fn stalled(&self, watch: &OnStall) {
+        loop {
+            match self.time_left() {
+                Duration::ZERO if (watch.is_overdue)() => return,
+                Duration::ZERO => sleep(CHECK_INTERVAL).await,
+                left => sleep(left).await,
+            }
         }
     }
 
@@ -78,7 +93,7 @@ impl Progress {
     }
 }
 
-/// Drops a watch's body, with all that it holds, once its client has stalled.
+/// Drops a watch's body, with all that it holds, once it is overdue and its client has stalled.
 pub(super) fn guard(body: Body, on_stall: OnStall, congestion: Congestion) -> Body {
     let body = Arc::new(Mutex::new(body));
     let progress = Progress { waiting: Arc::default(), congestion };
@@ -89,7 +104,7 @@ pub(super) fn guard(body: Body, on_stall: OnStall, congestion: Congestion) -> Bo
 
 async fn end_when_stalled(shared: Weak<Mutex<Body>>, progress: Progress, on_stall: OnStall) {
     let (body, ending) = loop {
-        progress.stalled().await;
+        progress.stalled(&on_stall).await;
         let Some(shared) = shared.upgrade() else { return };
         let mut body = lock(&shared);
         // A connection that has polled the body in the meantime would wait for it forever.
@@ -99,7 +114,7 @@ async fn end_when_stalled(shared: Weak<Mutex<Body>>, progress: Progress, on_stal
             break (Box::new(std::mem::replace(&mut *body, Body::stream(last))), ending);
         }
     };
-    if let OnStall::Cancel(token) = on_stall {
+    if let Some(token) = on_stall.cancel {
         token.cancel();
         if let Ok(Ok(last)) = timeout(ENDING_TIMEOUT, body.collect()).await {
             // The client may be gone.
@@ -195,13 +210,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stalled_watch_is_freed() {
+    async fn stalled_watch_is_freed_at_its_timeout() {
         let token = CancellationToken::new();
-        for (on_stall, rest) in [(OnStall::Abort, None), (OnStall::Cancel(token.clone()), Some(EVENT - SLICE + 4))] {
+        for (cancel, rest) in [(None, None), (Some(token.clone()), Some(EVENT - SLICE + 4))] {
+            let on_stall = OnStall { cancel, ..OnStall::abort_after(100 * MAX_STALL) };
             let (body, held) = watch(&token);
             let mut body = guard(body, on_stall, Congestion::default());
             body.frame().await.expect("a frame").expect("no error");
-            sleep(MAX_STALL + MOMENT).await;
+            sleep(100 * MAX_STALL - MOMENT).await;
+            assert_eq!(held.strong_count(), 1);
+            sleep(CHECK_INTERVAL + MOMENT).await;
             assert_eq!(held.strong_count(), 0);
             assert_eq!(body.collect().await.ok().map(|rest| rest.to_bytes().len()), rest);
         }
@@ -211,7 +229,7 @@ mod tests {
     async fn slow_and_quiet_watches_stay() {
         let (body, held) = watch(&CancellationToken::new());
         let congestion = Congestion::default();
-        let mut body = guard(body, OnStall::Abort, congestion.clone());
+        let mut body = guard(body, OnStall::abort_after(Duration::ZERO), congestion.clone());
         // Other streams get all of a slow link for a while.
         for _ in 0..100 {
             sleep(MOMENT).await;

@@ -235,6 +235,24 @@ fn watch_converts_backlog_in_batches() {
 }
 
 #[test]
+fn failure_within_initial_events_is_reported() {
+    let setting = Setting::new(|request| {
+        let objects = request["request"]["objects"].as_array().expect("objects");
+        if objects.iter().any(|object| object["metadata"]["name"] == "b") {
+            fail(&request, "not b")
+        } else {
+            convert(&request)
+        }
+    });
+    for name in ["b", "a"] {
+        assert_eq!(setting.create("v1", name, "size", 1).status, 201);
+    }
+    let mut watch = Watch::open(setting.server.port(), &Setting::path("v2", "?watch=1")).expect("a watch");
+    let codes: Vec<_> = std::iter::from_fn(|| Some(watch.next_event()?["object"]["code"].as_u64())).collect();
+    assert_eq!(codes, [None, Some(500), Some(410)]);
+}
+
+#[test]
 fn selectors_look_at_what_the_webhook_has_made_of_objects() {
     let fails = Arc::new(AtomicBool::new(false));
     let setting = Setting::new({

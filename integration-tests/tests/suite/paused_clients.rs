@@ -80,32 +80,49 @@ fn fill(server: &Server, count: usize, size: usize) {
     }
 }
 
-fn websocket(server: &Server) -> WebSocket {
-    let request = format!("GET {CONFIGMAPS}?watch=1&labelSelector=test");
+fn websocket(server: &Server, query: &str) -> WebSocket {
+    let request = format!("GET {CONFIGMAPS}?watch=1&labelSelector=test&{query}");
     WebSocket::open_as(server.port(), &request, "Origin: https://localhost\r\n").expect("an upgrade")
 }
 
-async fn last_event(response: Response<Incoming>) -> Value {
+/// Returns the codes of a watch's errors.
+fn errors(events: impl Iterator<Item = Value>) -> Vec<u64> {
+    events.filter_map(|event| event["object"]["code"].as_u64()).collect()
+}
+
+async fn errors_in(response: Response<Incoming>) -> Vec<u64> {
     let body = response.into_body().collect().await.expect("a clean end").to_bytes();
-    serde_json::Deserializer::from_slice(&body).into_iter().last().expect("an event").expect("a whole event")
+    errors(serde_json::Deserializer::from_slice(&body).into_iter().map(|event| event.expect("a whole event")))
+}
+
+fn messages(mut watch: WebSocket) -> impl Iterator<Item = Value> {
+    std::iter::from_fn(move || serde_json::from_slice(&watch.frame()?.1).ok())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "slow"]
-async fn only_stalled_watches_are_ended() {
+async fn stalled_watches_end_only_when_overdue() {
     const OBJECTS: usize = 16;
+    const OVERDUE: &str = "timeoutSeconds=20";
     let server = start(&[]);
     let shared = http2(&server).await;
     let quiet = get(&shared, "watch=1&fieldSelector=metadata.name%3Dlate").await;
-    let in_changes = get(&shared, "watch=1&labelSelector=test").await;
+    let in_changes = get(&shared, &format!("watch=1&labelSelector=test&{OVERDUE}")).await;
+    let http1 = |query| {
+        Watch::open(server.port(), &format!("{CONFIGMAPS}?watch=1&labelSelector=test&{query}")).expect("a watch")
+    };
+    let paused_in_changes = http1("");
     fill(&server, OBJECTS, 800_000);
+    let paused_in_list = http1("");
+    let paused_websocket = websocket(&server, "");
     let mut slow = connect(&server, "http/1.1").await;
-    let head = format!("GET {CONFIGMAPS}?watch=1 HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer bobtoken\r\n\r\n");
+    let head =
+        format!("GET {CONFIGMAPS}?watch=1&{OVERDUE} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer bobtoken\r\n\r\n");
     slow.write_all(head.as_bytes()).await.expect("sent");
     let in_list = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
-    let in_list = get(&shared, in_list).await;
-    let mut over_http1 = Watch::open(server.port(), &format!("{CONFIGMAPS}?watch=1")).expect("a watch");
-    let mut over_websocket = websocket(&server);
+    let in_list = get(&shared, &format!("{in_list}&{OVERDUE}")).await;
+    let mut over_http1 = http1(OVERDUE);
+    let over_websocket = websocket(&server, OVERDUE);
 
     let ended = || server.metric(r#"apiserver_terminated_watchers_total{group="",resource="configmaps"}"#) as usize;
     let begun = Instant::now();
@@ -116,20 +133,47 @@ async fn only_stalled_watches_are_ended() {
         sleep(Duration::from_secs(1)).await;
     }
     assert_eq!(ended(), 4);
-    assert_eq!(last_event(in_changes).await["type"], "ADDED", "its client can resume");
-    assert_eq!(last_event(in_list).await["object"]["code"], 410);
-    assert_eq!(std::iter::from_fn(|| over_http1.next_event()).last().expect("an event")["object"]["code"], 410);
-    assert!(std::iter::from_fn(|| over_websocket.frame()).count() < OBJECTS);
+    assert!(errors_in(in_changes).await.is_empty(), "its client can resume");
+    assert_eq!(errors_in(in_list).await, [500, 410]);
+    assert_eq!(errors(std::iter::from_fn(|| over_http1.next_event())), [500, 410]);
+    assert!(messages(over_websocket).count() < OBJECTS);
+    let name = |event: Option<Value>| event.expect("an event")["object"]["metadata"]["name"].clone();
+    for mut watch in [paused_in_changes, paused_in_list] {
+        assert_eq!(name(std::iter::from_fn(|| watch.next_event()).nth(OBJECTS - 1)), "c15");
+    }
+    assert_eq!(name(messages(paused_websocket).nth(OBJECTS - 1)), "c15");
     server.made(CONFIGMAPS, json!({"metadata": {"name": "late"}}));
     let event = quiet.into_body().frame().await.expect("a frame").expect("no error").into_data().expect("data");
     assert!(event.starts_with(br#"{"type":"ADDED""#));
 }
 
 #[test]
+#[ignore = "slow"]
+fn evicted_initial_events_end_with_errors() {
+    let server = start(&[]);
+    let replace_all = || {
+        let path = format!("{CONFIGMAPS}?labelSelector=test");
+        assert_eq!(server.request("DELETE", &path, None).status, 200);
+        fill(&server, 100, 1_000_000);
+    };
+    let http1 = || Watch::open(server.port(), &format!("{CONFIGMAPS}?watch=1")).expect("a watch");
+    replace_all();
+    let mut over_http1 = http1();
+    let over_websocket = websocket(&server, "");
+    replace_all();
+    // The watch that has read last may exceed the budget.
+    let _newer = http1();
+    replace_all();
+    server.in_the_end("the budget is enforced", || server.log().contains("kept old objects in memory"));
+    assert_eq!(errors(std::iter::from_fn(|| over_http1.next_event())), [500, 410]);
+    assert_eq!(errors(messages(over_websocket)), [410]);
+}
+
+#[test]
 fn websocket_message_is_one_event() {
     let server = Server::start();
     fill(&server, 3, 1);
-    let mut watch = websocket(&server);
+    let mut watch = websocket(&server, "");
     for name in ["c00", "c01", "c02"] {
         let event: Value = serde_json::from_slice(&watch.frame().expect("a message").1).expect("one event");
         assert_eq!(event["object"]["metadata"]["name"], name);
