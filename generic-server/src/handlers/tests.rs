@@ -101,6 +101,13 @@ impl Served {
         Answer { code, content_type, warnings, bytes, body }
     }
 
+    async fn watch(&self, from: u64, accept: &'static str) -> crate::Body {
+        let uri = format!("/api/v1/configmaps?watch=1&resourceVersion={from}").parse().expect("a path");
+        let headers = HeaderMap::from_iter([(http::header::ACCEPT, HeaderValue::from_static(accept))]);
+        let parts = RequestParts::new(Method::GET, uri, headers, Arc::new(Mode::AlwaysAllow));
+        handlers::serve(Request::from(parts), self.0.clone()).await.expect("a watch").into_body()
+    }
+
     async fn get(&self, path: &str) -> Answer {
         self.ask(Method::GET, path, "application/json").await
     }
@@ -235,6 +242,39 @@ async fn what_a_row_does_not_serve_is_no_method_of_it() {
     }
     let subresource = served.get("/a/status").await;
     assert_eq!(subresource.code, 404);
+}
+
+#[tokio::test]
+async fn watches_share_a_large_frame() {
+    /// More than may wait for a CPU.
+    const WATCHES: usize = 1500;
+    let served = Served::with(&["b"]).await;
+    let registry = served.0.registry.clone().expect("config maps are stored");
+    let before = served.get("/b").await.text(&["metadata", "resourceVersion"]).parse().expect("a revision");
+    let large = object! {
+        "kind" => "ConfigMap", "apiVersion" => "v1", "data" => object! { "k" => "x".repeat(crate::offload::INLINE) },
+        "metadata" => object! { "name" => "a", "namespace" => "default" },
+    };
+    let written = registry.create_as_server(large).await.expect("made").bytes;
+    let message = protobuf::encode(&json::decode(&written).expect("JSON")).expect("protobuf");
+    let forms = [
+        ("application/json", [&br#"{"type":"ADDED","object":"#[..], &written, b"}\n"].concat()),
+        ("application/vnd.kubernetes.protobuf", protobuf::watch_frame("ADDED", &message)),
+    ];
+    // As an initial event, and as a change.
+    for from in [0, before] {
+        let mut held = Vec::new();
+        for (accept, expected) in &forms {
+            let first_frame = |_| async {
+                let frame = served.watch(from, accept).await.frame().await;
+                frame.expect("a frame").expect("no error").into_data().expect("data")
+            };
+            let frames = futures_util::future::join_all((0..WATCHES).map(first_frame)).await;
+            assert!(frames[0] == *expected, "{accept} from {from}");
+            assert!(frames.iter().all(|frame| frame.as_ptr() == frames[0].as_ptr()), "{accept} from {from}");
+            held.push(frames);
+        }
+    }
 }
 
 /// Returns a config map that is much like the others. Its size and its differences depend on the number.

@@ -1,5 +1,7 @@
 //! GET with `watch`: streams changes to a collection.
 
+mod encode;
+
 use std::{
     convert::Infallible,
     pin::{Pin, pin},
@@ -17,7 +19,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, future::select, stream, stream::BoxStream};
 use http::StatusCode;
 use registry::{Lister, features::FeatureGate};
-use storage::cache::{EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions};
+use storage::cache::{ReadAt, Scope, Start, WatchEvent, WatchOptions};
 use streaming::websocket::is_websocket;
 use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -37,7 +39,6 @@ use crate::{
     compress,
     metrics::Metrics,
     negotiate::{Form, readable_media},
-    offload,
     request::Request,
     response,
     response::Response,
@@ -104,7 +105,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let is_websocket = is_websocket(&target.request.headers);
     let timeout = watch.timeout;
     let frames = Frames {
-        view,
+        view: Arc::new(view),
         entry,
         lister,
         selection,
@@ -119,7 +120,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         frames.view.expect_bulk(&frames.lister);
     }
     let span = span::of_cache("cacher.Watch", &target.request, || target.registry.group_resource());
-    let opened = collection.watch((&target, &frames.view), &options.selection, (start, watch));
+    let opened = collection.watch((&target, &*frames.view), &options.selection, (start, watch));
     let feed = span.within(pin!(opened)).await?;
     drop(span);
     let on_stall = on_stall(frames.lister.clone(), timeout, stalled);
@@ -313,7 +314,7 @@ fn events(
 
 /// An encoder of events in the negotiated form.
 struct Frames {
-    view: View,
+    view: Arc<View>,
     entry: Arc<TableEntry>,
     lister: Arc<Lister>,
     /// The event filter, if it can be evaluated only in the requested version.
@@ -376,62 +377,22 @@ impl Frames {
             None => Some(event),
         };
         let Some(event) = event else { return Ok(None) };
-        let frame = self.shown(&event).await?;
-        self.revision = self.revision.max(event.revision());
-        Ok(Some(frame))
-    }
-
-    /// Encodes an event for the client. Large objects are re-encoded off the reactor.
-    async fn shown(&mut self, event: &WatchEvent) -> Result<Bytes, Status> {
-        let size = match event {
-            WatchEvent::Object { object, .. } => object.json_len(),
-            WatchEvent::Bookmark { .. } => 0,
-        };
-        if size <= offload::INLINE || (self.view.is_raw() && self.view.is_stored()) {
-            return self.frame(event).await;
-        }
-        offload::run(offload::SHOWN, pin!(self.frame(event))).await?
-    }
-
-    async fn frame(&mut self, event: &WatchEvent) -> Result<Bytes, Status> {
-        if let WatchEvent::Bookmark { revision, initial_events_end } = event {
-            let object = self.bookmark(*revision, *initial_events_end);
-            let bytes = if self.view.is_raw() {
-                Bytes::from(json::encode(&object))
-            } else {
-                self.view.encode_value(&object, std::mem::take(&mut self.columns))?
-            };
-            return Ok(self.view.watch_frame("BOOKMARK", &bytes));
-        }
-        if self.view.is_raw() && self.view.is_stored() {
-            return Ok(event.json_frame(|_, _| Bytes::new()));
-        }
+        let revision = event.revision();
         let columns = std::mem::take(&mut self.columns);
-        if let WatchEvent::Object { kind, object, change: None } = event
-            && let Some(kept) = self.view.form_id().and_then(|form| self.lister.cache().kept_form(object, form))
-        {
-            return Ok(self.view.watch_frame(kind.as_str(), &kept));
-        }
-        let json = match event {
-            WatchEvent::Object { object, .. } => self.view.fetch(&self.lister, object).await?,
-            WatchEvent::Bookmark { .. } => Bytes::new(),
+        let frame = match event {
+            WatchEvent::Object { .. } => encode::frame(&self.view, &self.lister, event, columns).await?,
+            WatchEvent::Bookmark { initial_events_end, .. } => {
+                let object = self.bookmark(revision, initial_events_end);
+                let bytes = if self.view.is_raw() {
+                    Bytes::from(json::encode(&object))
+                } else {
+                    self.view.encode_value(&object, columns)?
+                };
+                self.view.watch_frame("BOOKMARK", &bytes)
+            }
         };
-        let encode = |kind: EventType, object: &Arc<storage::cache::Object>| {
-            let bytes = match event {
-                _ if self.view.is_raw() => json.clone(),
-                WatchEvent::Object { change: Some(_), .. } => {
-                    self.view.encode_changed(&self.lister, object, &json, columns)?
-                }
-                _ => self.view.encode_cached(object, &json, columns)?,
-            };
-            Ok(self.view.watch_frame(kind.as_str(), &bytes))
-        };
-        let frame = match (self.view.form_id(), event) {
-            (Some(form), event) => event.frame(form, encode),
-            (None, WatchEvent::Object { kind, object, .. }) => Some(encode(*kind, object)),
-            (None, WatchEvent::Bookmark { .. }) => None,
-        };
-        frame.unwrap_or_else(|| Ok(Bytes::new()))
+        self.revision = self.revision.max(revision);
+        Ok(Some(frame))
     }
 
     /// Builds a bookmark's object: only its resourceVersion, plus what Go emits for an empty object of the type.

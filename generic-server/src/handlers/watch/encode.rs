@@ -1,0 +1,118 @@
+//! Encodes the events of objects as watch frames.
+//!
+//! Every kubelet may watch the same large ConfigMap. The cache keeps the frames of its latest changes, but not those of
+//! older changes or of initial events. So a large object's frame is also shared for as long as any watch is sending it.
+
+use std::{
+    collections::HashMap,
+    pin::pin,
+    sync::{Arc, LazyLock, Mutex, Weak},
+    time::Duration,
+};
+
+use apimachinery::meta::status::Status;
+use bytes::Bytes;
+use registry::Lister;
+use storage::cache::{EventType, FormId, Object, WatchEvent};
+use thread_safe::lock;
+use tokio::sync::OnceCell;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{handlers::transform::View, offload};
+
+/// How long an event waits before it asks for a CPU again, if too many requests are waiting for one.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// An object's serial, the frame's form, and the event's type.
+type Key = (u64, FormId, EventType);
+
+/// Returns the frame of an object's event. `columns` includes the column definitions in a table.
+pub(super) async fn frame(
+    view: &Arc<View>,
+    lister: &Arc<Lister>,
+    event: WatchEvent,
+    columns: bool,
+) -> Result<Bytes, Status> {
+    let shared = match &event {
+        WatchEvent::Object { kind, object, change } if object.json_len() > offload::INLINE => match view.form_id() {
+            // A paused watch would keep an expired conversion for new watches to start with.
+            Some(form) if change.is_some() || view.webhook_version().is_none() => {
+                SharedFrame::of((object.serial(), form, *kind))
+            }
+            _ => SharedFrame::default(),
+        },
+        _ => return encode(view, lister, &event, columns).await,
+    };
+    if shared.0.initialized() {
+        return Ok(Bytes::from_owner(shared));
+    }
+    let view = view.clone();
+    let lister = lister.clone();
+    // Others wait for the frame and for the CPU, and a body is not polled while its client does not read.
+    let task = AbortOnDropHandle::new(tokio::spawn(async move {
+        shared.0.get_or_try_init(|| encode_large(&view, &lister, &event, columns)).await?;
+        Ok(Bytes::from_owner(shared))
+    }));
+    supervisor::propagate(task.await).unwrap_or_else(|| Err(Status::service_unavailable("the server is shutting down")))
+}
+
+/// A frame that one watch encodes, and that is freed when the last one has sent it.
+#[derive(Default)]
+struct SharedFrame(Arc<OnceCell<Bytes>>);
+
+impl SharedFrame {
+    fn of(key: Key) -> Self {
+        static FRAMES: LazyLock<Mutex<HashMap<Key, Weak<OnceCell<Bytes>>>>> = LazyLock::new(Mutex::default);
+        let mut frames = lock(&FRAMES);
+        if let Some(frame) = frames.get(&key).and_then(Weak::upgrade) {
+            return SharedFrame(frame);
+        }
+        if frames.len() == frames.capacity() {
+            frames.retain(|_, frame| frame.strong_count() > 0);
+        }
+        let frame = SharedFrame::default();
+        frames.insert(key, Arc::downgrade(&frame.0));
+        frame
+    }
+}
+
+impl AsRef<[u8]> for SharedFrame {
+    fn as_ref(&self) -> &[u8] {
+        self.0.get().expect("a frame is sent after it is encoded")
+    }
+}
+
+/// Encodes off the reactor, unless a copy will do. A full queue only delays the event, since its watch has been admitted.
+async fn encode_large(view: &View, lister: &Lister, event: &WatchEvent, columns: bool) -> Result<Bytes, Status> {
+    if view.is_raw() && view.is_stored() {
+        return encode(view, lister, event, columns).await;
+    }
+    loop {
+        if let Ok(frame) = offload::run(offload::SHOWN, pin!(encode(view, lister, event, columns))).await {
+            return frame;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+async fn encode(view: &View, lister: &Lister, event: &WatchEvent, columns: bool) -> Result<Bytes, Status> {
+    let WatchEvent::Object { kind, object, change } = event else { return Ok(Bytes::new()) };
+    if view.is_raw() && view.is_stored() {
+        return Ok(event.json_frame(|_, _| Bytes::new()));
+    }
+    if change.is_none()
+        && let Some(kept) = view.form_id().and_then(|form| lister.cache().kept_form(object, form))
+    {
+        return Ok(view.watch_frame(kind.as_str(), &kept));
+    }
+    let json = view.fetch(lister, object).await?;
+    let encode = |kind: EventType, object: &Arc<Object>| {
+        let bytes = match change {
+            _ if view.is_raw() => json.clone(),
+            Some(_) => view.encode_changed(lister, object, &json, columns)?,
+            None => view.encode_cached(object, &json, columns)?,
+        };
+        Ok(view.watch_frame(kind.as_str(), &bytes))
+    };
+    view.form_id().and_then(|form| event.frame(form, encode)).unwrap_or_else(|| encode(*kind, object))
+}
