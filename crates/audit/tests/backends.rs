@@ -219,6 +219,42 @@ async fn idle_backend_waits_for_an_event_and_not_for_its_timer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn burst_of_blocking_events_waits_within_the_buffer() {
+    let (client, fixture) = (Client::new(0, 0), Fixture::new());
+    let auditor = fixture.webhook(&client, Mode::BlockingStrict);
+    let acks: Vec<_> = (0..5000).map(|_| complete(&auditor, "a")).collect();
+    assert_eq!(fixture.lost("webhook"), 0.0);
+    let large = "x".repeat(1 << 20);
+    assert!((0..64).any(|_| complete(&auditor, &large).is_ready()), "the buffer is bounded");
+    client.permits.add_permits(acks.len());
+    for ack in acks {
+        assert!(wait(ack).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_webhook_gets_many_batches_at_once() {
+    let (client, fixture) = (Client::new(0, 0), Fixture::new());
+    let auditor = fixture.webhook(&client, Mode::Batch(batching(1, 1)));
+    for _ in 0..300 {
+        complete(&auditor, "a");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(fixture.lost("buffered"), 0.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_batch_goes_before_it_fills_the_buffer() {
+    let (client, fixture) = (Client::new(1, 0), Fixture::new());
+    let auditor = fixture.webhook(&client, Mode::Batch(batching(10_000, 400)));
+    for _ in 0..20 {
+        complete(&auditor, &"x".repeat(1 << 20));
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(client.tried(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn batches_are_throttled() {
     let (client, fixture) = (Client::new(10, 0), Fixture::new());
     let throttle = Some((0.1, 2));

@@ -55,13 +55,13 @@ pub(super) struct Batches {
 }
 
 /// A queued event and its share of the byte budget.
-struct Held {
+pub(super) struct Held {
     line: Bytes,
     waiting: Arc<AtomicUsize>,
 }
 
 impl Held {
-    fn of(line: Bytes, waiting: &Arc<AtomicUsize>) -> Result<Self, Bytes> {
+    pub(super) fn of(line: Bytes, waiting: &Arc<AtomicUsize>) -> Result<Self, Bytes> {
         let size = line.len();
         let before = waiting.fetch_add(size, Relaxed);
         let held = Held { line, waiting: waiting.clone() };
@@ -82,6 +82,8 @@ impl Batches {
         let closing = Arc::new(Notify::new());
         let throttle = batching.throttle.map(|(per_second, burst)| Throttle::new(per_second, burst));
         let slots = Arc::new(Semaphore::new(sink.at_once()));
+        // A batch that waited for more events would fill the buffer by itself.
+        let max_bytes = max_bytes.min(MAX_WAITING / 4);
         let worker =
             Worker { batching, max_bytes, events, left: None, throttle, sink, slots, closing: closing.clone() };
         let worker = tokio::sync::Mutex::new(Some(tokio::spawn(worker.run())));

@@ -1,12 +1,15 @@
 //! The webhook backend: sends event lists to a remote server and retries with increasing backoff.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use super::batch::Sink;
+use super::batch::{Held, Sink};
 use crate::{ack::Ack, event::encode, metrics::Metrics};
 
 const PLUGIN: &str = "webhook";
@@ -15,10 +18,8 @@ const MAX_ATTEMPTS: u32 = 5;
 /// The backoff multiplier. Jitter lengthens each delay by up to a fraction of itself.
 const FACTOR: f64 = 1.5;
 const JITTER: f64 = 0.2;
-/// The maximum number of batches in flight.
-const BATCHES: usize = 32;
-/// The maximum number of blocking events in flight.
-const EVENTS: usize = 1024;
+/// The maximum number of batches, or of blocking events, in flight. Further ones wait.
+const IN_FLIGHT: usize = 1024;
 
 /// A transport for event lists.
 #[async_trait]
@@ -43,6 +44,8 @@ pub struct Webhook {
     metrics: Metrics,
     /// Permits for blocking events.
     room: Arc<Semaphore>,
+    /// The bytes of the blocking events that wait for a permit.
+    waiting: Arc<AtomicUsize>,
     /// Whether the server is shutting down, which stops retries.
     ends: Arc<watch::Sender<bool>>,
 }
@@ -51,19 +54,33 @@ impl Webhook {
     /// Creates a webhook backend. `backoff` is the initial retry delay.
     pub fn new(client: Arc<dyn Deliver>, backoff: Duration, metrics: &Metrics) -> Self {
         let ends = Arc::new(watch::Sender::new(false));
-        Webhook { client, backoff, metrics: metrics.clone(), room: Arc::new(Semaphore::new(EVENTS)), ends }
+        Webhook {
+            client,
+            backoff,
+            metrics: metrics.clone(),
+            room: Arc::new(Semaphore::new(IN_FLIGHT)),
+            waiting: Arc::default(),
+            ends,
+        }
     }
 
     /// Sends a single event without batching.
     pub(super) fn push(&self, line: Bytes) -> Ack {
-        let Ok(room) = self.room.clone().try_acquire_owned() else {
+        let room = self.room.clone().try_acquire_owned();
+        let Ok(queued) = room.is_err().then(|| Held::of(line.clone(), &self.waiting)).transpose() else {
             self.metrics.lost(PLUGIN, 1, "too many events wait for the webhook");
             return Ack::taken(false);
         };
         let (sender, receiver) = oneshot::channel();
         let webhook = self.clone();
         tokio::spawn(async move {
-            let taken = webhook.send(&[line]).await;
+            let room = match room {
+                Ok(room) => Ok(room),
+                Err(_) => webhook.room.clone().acquire_owned().await,
+            };
+            drop(queued);
+            // Boxed, so that an event that waits takes little more than its bytes.
+            let taken = Box::pin(webhook.send(&[line])).await;
             let _ = sender.send(taken); // the waiter may be gone
             drop(room);
         });
@@ -100,7 +117,7 @@ impl Webhook {
 
     /// Waits for the blocking events in flight.
     pub(super) async fn finish(&self) {
-        let _ = self.room.acquire_many(EVENTS as u32).await;
+        let _ = self.room.acquire_many(IN_FLIGHT as u32).await;
     }
 }
 
@@ -111,6 +128,6 @@ impl Sink for Webhook {
     }
 
     fn at_once(&self) -> usize {
-        BATCHES
+        IN_FLIGHT
     }
 }
