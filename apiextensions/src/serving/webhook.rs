@@ -1,6 +1,6 @@
 //! The `Webhook` conversion strategy: sends `ConversionReview` requests over HTTPS.
 //!
-//! A webhook may hang, fail or misbehave, so calls have a deadline, a concurrency limit and a response size limit, and
+//! A webhook may hang, fail or misbehave, so calls have a deadline and a response size limit, and
 //! only permitted changes are accepted. Errors affect only the request that needed the conversion.
 
 use std::{
@@ -15,7 +15,6 @@ use async_trait::async_trait;
 use generic_server::custom::CustomStrategy;
 use outbound::{Call, Resolver};
 use registry::resource::RemoteConversion;
-use tokio::sync::Semaphore;
 
 use super::{
     conversion_response,
@@ -25,10 +24,6 @@ use crate::definition::Definition;
 
 /// Upstream's call timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum number of concurrent calls to one webhook, for every two CPUs; further calls wait.
-const CALLS: usize = 8;
-/// The time after which a call no longer counts among those, so that calls to a hung pod do not hold up the others.
-const SLOW_CALL: Duration = Duration::from_secs(1);
 /// The response size limit: a multiple of the request size, plus a fixed number of bytes.
 const GROWTH: usize = 4;
 const ROOM: usize = 1 << 20;
@@ -45,7 +40,6 @@ pub(super) struct Webhook {
     services: Arc<Resolver>,
     /// `None` once it is closed.
     client: ArcSwapOption<outbound::Webhook>,
-    calls: Semaphore,
     metrics: Arc<ConversionMetrics>,
 }
 
@@ -77,7 +71,6 @@ impl Webhook {
             config: config.clone(),
             services: services.clone(),
             client: ArcSwapOption::from_pointee(outbound::Webhook::of_config(config, services.clone())),
-            calls: Semaphore::new(platform::capacity::by_cpus(CALLS)),
             metrics: metrics.clone(),
         }))
     }
@@ -110,7 +103,6 @@ impl Webhook {
         let document = json::encode(&review);
         let limit = document.len().saturating_mul(GROWTH).saturating_add(ROOM);
         let failed = |failure, why: String| Refusal(failure, format!("conversion webhook for {what} failed: {why}"));
-        let turn = self.calls.acquire().await.map_err(|e| failed(Failure::Call, e.to_string()))?;
         let call = Call { timeout: TIMEOUT, limit };
         let span = traces::span("Call conversion webhook", |a| {
             a.text("custom-resource-definition", &self.definition);
@@ -120,13 +112,7 @@ impl Webhook {
         });
         let client = self.client();
         let calling = pin!(client.call(document, call));
-        let mut calling = pin!(span.within(calling));
-        let early = tokio::time::timeout(SLOW_CALL, &mut calling).await;
-        drop(turn);
-        let called = match early {
-            Ok(called) => called,
-            Err(_) => calling.await,
-        };
+        let called = span.within(calling).await;
         let body = called.map_err(|why| failed(Failure::Call, why.to_string()))?;
         span.event("Request completed", |_| {});
         conversion_response::of_review(&body, version, &uid).map_err(|why| failed(Failure::Malformed, why))

@@ -448,7 +448,7 @@ fn a_webhook_that_hangs_or_is_not_there_slows_nothing_else() {
 
 #[test]
 fn hung_calls_do_not_hold_up_later_ones() {
-    let (limit, count) = (platform::capacity::by_cpus(8), AtomicUsize::new(0));
+    let (limit, count) = (64, AtomicUsize::new(0));
     let (hold, held) = std::sync::mpsc::channel();
     let setting = Setting::new(move |request| {
         if count.fetch_add(1, Ordering::SeqCst) >= limit {

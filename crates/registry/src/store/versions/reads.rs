@@ -147,7 +147,7 @@ impl Lister {
     }
 
     /// Streams the objects' JSON in a version, in order and in batches. No call is in flight between two items, so a
-    /// consumer that stalls holds no lock, and none of the webhook's slots.
+    /// consumer that stalls holds no lock.
     pub fn stream_in_version(
         self: &Arc<Self>,
         version: VersionForm,
