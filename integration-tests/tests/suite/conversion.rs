@@ -235,6 +235,24 @@ fn watch_converts_backlog_in_batches() {
 }
 
 #[test]
+fn failure_within_initial_events_is_reported() {
+    let setting = Setting::new(|request| {
+        let objects = request["request"]["objects"].as_array().expect("objects");
+        if objects.iter().any(|object| object["metadata"]["name"] == "b") {
+            fail(&request, "not b")
+        } else {
+            convert(&request)
+        }
+    });
+    for name in ["b", "a"] {
+        assert_eq!(setting.create("v1", name, "size", 1).status, 201);
+    }
+    let mut watch = Watch::open(setting.server.port(), &Setting::path("v2", "?watch=1")).expect("a watch");
+    let codes: Vec<_> = std::iter::from_fn(|| Some(watch.next_event()?["object"]["code"].as_u64())).collect();
+    assert_eq!(codes, [None, Some(500), Some(410)]);
+}
+
+#[test]
 fn selectors_look_at_what_the_webhook_has_made_of_objects() {
     let fails = Arc::new(AtomicBool::new(false));
     let setting = Setting::new({
@@ -430,7 +448,7 @@ fn a_webhook_that_hangs_or_is_not_there_slows_nothing_else() {
 
 #[test]
 fn hung_calls_do_not_hold_up_later_ones() {
-    let (limit, count) = (platform::capacity::by_cpus(8), AtomicUsize::new(0));
+    let (limit, count) = (64, AtomicUsize::new(0));
     let (hold, held) = std::sync::mpsc::channel();
     let setting = Setting::new(move |request| {
         if count.fetch_add(1, Ordering::SeqCst) >= limit {
