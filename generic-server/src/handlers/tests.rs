@@ -246,7 +246,6 @@ async fn what_a_row_does_not_serve_is_no_method_of_it() {
 
 #[tokio::test]
 async fn watches_share_a_large_frame() {
-    /// More than may wait for a CPU.
     const WATCHES: usize = 1500;
     let served = Served::with(&["b"]).await;
     let registry = served.0.registry.clone().expect("config maps are stored");

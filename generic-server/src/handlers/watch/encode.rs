@@ -7,7 +7,6 @@ use std::{
     collections::HashMap,
     pin::pin,
     sync::{Arc, LazyLock, Mutex, Weak},
-    time::Duration,
 };
 
 use apimachinery::meta::status::Status;
@@ -19,9 +18,6 @@ use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{handlers::transform::View, offload};
-
-/// How long an event waits before it asks for a CPU again, if too many requests are waiting for one.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An object's serial, the frame's form, and the event's type.
 type Key = (u64, FormId, EventType);
@@ -82,17 +78,12 @@ impl AsRef<[u8]> for SharedFrame {
     }
 }
 
-/// Encodes off the reactor, unless a copy will do. A full queue only delays the event, since its watch has been admitted.
+/// Encodes off the reactor, unless a copy will do.
 async fn encode_large(view: &View, lister: &Lister, event: &WatchEvent, columns: bool) -> Result<Bytes, Status> {
     if view.is_raw() && view.is_stored() {
         return encode(view, lister, event, columns).await;
     }
-    loop {
-        if let Ok(frame) = offload::run(offload::SHOWN, pin!(encode(view, lister, event, columns))).await {
-            return frame;
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
+    offload::run(offload::SHOWN, pin!(encode(view, lister, event, columns))).await?
 }
 
 async fn encode(view: &View, lister: &Lister, event: &WatchEvent, columns: bool) -> Result<Bytes, Status> {
