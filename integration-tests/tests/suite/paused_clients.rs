@@ -95,6 +95,34 @@ async fn errors_in(response: Response<Incoming>) -> Vec<u64> {
     errors(serde_json::Deserializer::from_slice(&body).into_iter().map(|event| event.expect("a whole event")))
 }
 
+/// Opens a watch that blocks within its initial events, and then replaces its cache.
+async fn watch_of_changed_crd(server: &Server, sender: &Sender) -> Response<Incoming> {
+    const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    const NOTES: &str = "/apis/paused.test/v1/notes";
+    let schema = json!({"type": "object", "properties": {"text": {"type": "string"}}});
+    let spec = json!({
+        "group": "paused.test", "scope": "Cluster", "names": {"plural": "notes", "kind": "Note"},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
+    });
+    server.made(CRDS, json!({"metadata": {"name": "notes.paused.test"}, "spec": spec}));
+    server.in_the_end("notes are served", || server.request("GET", NOTES, None).status == 200);
+    for name in ["a", "b"] {
+        let text = "x".repeat(500_000);
+        server.made(
+            NOTES,
+            json!({"apiVersion": "paused.test/v1", "kind": "Note", "metadata": {"name": name}, "text": text}),
+        );
+    }
+    let watch = ask(sender, &format!("{NOTES}?watch=1"), Bytes::new()).await;
+    let path = format!("{CRDS}/notes.paused.test");
+    server.in_the_end("the schema changes", || {
+        let mut crd = server.request("GET", &path, None).json();
+        crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["text"]["default"] = json!("x");
+        server.request("PUT", &path, Some(&crd)).status == 200
+    });
+    watch
+}
+
 fn messages(mut watch: WebSocket) -> impl Iterator<Item = Value> {
     std::iter::from_fn(move || serde_json::from_slice(&watch.frame()?.1).ok())
 }
@@ -106,6 +134,7 @@ async fn stalled_watches_end_only_when_overdue() {
     const OVERDUE: &str = "timeoutSeconds=20";
     let server = start(&[]);
     let shared = http2(&server).await;
+    let of_old_schema = watch_of_changed_crd(&server, &shared).await;
     let quiet = get(&shared, "watch=1&fieldSelector=metadata.name%3Dlate").await;
     let in_changes = get(&shared, &format!("watch=1&labelSelector=test&{OVERDUE}")).await;
     let http1 = |query| {
@@ -134,6 +163,7 @@ async fn stalled_watches_end_only_when_overdue() {
     }
     assert_eq!(ended(), 4);
     assert!(errors_in(in_changes).await.is_empty(), "its client can resume");
+    assert_eq!(errors_in(of_old_schema).await, [500, 410]);
     assert_eq!(errors_in(in_list).await, [500, 410]);
     assert_eq!(errors(std::iter::from_fn(|| over_http1.next_event())), [500, 410]);
     assert!(messages(over_websocket).count() < OBJECTS);
