@@ -1,5 +1,7 @@
 //! Legacy AppArmor profile annotations, which predate the field.
 
+use std::collections::BTreeMap;
+
 use apimachinery::{Str, Value, object};
 
 use super::validation::MAX_PROFILE;
@@ -9,22 +11,28 @@ const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Copies annotated profiles to containers that have none, unless the pod-level profile is the same.
 pub(super) fn sync(pod: &mut Value) {
-    let Some(annotations) = pod.at(&["metadata", "annotations"]).and_then(Value::as_object).cloned() else { return };
-    if !annotations.keys().any(|k| k.starts_with(PREFIX)) || pod.str_at(&["spec", "os", "name"]) == Some("windows") {
+    let profiles = annotated(pod);
+    if profiles.is_empty() || pod.str_at(&["spec", "os", "name"]) == Some("windows") {
         return;
     }
     let of_pod = pod.at(&["spec", "securityContext", "appArmorProfile"]).cloned();
     let Some(spec) = pod.get_mut("spec") else { return };
     for list in ["containers", "initContainers", "ephemeralContainers"] {
         each(spec, list, |container| {
-            let key = format!("{PREFIX}{}", container.str_at(&["name"]).unwrap_or_default());
-            let annotated = annotations.get(&key).and_then(Value::as_str).and_then(profile);
+            let annotated = profiles.get(container.str_at(&["name"]).unwrap_or_default()).cloned().flatten();
             let has_own = container.at(&["securityContext", "appArmorProfile"]).is_some();
             if let Some(profile) = annotated.filter(|p| !has_own && of_pod.as_ref() != Some(p)) {
                 part(container, "securityContext").set(&["appArmorProfile"], profile);
             }
         });
     }
+}
+
+/// Returns the profile, if it is valid, for each container name with an annotation. Before validation, any number of
+/// containers can have that name.
+pub(super) fn annotated(pod: &Value) -> BTreeMap<Str, Option<Value>> {
+    let annotations = pod.at(&["metadata", "annotations"]).and_then(Value::as_object).into_iter().flatten();
+    annotations.filter_map(|(key, text)| Some((key.strip_prefix(PREFIX)?.into(), profile(text.as_str()?)))).collect()
 }
 
 /// Converts an annotation value to the equivalent field value.

@@ -244,6 +244,9 @@ fn volumes(features: &Features, volumes: &Field<'_>, notes: &mut Notes) {
         claim_sizes(&claim.at("volumeClaimTemplate").at("spec"), notes);
     });
     for volume in volumes.items() {
+        if notes.are_full() {
+            break;
+        }
         volume_path_conflicts::in_volume(volume, |text| notes.plain(text));
     }
 }
@@ -470,9 +473,8 @@ fn addresses(spec: &Field<'_>, notes: &mut Notes) {
 /// Returns warnings for AppArmor annotations that are copied to fields or cannot be parsed. They are sent even if the
 /// pod is rejected.
 pub(super) fn annotated_armor(pod: &Value) -> Vec<String> {
-    let Some(annotations) = pod.at(&["metadata", "annotations"]).and_then(Value::as_object) else { return Vec::new() };
-    let armored = annotations.iter().any(|(key, _)| key.starts_with(APP_ARMOR));
-    if !armored || pod.str_at(&["spec", "os", "name"]) == Some("windows") {
+    let profiles = super::apparmor::annotated(pod);
+    if profiles.is_empty() || pod.str_at(&["spec", "os", "name"]) == Some("windows") {
         return Vec::new();
     }
     let Some(spec) = pod.get("spec") else { return Vec::new() };
@@ -481,11 +483,11 @@ pub(super) fn annotated_armor(pod: &Value) -> Vec<String> {
     let place = Path::ROOT.field("metadata");
     let place = place.field("annotations");
     for container in super::validation::scope::containers(spec) {
-        let key = format!("{APP_ARMOR}{}", name(container));
-        let Some(annotation) = annotations.get(&key).and_then(Value::as_str) else { continue };
+        let Some(profile) = profiles.get(name(container)) else { continue };
         let has_own = container.at(&["securityContext", "appArmorProfile"]).is_some();
-        let says_more = super::apparmor::profile(annotation).is_none_or(|profile| of_pod != Some(&profile));
+        let says_more = profile.is_none() || of_pod != profile.as_ref();
         if !has_own && says_more {
+            let key = format!("{APP_ARMOR}{}", name(container));
             notes.add(&Field::new(None, place.key(&key)), USE_APP_ARMOR);
         }
     }
