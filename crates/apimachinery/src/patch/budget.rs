@@ -2,7 +2,7 @@
 //! document.
 
 use super::PatchError;
-use crate::{Value, json::max_depth};
+use crate::{Map, Value, json::max_depth};
 
 /// The total size, as JSON, of all values that `copy` operations of one patch may duplicate. Upstream's limit.
 pub(super) const MAX_COPIED_BYTES: usize = 3 * 1024 * 1024;
@@ -23,9 +23,20 @@ impl Budget {
     pub(crate) fn charge(&mut self, items: usize) -> Result<(), PatchError> {
         self.work = self.work.saturating_add(items);
         if self.work > MAX_WORK {
-            return Err(PatchError::TooLarge("the operations of the JSON patch move too much data".into()));
+            return Err(PatchError::TooLarge("the operations of the patch move too much data".into()));
         }
         Ok(())
+    }
+
+    /// Charges for a strategic merge into a list, which hashes each item's key several times and sorts the items.
+    pub(crate) fn charge_list(&mut self, items: &[Value], merge_key: Option<&str>) -> Result<(), PatchError> {
+        let key_length = |item: &Value| item.str_at(merge_key.as_slice()).map_or(0, str::len);
+        self.charge(items.iter().map(|item| 64 + key_length(item) / 4).sum())
+    }
+
+    /// Charges for a strategic merge into an object, which may copy and sort its members.
+    pub(crate) fn charge_object(&mut self, members: &Map) -> Result<(), PatchError> {
+        self.charge(members.keys().map(|key| 2 + key.len() / 32).sum())
     }
 
     /// Charges for copying `value`, by its JSON size.

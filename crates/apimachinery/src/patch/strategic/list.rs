@@ -8,9 +8,10 @@ use super::{
     unknown_directive, without_directives,
 };
 use crate::{
-    Value,
-    patch::{PatchError, go_format},
+    Map, Value,
+    patch::{PatchError, budget::Budget, go_format},
     schema::Schema,
+    value::Size,
 };
 
 /// Merges a patch's list into the object's: objects by merge key, scalars as a set.
@@ -19,13 +20,15 @@ pub(super) fn merge(
     patch: &[Value],
     items: &Schema,
     key: Option<&str>,
+    budget: &mut Budget,
 ) -> Result<Vec<Value>, PatchError> {
     if before.is_empty() && patch.is_empty() {
         return Ok(Vec::new());
     }
+    budget.charge_list(before, key)?;
     if of_objects(before, patch)? {
         let key = key.ok_or_else(|| keyless(items))?;
-        return merge_objects(before, patch, items, key);
+        return merge_objects(before, patch, items, key, budget);
     }
     let (wanted, was) = (Places::of(patch, None)?, Places::of(before, None)?);
     let mut seen = Places::none();
@@ -46,13 +49,15 @@ pub(super) fn delete(
     doomed: &[Value],
     items: &Schema,
     key: Option<&str>,
+    budget: &mut Budget,
 ) -> Result<Vec<Value>, PatchError> {
     if before.is_empty() && doomed.is_empty() {
         return Ok(Vec::new());
     }
     if of_objects(before, doomed)? {
-        return merge(before, doomed, items, key);
+        return merge(before, doomed, items, key, budget);
     }
+    budget.charge_list(before, key)?;
     let doomed = Places::of(doomed, None)?;
     let mut left = Vec::with_capacity(before.len());
     for item in before {
@@ -89,7 +94,13 @@ fn read_directives<'p>(patch: &'p [Value], key: &str) -> Result<Wishes<'p>, Patc
     Ok(wishes)
 }
 
-fn merge_objects(before: &[Value], patch: &[Value], items: &Schema, key: &str) -> Result<Vec<Value>, PatchError> {
+fn merge_objects(
+    before: &[Value],
+    patch: &[Value],
+    items: &Schema,
+    key: &str,
+    budget: &mut Budget,
+) -> Result<Vec<Value>, PatchError> {
     let wishes = read_directives(patch, key)?;
     if wishes.replace {
         let merged: Vec<Value> = wishes.plain.into_iter().cloned().collect();
@@ -112,25 +123,49 @@ fn merge_objects(before: &[Value], patch: &[Value], items: &Schema, key: &str) -
     }
     let mut merged: Vec<Value> = kept.iter().map(|v| (*v).clone()).collect();
     let mut wanted = Places::none();
-    for (i, item) in wishes.plain.into_iter().enumerate() {
+    for (i, run) in wishes.plain.chunk_by(|a, b| a == b).enumerate() {
+        let item = run[0];
         let (Some(value), Value::Object(members)) = (item.get(key), item) else { return Err(no_merge_key(item, key)) };
         let item_key = Key::of(value)?;
         wanted.add(item_key, i);
-        match places.get(&item_key) {
-            Some(place) => {
-                let Value::Object(current) = merged[place].take() else {
-                    return Err(bad_argument("map[string]interface {}", kept[place]));
-                };
-                merged[place] = Value::Object(merge_object(current, members, items)?);
-            }
+        let (place, times) = match places.get(&item_key) {
+            Some(place) => (place, run.len()),
             None => {
                 places.add(item_key, merged.len());
                 merged.push(item.clone());
+                (merged.len() - 1, run.len() - 1)
             }
-        }
+        };
+        let Value::Object(current) = merged[place].take() else {
+            return Err(bad_argument("map[string]interface {}", kept[place]));
+        };
+        merged[place] = Value::Object(merge_repeatedly(current, members, times, items, budget)?);
     }
     let was: Vec<Value> = kept.into_iter().cloned().collect();
     arrange(merged, &wanted, &Places::of(&was, Some(key))?, Some(key))
+}
+
+/// Merges an item that a patch has several times in a row, until that changes nothing more.
+fn merge_repeatedly(
+    mut current: Map,
+    patch: &Map,
+    times: usize,
+    schema: &Schema,
+    budget: &mut Budget,
+) -> Result<Map, PatchError> {
+    if times == 1 {
+        return merge_object(current, patch, schema, budget);
+    }
+    for _ in 0..times {
+        let before = current.clone();
+        current = merge_object(current, patch, schema, budget)?;
+        let compared = Size::of(&Value::Object(current.clone())).unwrap_or(Size::LIMIT);
+        budget.charge(compared.values + compared.bytes / 64)?;
+        if current == before {
+            break;
+        }
+    }
+    Ok(current)
 }
 
 /// A list with a `$setElementOrder` directive.
@@ -149,17 +184,18 @@ pub(super) struct OrderedList<'a> {
 
 impl OrderedList<'_> {
     /// Returns the merged, ordered list; none if neither side has one.
-    pub(super) fn merge(&self) -> Result<Option<Vec<Value>>, PatchError> {
+    pub(super) fn merge(&self, budget: &mut Budget) -> Result<Option<Vec<Value>>, PatchError> {
         let key = merge_key(self.strategy);
         self.check_order(key)?;
         let merged = match (self.before, self.patch) {
             (None, None) => return Ok(None),
             (Some(before), None) => before.to_vec(),
             (None, Some(patch)) => patch.iter().filter_map(|v| without_directives(v, false)).collect(),
-            (Some(before), Some(patch)) if merges(self.strategy) => merge(before, patch, self.items, key)?,
+            (Some(before), Some(patch)) if merges(self.strategy) => merge(before, patch, self.items, key, budget)?,
             (Some(_), Some(patch)) => patch.to_vec(),
         };
         let before = self.before.unwrap_or_default();
+        budget.charge_list(before, key)?;
         let wanted = match key {
             Some(name) => order_places(self.order, name)?,
             None => Places::of(self.order, None)?,

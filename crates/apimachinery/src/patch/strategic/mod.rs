@@ -14,7 +14,7 @@ use std::collections::HashSet;
 pub(super) use convert::to_type;
 use lookup::{field, list_field};
 
-use super::{PatchError, go_format, gofmt::go_format_verb_s};
+use super::{PatchError, budget::Budget, go_format, gofmt::go_format_verb_s};
 use crate::{Map, Str, Value, go_text::go_type, schema::Schema};
 
 const DIRECTIVE: &str = "$patch";
@@ -39,7 +39,7 @@ pub fn apply(original: &Value, patch: &Value, schema: &Schema) -> Result<Value, 
         }
     };
     let current = original.as_object().cloned().unwrap_or_default();
-    let mut merged = Value::Object(merge_object(current, members, schema)?);
+    let mut merged = Value::Object(merge_object(current, members, schema, &mut Budget::default())?);
     to_type(&mut merged, Some(original), schema)
         .map_err(|detail| PatchError::Invalid { value: go_format(patch), detail })?;
     // The result is decoded as the original type, whatever type the patch declares.
@@ -51,7 +51,7 @@ pub fn apply(original: &Value, patch: &Value, schema: &Schema) -> Result<Value, 
     Ok(merged)
 }
 
-fn merge_object(mut original: Map, patch: &Map, schema: &Schema) -> Result<Map, PatchError> {
+fn merge_object(mut original: Map, patch: &Map, schema: &Schema, budget: &mut Budget) -> Result<Map, PatchError> {
     if let Some(directive) = patch.get(DIRECTIVE) {
         return match directive.as_str() {
             Some("replace") => {
@@ -63,18 +63,19 @@ fn merge_object(mut original: Map, patch: &Map, schema: &Schema) -> Result<Map, 
             _ => Err(unknown_directive(directive, patch)),
         };
     }
+    budget.charge_object(&original)?;
     retain_keys(&mut original, patch)?;
-    let ordered = merge_ordered_lists(&mut original, patch, schema)?;
+    let ordered = merge_ordered_lists(&mut original, patch, schema, budget)?;
     let mut change = Change { members: original, added: Vec::new(), removed: HashSet::new() };
     for (key, value) in patch.iter().filter(|(key, _)| key.starts_with(DELETE_FROM_LIST)) {
-        delete_from_list(&mut change, key, value, schema)?;
+        delete_from_list(&mut change, key, value, schema, budget)?;
     }
     let mut change = Change { members: change.made(), added: Vec::new(), removed: HashSet::new() };
     for (key, value) in patch {
         let is_directive =
             key == RETAIN_KEYS || key.starts_with(SET_ELEMENT_ORDER) || key.starts_with(DELETE_FROM_LIST);
         if !is_directive && !ordered.contains(&key.as_str()) {
-            merge_member(&mut change, key, value, schema)?;
+            merge_member(&mut change, key, value, schema, budget)?;
         }
     }
     Ok(change.made())
@@ -113,7 +114,13 @@ impl<'p> Change<'p> {
     }
 }
 
-fn merge_member<'p>(change: &mut Change<'p>, key: &'p str, value: &Value, schema: &Schema) -> Result<(), PatchError> {
+fn merge_member<'p>(
+    change: &mut Change<'p>,
+    key: &'p str,
+    value: &Value,
+    schema: &Schema,
+    budget: &mut Budget,
+) -> Result<(), PatchError> {
     let original = &mut change.members;
     let merged = match (original.get(key), value) {
         (_, Value::Null) => None,
@@ -123,7 +130,7 @@ fn merge_member<'p>(change: &mut Change<'p>, key: &'p str, value: &Value, schema
             if strategy.is_some_and(|s| s.replace) {
                 Some(value.clone())
             } else {
-                Some(Value::Object(merge_object(before, patch, inner)?))
+                Some(Value::Object(merge_object(before, patch, inner, budget)?))
             }
         }
         (Some(Value::Array(_)), Value::Array(patch)) => {
@@ -131,7 +138,7 @@ fn merge_member<'p>(change: &mut Change<'p>, key: &'p str, value: &Value, schema
             let (items, strategy) = list_field(schema, key)?;
             if lookup::merges(strategy) {
                 let before = before.as_array().expect("looked at above");
-                Some(list::merge(before, patch, items, lookup::merge_key(strategy))?.into())
+                Some(list::merge(before, patch, items, lookup::merge_key(strategy), budget)?.into())
             } else {
                 Some(value.clone())
             }
@@ -176,7 +183,12 @@ fn retain_keys(original: &mut Map, patch: &Map) -> Result<(), PatchError> {
 
 /// Applies each `$setElementOrder/<list>` together with the patch's list of that name. Returns the names of the lists
 /// that are fully merged.
-fn merge_ordered_lists<'p>(original: &mut Map, patch: &'p Map, schema: &Schema) -> Result<Vec<&'p str>, PatchError> {
+fn merge_ordered_lists<'p>(
+    original: &mut Map,
+    patch: &'p Map,
+    schema: &Schema,
+    budget: &mut Budget,
+) -> Result<Vec<&'p str>, PatchError> {
     let mut done = Vec::new();
     for (key, directive) in patch {
         if !key.starts_with(SET_ELEMENT_ORDER) {
@@ -189,7 +201,7 @@ fn merge_ordered_lists<'p>(original: &mut Map, patch: &'p Map, schema: &Schema) 
         let wanted = patch.get(name).map(as_list).transpose()?;
         let (items, strategy) = list_field(schema, name)?;
         let list = list::OrderedList { order, before, patch: wanted, items, strategy };
-        if let Some(merged) = list.merge()? {
+        if let Some(merged) = list.merge(budget)? {
             original.insert(name, Value::from(merged));
             done.push(name);
         }
@@ -204,6 +216,7 @@ fn delete_from_list<'p>(
     key: &'p str,
     value: &Value,
     schema: &Schema,
+    budget: &mut Budget,
 ) -> Result<(), PatchError> {
     let name = list_name(key, DELETE_FROM_LIST)
         .ok_or_else(|| PatchError::BadRequest("invalid patch format of primitive list".into()))?;
@@ -211,12 +224,12 @@ fn delete_from_list<'p>(
         (Some(_), Value::Null) => change.remove(name),
         (Some(Value::Array(before)), Value::Array(doomed)) => {
             let (items, strategy) = list_field(schema, name)?;
-            let left = list::delete(before, doomed, items, lookup::merge_key(strategy))?;
+            let left = list::delete(before, doomed, items, lookup::merge_key(strategy), budget)?;
             change.set(name, Value::from(left));
         }
         (Some(Value::Object(before)), Value::Object(patch)) => {
             let (inner, _) = field(schema, name)?;
-            let merged = merge_object(before.clone(), patch, inner)?;
+            let merged = merge_object(before.clone(), patch, inner, budget)?;
             change.set(name, Value::Object(merged));
         }
         (Some(before), value) if same_scalar_type(before, value) => change.set(name, value.clone()),
@@ -237,17 +250,18 @@ fn as_list(value: &Value) -> Result<&[Value], PatchError> {
 /// Strips nested objects that carry `$patch`, and null members if `nulls` is set. Returns None if the value itself is
 /// such an object.
 fn without_directives(value: &Value, nulls: bool) -> Option<Value> {
-    if is_plain(value, nulls) {
-        return Some(value.clone());
-    }
+    if is_plain(value, nulls) { Some(value.clone()) } else { stripped(value, nulls) }
+}
+
+fn stripped(value: &Value, nulls: bool) -> Option<Value> {
     match value {
         // Nulls go first, so a null directive is none.
         Value::Object(members) if members.get(DIRECTIVE).is_some_and(|d| !(nulls && d.is_null())) => None,
         Value::Object(members) => {
             let kept = members.iter().filter(|(_, v)| !(nulls && v.is_null()));
-            Some(kept.filter_map(|(k, v)| Some((k.clone(), without_directives(v, nulls)?))).collect::<Map>().into())
+            Some(kept.filter_map(|(k, v)| Some((k.clone(), stripped(v, nulls)?))).collect::<Map>().into())
         }
-        Value::Array(items) => Some(items.iter().filter_map(|v| without_directives(v, nulls)).collect()),
+        Value::Array(items) => Some(items.iter().filter_map(|v| stripped(v, nulls)).collect()),
         scalar => Some(scalar.clone()),
     }
 }

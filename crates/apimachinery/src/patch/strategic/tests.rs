@@ -257,3 +257,36 @@ fn long_lists_merge_in_linear_time() {
     assert_eq!(all, Some(30_000));
     assert!(start.elapsed().as_secs() < 60, "{:?}", start.elapsed());
 }
+
+#[test]
+fn repeated_items_merge_like_separate_patches() {
+    let original = json(&containers(r#"[{"name":"a","env":[{"name":"x","value":"1"},{"name":"y"}]}]"#));
+    let lists = [
+        r#"[{"name":"y"},{"name":"z","value":null},{"name":"x"}]"#,
+        r#"[{"name":"x","$patch":"delete"},{"name":"x"}]"#,
+        r#"[{"name":"z"},{"name":"z","value":"2"}]"#,
+    ];
+    for (name, list) in lists.iter().flat_map(|list| [("a", list), ("b", list)]) {
+        let item = format!(r#"{{"name":"{name}","env":{list}}}"#);
+        let patched = |object: &Value, times| {
+            let patch = json(&containers(&format!("[{}]", vec![item.as_str(); times].join(","))));
+            let [object, patch] = [object, &patch].map(|value| value.as_object().expect("an object"));
+            Value::Object(merge_object(object.clone(), patch, deployment(), &mut Budget::default()).expect("merged"))
+        };
+        let mut expected = original.clone();
+        for times in 1..5 {
+            expected = patched(&expected, 1);
+            assert_eq!(patched(&original, times), expected, "{times} times {item}");
+        }
+    }
+}
+
+#[test]
+fn repeated_merges_into_a_list_are_bounded() {
+    let container = |variable: &str| format!(r#"{{"name":"a","env":[{{"name":"{variable}"}}]}}"#);
+    let original = containers(&format!("[{}]", container(&"x".repeat(1 << 20))));
+    let patch = |items: [String; 2]| containers(&format!("[{}]", vec![items.join(","); 500].join(",")));
+    assert!(apply(&json(&original), &json(&patch(["y", "y"].map(container))), deployment()).is_ok());
+    let refused = apply(&json(&original), &json(&patch(["y", "z"].map(container))), deployment());
+    assert_eq!(refused.err().map(|error| error.code()), Some(413));
+}
