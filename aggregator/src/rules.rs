@@ -3,7 +3,11 @@
 use apimachinery::{
     Value,
     go_text::quote,
-    meta::{FieldError, TimeForm, Timestamp, field_error::invalid_each, names},
+    meta::{
+        FieldError, TimeForm, Timestamp,
+        field_error::{self, invalid_each},
+        names,
+    },
     object,
     patch::apply::ResetFields,
 };
@@ -95,7 +99,7 @@ impl Strategy for ApiServiceRules {
                 )
             })
         };
-        conditions.iter().enumerate().filter_map(check).collect()
+        field_error::collect(conditions.iter().enumerate().filter_map(check))
     }
 }
 

@@ -204,6 +204,14 @@ fn error_lists_are_bounded() {
     let policy = json!({"metadata": metadata, "spec": {"auditAnnotations": vec![json!({"key": "a"}); 5000]}});
     let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
     server.refuses(("POST", policies, JSON), policy.to_string(), 422, "prefix part must be no more than 253");
+    // Each of these shows the whole path.
+    let hooks = json!({"webhooks": [{"clientConfig": {"service": {"path": "/".repeat(200_000)}}}]});
+    let configurations = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    server.refuses(("POST", configurations, JSON), hooks.to_string(), 422, "segment[1] may not be empty");
+    let conditions = format!(r#"{{"status":{{"conditions":{}}}}}"#, list("{}", 20_000));
+    let status = "/apis/apiregistration.k8s.io/v1/apiservices/v1.apps/status";
+    let text = server.send("PATCH", status, MERGE, conditions).text();
+    assert!(text.contains("conditions[9999]") && !text.contains("conditions[10000]"), "{text:.300}");
 
     // In the rest, many errors have the same long path.
     let key = "k".repeat(300_000);

@@ -66,7 +66,8 @@ fn validate_service(service: &Value, at: &Path<'_>) -> Vec<FieldError> {
 }
 
 fn validate_service_path(path: &str, at: &Path<'_>) -> Vec<FieldError> {
-    let invalid = |why: String| FieldError::invalid(at, path, why);
+    let shown = Value::from(path);
+    let invalid = |why: String| FieldError::invalid(at, &shown, why);
     match path {
         "" | "/" => return Vec::new(),
         "//" => return vec![invalid("segment[0] may not be empty".to_owned())],
@@ -82,6 +83,9 @@ fn validate_service_path(path: &str, at: &Path<'_>) -> Vec<FieldError> {
     let left = letters.next().filter(|first| !first.is_ascii()).map_or("", |_| "\u{fffd}");
     let steps = format!("{left}{}", letters.as_str());
     for (i, step) in steps.strip_suffix('/').unwrap_or(&steps).split('/').enumerate() {
+        if super::field_error::is_full(&errors) {
+            break;
+        }
         if step.is_empty() {
             errors.push(invalid(format!("segment[{i}] may not be empty")));
         } else {

@@ -1,7 +1,7 @@
 //! Resources embedded in custom resources (`x-kubernetes-embedded-resource`): decodes their metadata as ObjectMeta and
 //! validates them as objects.
 
-use super::{DecodeError, Schema, Shape, builtin, decode, prune::MAX_REPORTED};
+use super::{DecodeError, Schema, Shape, builtin, decode, prune::is_report_full};
 use crate::{
     Map, Value, go_text,
     meta::{FieldError, GroupVersion, Meta, field_error::is_full, names, validation::validate_object_meta},
@@ -116,8 +116,9 @@ pub(super) fn own_metadata(members: &mut Map, at: &Path<'_>, unknown: &mut Vec<S
     let path = at.field("metadata");
     let (coerced, foreign) =
         decode_metadata(metadata).map_err(|error| FieldError::invalid(path, metadata, error.to_string()))?;
-    let room = MAX_REPORTED.saturating_sub(unknown.len());
-    unknown.extend(foreign.iter().take(room).map(|name| clipped(path.field(name))));
+    if !is_report_full(unknown) {
+        unknown.extend(foreign.iter().map(|name| clipped(path.field(name))));
+    }
     if coerced != *metadata {
         members.insert("metadata", coerced);
     }

@@ -3,11 +3,17 @@
 use super::{Field, Schema, Shape, types::FieldsInOrder};
 use crate::{
     Map, Value,
+    meta::field_error::MAX_TEXT,
     value::{Path, clipped},
 };
 
 /// The maximum number of removed fields that are reported.
-pub(super) const MAX_REPORTED: usize = 10_000;
+const MAX_REPORTED: usize = 10_000;
+
+/// Returns whether a list of removed fields is long enough. The last path stands for the length of all.
+pub(super) fn is_report_full(removed: &[String]) -> bool {
+    removed.len() >= MAX_REPORTED || removed.last().is_some_and(|last| removed.len() * last.len() > MAX_TEXT)
+}
 
 /// Removes the fields that a custom resource's schema does not specify and returns their sorted paths in strict
 /// decoding format (`spec.items[1].m`). Keeps `apiVersion`, `kind` and `metadata` at the root and in embedded
@@ -108,7 +114,7 @@ impl<'a> Spec<'a> {
                     match self.fate_of(name, field) {
                         Fate::Keep => {}
                         Fate::Prune(spec) => spec.find(value, &at.field(name), removed),
-                        Fate::Remove if removed.len() == MAX_REPORTED => return,
+                        Fate::Remove if is_report_full(removed) => return,
                         Fate::Remove => removed.push(clipped(at.field(name))),
                     }
                 }

@@ -1,5 +1,6 @@
 //! Validates custom resources against their schema, with the errors and error order of upstream's kube-openapi.
 
+mod enumeration;
 mod formats;
 mod lists;
 mod logic;
@@ -9,18 +10,20 @@ mod result;
 mod semantics;
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
+    fmt::Display,
     time::{Duration, Instant},
 };
 
+use self::{
+    enumeration::Enumerations,
+    ratchet::Old,
+    result::{Fault, Outcome},
+};
 pub use self::{
     formats::{has_format, is_format_of, is_known_format},
     lists::{list_errors, validate_lists},
     semantics::Semantics,
-};
-use self::{
-    ratchet::Old,
-    result::{Fault, Outcome},
 };
 use super::{Object, Schema, Shape, Validation, types::TYPES};
 use crate::{
@@ -66,10 +69,11 @@ struct Walk<'w> {
     at: &'w Path<'w>,
     of_default: bool,
     semantics: Semantics,
-    /// The total length of the error messages built so far, including those of failed branches.
+    /// The total length of the error messages built so far, including those that ratcheting has forgiven.
     text: Cell<usize>,
-    /// The same for the errors about required members, of which each object can have a whole list.
-    missing: Cell<usize>,
+    /// Whether a branch is being tried, of which only the verdict and the match count are needed.
+    is_trial: Cell<bool>,
+    enumerations: RefCell<Enumerations>,
     /// The time spent comparing old and new values.
     compared: Cell<Duration>,
 }
@@ -77,15 +81,20 @@ struct Walk<'w> {
 /// The total message size after which errors are built without messages, since most would not be shown.
 const MAX_TEXT: usize = 32 << 20;
 
-/// The total message size for required members after which an object reports only the first that it lacks.
-const MAX_MISSING: usize = 1 << 20;
-
 /// Stands for a `type` that no value has.
 const UNKNOWN_TYPE: &[&str] = &["unknown"];
 
 impl<'w> Walk<'w> {
     fn new(at: &'w Path<'w>, of_default: bool, semantics: Semantics) -> Self {
-        Walk { at, of_default, semantics, text: Cell::new(0), missing: Cell::new(0), compared: Cell::default() }
+        Walk {
+            at,
+            of_default,
+            semantics,
+            text: Cell::new(0),
+            is_trial: Cell::new(false),
+            enumerations: RefCell::default(),
+            compared: Cell::default(),
+        }
     }
 }
 
@@ -192,25 +201,48 @@ impl Walk<'_> {
         outcome
     }
 
-    /// Builds an error for the value at `path`; `what` follows upstream's `PATH in body`.
-    fn fault(&self, kind: FieldErrorKind, path: &Path<'_>, value: Value, what: &str) -> Fault {
-        if self.text.get() > MAX_TEXT {
-            return self.textless(kind);
+    /// Builds an error, unless nobody would read it. Every error passes through here, which bounds their cost.
+    fn described(&self, kind: FieldErrorKind, build: impl FnOnce() -> Fault) -> Option<Fault> {
+        if self.is_trial.get() {
+            return None;
         }
-        let message = format!("{path} in body {what}");
-        let shown = value.as_str().map_or(0, str::len);
-        self.text.set(self.text.get() + 2 * message.len() + shown);
-        let field = self.field(path);
-        Fault { error: FieldError::new(kind, field, value, message.clone()), message }
+        if self.text.get() > MAX_TEXT {
+            return Some(Fault {
+                message: String::new(),
+                error: FieldError::new(kind, self.at, "", "too many errors"),
+            });
+        }
+        let fault = build();
+        self.text.set(self.text.get() + 2 * fault.message.len());
+        Some(fault)
     }
 
-    fn textless(&self, kind: FieldErrorKind) -> Fault {
-        Fault { message: String::new(), error: FieldError::new(kind, self.at, "", "too many errors") }
+    /// Builds an error for the value at `path`; `what` follows upstream's `PATH in body`.
+    fn fault(
+        &self,
+        kind: FieldErrorKind,
+        path: &Path<'_>,
+        value: impl Into<Value>,
+        what: impl Display,
+    ) -> Option<Fault> {
+        self.described(kind, || {
+            let message = format!("{path} in body {what}");
+            let value: Value = value.into();
+            self.text.set(self.text.get() + value.as_str().map_or(0, str::len));
+            Fault { error: FieldError::new(kind, self.field(path), value, message.clone()), message }
+        })
     }
 
     /// Builds an error that upstream reports as a plain message, at the root path.
     fn plain(&self, message: String) -> Fault {
         Fault { error: FieldError::invalid(self.at, "", message.clone()), message }
+    }
+
+    fn too_many(&self, path: &Path<'_>, count: usize, max: i64, what: &str) -> Option<Fault> {
+        self.described(FieldErrorKind::TooMany, || Fault {
+            message: format!("{path} in body should have at most {max} {what}"),
+            error: FieldError::too_many(self.field(path), count, max),
+        })
     }
 
     fn field(&self, path: &Path<'_>) -> String {
@@ -225,8 +257,8 @@ impl Walk<'_> {
     fn types(&self, schema: &Schema, format: Option<&str>, value: &Value, path: &Path<'_>) -> Outcome {
         let allowed = self.allowed(schema);
         let mismatch = |wanted: &str, found: &str| {
-            let what = format!("must be of type {wanted}: {}", crate::meta::go_text::quote(found));
-            Outcome::fault(self.fault(FieldErrorKind::TypeInvalid, path, found.into(), &what))
+            let what = format_args!("must be of type {wanted}: \"{found}\"");
+            Outcome::fault(self.fault(FieldErrorKind::TypeInvalid, path, found, what))
         };
         let wanted = || match &schema.validation {
             Some(validation) if allowed == UNKNOWN_TYPE => validation.type_name.to_string(),
@@ -266,42 +298,42 @@ impl Walk<'_> {
 
     fn enumeration(&self, schema: &Schema, value: &Value, path: &Path<'_>, outcome: &mut Outcome) {
         let allowed = &schema.enumeration;
-        if allowed.is_empty() || allowed.iter().any(|a| same_enum(value, a)) {
-            return;
-        }
-        if self.text.get() > MAX_TEXT {
-            outcome.add(self.textless(FieldErrorKind::NotSupported));
+        if allowed.is_empty() || self.enumerations.borrow_mut().contains(allowed, value) {
             return;
         }
         let texts = allowed.iter().map(|a| match a {
             Value::String(s) => s.to_string(),
             other => crate::json::encode_text(other),
         });
-        let error = FieldError::not_supported(self.field(path), value, texts.collect::<Vec<_>>());
-        let message = format!("{path} in body should be one of {}", error.detail);
-        self.text.set(self.text.get() + 2 * message.len());
-        outcome.add(Fault { message, error });
+        outcome.add(self.described(FieldErrorKind::NotSupported, || {
+            let error = FieldError::not_supported(self.field(path), value, texts);
+            Fault { message: format!("{path} in body should be one of {}", error.detail), error }
+        }));
     }
 
     fn text(&self, validation: &Validation, text: &str, path: &Path<'_>, outcome: &mut Outcome) {
         let length = |limit: Option<i64>| limit.map(|limit| (limit, text.chars().count() as i64));
-        let invalid = |what: &str| self.fault(FieldErrorKind::Invalid, path, text.into(), what);
+        let invalid = |what: &dyn Display| self.fault(FieldErrorKind::Invalid, path, text, what);
         if let Some((max, length)) = length(validation.max_length)
             && length > max
         {
-            let error = FieldError::too_long(self.field(path), max);
-            outcome.add(Fault { message: format!("{path} in body should be at most {max} chars long"), error });
+            outcome.add(self.described(FieldErrorKind::TooLong, || Fault {
+                message: format!("{path} in body should be at most {max} chars long"),
+                error: FieldError::too_long(self.field(path), max),
+            }));
         } else if let Some((min, length)) = length(validation.min_length)
             && length < min
         {
-            outcome.add(invalid(&format!("should be at least {min} chars long")));
+            outcome.add(invalid(&format_args!("should be at least {min} chars long")));
         } else if let Some(pattern) = &validation.pattern {
             match pattern.regex() {
                 Ok(regex) if regex.is_match(text) => {}
-                Ok(_) => outcome.add(invalid(&format!("should match '{}'", pattern.as_str()))),
+                Ok(_) => outcome.add(invalid(&format_args!("should match '{}'", pattern.as_str()))),
                 Err(error) => {
-                    outcome
-                        .add(invalid(&format!("should match '{}, but pattern is invalid: {error}'", pattern.as_str())));
+                    outcome.add(invalid(&format_args!(
+                        "should match '{}, but pattern is invalid: {error}'",
+                        pattern.as_str()
+                    )));
                 }
             }
         }
@@ -310,7 +342,7 @@ impl Walk<'_> {
     fn format(&self, format: &str, text: &str, path: &Path<'_>, outcome: &mut Outcome) {
         if formats::has_format(format, text) == Some(false) {
             let what = format!("must be of type {format}: {}", crate::meta::go_text::quote(text));
-            outcome.add(self.fault(FieldErrorKind::TypeInvalid, path, text.into(), &what));
+            outcome.add(self.fault(FieldErrorKind::TypeInvalid, path, text, what));
         }
     }
 
@@ -319,6 +351,9 @@ impl Walk<'_> {
         if let Shape::List(items) = &schema.shape {
             let corresponding = old.map(|old| old.items(array));
             for (i, value) in array.iter().enumerate() {
+                if outcome.is_full() {
+                    break;
+                }
                 let old = corresponding.as_ref().and_then(|c| c.get(i));
                 outcome.merge(self.ratcheted(items, value, old, &path.index(i)));
             }
@@ -329,16 +364,15 @@ impl Walk<'_> {
                 && size < min
             {
                 let what = format!("should have at least {min} items");
-                outcome.add(self.fault(FieldErrorKind::Invalid, path, size.into(), &what));
+                outcome.add(self.fault(FieldErrorKind::Invalid, path, size, what));
             }
             if let Some(max) = validation.max_items
                 && size > max
             {
-                let error = FieldError::too_many(self.field(path), array.len(), max);
-                outcome.add(Fault { message: format!("{path} in body should have at most {max} items"), error });
+                outcome.add(self.too_many(path, array.len(), max, "items"));
             }
             if validation.unique_items && lists::duplicates(array).next().is_some() {
-                outcome.add(self.fault(FieldErrorKind::Invalid, path, "".into(), "shouldn't contain duplicates"));
+                outcome.add(self.fault(FieldErrorKind::Invalid, path, "", "shouldn't contain duplicates"));
             }
         }
         outcome.matched();
@@ -353,13 +387,12 @@ impl Walk<'_> {
             && size < min
         {
             let what = format!("should have at least {min} properties");
-            outcome.add(self.fault(FieldErrorKind::Invalid, path, size.into(), &what));
+            outcome.add(self.fault(FieldErrorKind::Invalid, path, size, what));
         }
         if let Some(max) = validation.and_then(|v| v.max_properties)
             && size > max
         {
-            let error = FieldError::too_many(self.field(path), members.len(), max);
-            outcome.add(Fault { message: format!("{path} in body should have at most {max} properties"), error });
+            outcome.add(self.too_many(path, members.len(), max, "properties"));
         }
         let empty = Object::default();
         let (object, values) = match &schema.shape {
@@ -373,15 +406,14 @@ impl Walk<'_> {
         // Values of unspecified keys come first.
         if let Some(values) = values {
             for (name, value) in members.iter().filter(|(name, _)| object.field(name).is_none()) {
+                if outcome.is_full() {
+                    break;
+                }
                 if is_false(values) {
-                    let mut fault = self.fault(
-                        FieldErrorKind::Invalid,
-                        &dotted.field(name),
-                        name.into(),
-                        "is a forbidden property",
-                    );
-                    fault.error.field = self.field(path);
-                    outcome.add(fault);
+                    outcome.add(self.described(FieldErrorKind::Invalid, || {
+                        let message = format!("{} in body is a forbidden property", dotted.field(name));
+                        Fault { error: FieldError::invalid(self.field(path), name, message.clone()), message }
+                    }));
                     continue;
                 }
                 let old = old.and_then(|old| old.member(name));
@@ -398,10 +430,11 @@ impl Walk<'_> {
         }
         for name in validation.map_or(&[][..], |v| &v.required).iter().filter(|name| !members.contains_key(name)) {
             let path = dotted.field(name);
-            let message = format!("{path} in body is required");
-            self.missing.set(self.missing.get() + message.len());
-            outcome.add(Fault { message, error: FieldError::required(self.field(&path), "") });
-            if self.missing.get() > MAX_MISSING {
+            outcome.add(self.described(FieldErrorKind::Required, || Fault {
+                message: format!("{path} in body is required"),
+                error: FieldError::required(self.field(&path), ""),
+            }));
+            if outcome.is_full() || self.is_trial.get() || self.text.get() > MAX_TEXT {
                 break;
             }
         }
@@ -414,16 +447,6 @@ fn is_false(schema: &Schema) -> bool {
     let is_untyped = |schema: &Schema| matches!(schema.shape, Shape::Any) && !schema.preserve_unknown_fields;
     let not = schema.validation.as_deref().and_then(|validation| validation.not.as_deref());
     is_untyped(schema) && not.is_some_and(|not| is_untyped(not) && not.validation.is_none())
-}
-
-/// Returns whether a value equals an enum entry. Go converts numbers to the entry's type.
-fn same_enum(value: &Value, listed: &Value) -> bool {
-    match (value, listed) {
-        (Value::Null, _) => false,
-        (Value::Int(v), Value::Float(l)) => *v as f64 == *l,
-        (Value::Float(v), Value::Int(l)) => v.trunc() == *l as f64,
-        _ => value == listed,
-    }
 }
 
 #[cfg(test)]

@@ -51,7 +51,9 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
     let range = |number: &Value, prefix: &str| {
         (!in_range(number, type_name, format)).then(|| {
             let kind = if format.is_empty() { "(default format)".to_owned() } else { format!("with format {format}") };
-            walk.plain(format!("{prefix} value must be of type {type_name} {kind} in {path}"))
+            walk.described(FieldErrorKind::Invalid, || {
+                walk.plain(format!("{prefix} value must be of type {type_name} {kind} in {path}"))
+            })
         })
     };
     let mut outcome = Outcome::default();
@@ -66,11 +68,11 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
             if is_truncated { whole(factor) as f64 } else { factor }
         });
         if let Some(factor) = factor.filter(|factor| *factor <= 0.0) {
-            let message = format!("factor MultipleOf declared for {path} must be positive: {}", go_text::float(factor));
-            outcome.add(Fault {
-                error: FieldError::invalid(walk.field(path), Value::Float(factor), message.clone()),
-                message,
-            });
+            outcome.add(walk.described(FieldErrorKind::Invalid, || {
+                let message =
+                    format!("factor MultipleOf declared for {path} must be positive: {}", go_text::float(factor));
+                Fault { error: FieldError::invalid(walk.field(path), Value::Float(factor), message.clone()), message }
+            }));
         }
         // A limit that does not fit the type is itself an error, and the value is then compared and shown as a float.
         let mut limited = |limit: Option<f64>, prefix: &str, broken: &dyn Fn(f64, bool) -> Option<String>| {
@@ -79,9 +81,9 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
             let native = misfit.is_none() && matches!(value, Value::Int(_));
             let invalid = |what: String| {
                 let shown = value.as_f64().filter(|_| !native).map_or_else(|| value.clone(), Value::Float);
-                walk.fault(FieldErrorKind::Invalid, path, shown, &what)
+                walk.fault(FieldErrorKind::Invalid, path, shown, what)
             };
-            let faults: [Option<Fault>; 2] = [misfit, broken(limit, native).map(invalid)];
+            let faults = [misfit, broken(limit, native).map(invalid)];
             faults.into_iter().flatten().for_each(|f| outcome.add(f));
         };
         let factor = factor.filter(|factor| *factor > 0.0);

@@ -1,7 +1,5 @@
 //! The result of a validation, and how much of the schema matched.
 
-use std::collections::HashSet;
-
 use crate::meta::FieldError;
 
 /// The maximum number of errors kept per validation, since a document could have one per value.
@@ -19,6 +17,8 @@ pub(super) struct Fault {
 /// The result of validating one value against one node.
 #[derive(Default)]
 pub(super) struct Outcome {
+    /// Set by any error, including one that is not described.
+    has_failed: bool,
     errors: Vec<Fault>,
     /// The total length of the error messages.
     text: usize,
@@ -27,8 +27,10 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    pub(super) fn fault(fault: Fault) -> Self {
-        Outcome { text: fault.message.len(), errors: vec![fault], matches: 0 }
+    pub(super) fn fault(fault: Option<Fault>) -> Self {
+        let mut outcome = Outcome::default();
+        outcome.add(fault);
+        outcome
     }
 
     pub(super) fn with_matches(matches: u32) -> Self {
@@ -36,19 +38,22 @@ impl Outcome {
     }
 
     pub(super) fn is_valid(&self) -> bool {
-        self.errors.is_empty()
+        !self.has_failed
     }
 
     pub(super) fn matched(&mut self) {
         self.matches = self.matches.saturating_add(1);
     }
 
-    fn is_full(&self) -> bool {
+    /// Returns whether further errors would be dropped.
+    pub(super) fn is_full(&self) -> bool {
         self.errors.len() >= MAX_ERRORS || self.text >= MAX_TEXT
     }
 
-    /// Adds an error, unless its message is a duplicate.
-    pub(super) fn add(&mut self, fault: Fault) {
+    /// Adds an error, unless its message is a duplicate. `None` is an error without a description.
+    pub(super) fn add(&mut self, fault: Option<Fault>) {
+        self.has_failed = true;
+        let Some(fault) = fault else { return };
         if !self.is_full() && !self.errors.iter().any(|e| e.message == fault.message) {
             self.text += fault.message.len();
             self.errors.push(fault);
@@ -57,24 +62,17 @@ impl Outcome {
 
     pub(super) fn merge(&mut self, other: Outcome) {
         self.matches = self.matches.saturating_add(other.matches);
+        self.has_failed |= other.has_failed;
         if self.errors.is_empty() {
             (self.errors, self.text) = (other.errors, other.text);
-        } else if other.errors.len() < 8 {
-            other.errors.into_iter().for_each(|fault| self.add(fault));
         } else {
-            let seen: HashSet<String> = self.errors.iter().map(|e| e.message.clone()).collect();
-            for fault in other.errors.into_iter().filter(|e| !seen.contains(&e.message)) {
-                if self.is_full() {
-                    break;
-                }
-                self.text += fault.message.len();
-                self.errors.push(fault);
-            }
+            other.errors.into_iter().for_each(|fault| self.add(Some(fault)));
         }
     }
 
     /// Drops the errors but keeps the match count.
     pub(super) fn forgive(&mut self) {
+        self.has_failed = false;
         self.errors.clear();
         self.text = 0;
     }

@@ -93,14 +93,14 @@ fn what_an_object_has_too_few_or_too_many_of_is_checked_all_the_same() {
 }
 
 #[test]
-fn after_many_failed_branches_only_the_first_missing_member_is_reported() {
+fn failed_branches_hide_no_later_errors() {
     let names: Vec<String> = (0..20).map(|i| format!("\"{i}{}\"", "a".repeat(10_000))).collect();
     let item = format!(r#"{{"type":"object","required":["b","c"],"not":{{"required":[{}]}}}}"#, names.join(","));
     let schema = format!(r#"{{"type":"array","items":{item}}}"#);
     let valid = [r#"{"b":1,"c":1}"#; 200].join(",");
     check(&schema, &format!("[{valid}]"), &[]);
     check(&schema, "[{}]", &["v[0].b: Required value", "v[0].c: Required value"]);
-    check(&schema, &format!("[{valid},{{}}]"), &["v[200].b: Required value"]);
+    check(&schema, &format!("[{valid},{{}}]"), &["v[200].b: Required value", "v[200].c: Required value"]);
 }
 
 #[test]

@@ -7,6 +7,8 @@ use crate::defaults::{each, within};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+/// A longer label value gets the pod refused anyway, and each expression would validate and show it again.
+const MAX_MERGED_VALUE: usize = 256;
 
 /// Expands the label keys of affinity terms and spread constraints into selector expressions.
 pub(super) fn merge_label_keys(features: &Features, pod: &mut Value) {
@@ -37,7 +39,9 @@ fn merge(term: &mut Value, labels: &Map) {
     for (list, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
         for key in term.get(list).and_then(Value::as_array).unwrap_or_default() {
             let Some((key, value)) = key.as_shared_str().and_then(|k| Some((k, labels.get(k)?))) else { continue };
-            expressions.push(expression(key, operator, value));
+            if value.as_str().map_or(0, str::len) <= MAX_MERGED_VALUE {
+                expressions.push(expression(key, operator, value));
+            }
         }
     }
     if expressions.is_empty() {

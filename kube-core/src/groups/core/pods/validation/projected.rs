@@ -5,7 +5,10 @@ use std::collections::HashSet;
 use apimachinery::{
     Value,
     fields::{items, text},
-    meta::selector::{LabelSelectorRules, validate_label_selector},
+    meta::{
+        field_error::BadValue,
+        selector::{LabelSelectorRules, validate_label_selector},
+    },
 };
 
 use super::{env, internal, paths, signers, sources};
@@ -96,7 +99,13 @@ const CONFLICT: &str = "conflicting duplicate paths";
 const CERTIFICATE_PATHS: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
 
 /// Records a path. `shown` is the error value if it is already in use.
-fn take<'a>(volume: &Field<'_>, path: &'a str, shown: &str, taken: &mut HashSet<&'a str>, errors: &mut Errors) {
+fn take<'a>(
+    volume: &Field<'_>,
+    path: &'a str,
+    shown: impl Into<BadValue>,
+    taken: &mut HashSet<&'a str>,
+    errors: &mut Errors,
+) {
     if !path.is_empty() && !taken.insert(path) {
         volume.invalid_as(shown, CONFLICT, errors);
     }
@@ -111,10 +120,12 @@ fn keys<'a>(
 ) {
     let name = object.at("name");
     name.is_given(errors);
+    // Each conflict shows the name, which can be long.
+    let shown = Value::from(name.text());
     let list = object.at("items");
     for (i, item) in items(held, &["items"]).iter().enumerate() {
         sources::key_to_path(&list.index(i), errors);
-        take(volume, text(item, &["path"]), name.text(), taken, errors);
+        take(volume, text(item, &["path"]), &shown, taken, errors);
     }
 }
 
