@@ -1,7 +1,7 @@
 //! Helpers for computed defaults. A field counts as unset if it has its Go zero value: strings when empty, numbers when
 //! zero, and pointers only when absent.
 
-use apimachinery::{Map, Value, meta::Quantity, object, value::Size};
+use apimachinery::{Map, Str, Value, meta::Quantity, object, value::Size};
 
 /// Defaults an absent or empty string.
 pub(crate) fn text(object: &mut Value, key: &str, default: &'static str) {
@@ -73,14 +73,14 @@ pub(crate) fn is_written(value: &Value) -> bool {
 pub(crate) fn fill(object: &mut Value, from: &str, to: &str) {
     let Some(source) = object.get(from).and_then(Value::as_object).filter(|m| !m.is_empty()).cloned() else { return };
     let target = object.get(to).and_then(Value::as_object);
-    if source.keys().all(|k| target.is_some_and(|t| t.contains_key(k))) {
-        return;
-    }
-    let target = object.make_object().entry(to).make_object();
-    for (key, value) in &source {
-        if !target.contains_key(key) {
-            target.insert(key.clone(), value.clone());
-        }
+    let missing = source.iter().filter(|(key, _)| !target.is_some_and(|t| t.contains_key(key))).cloned().collect();
+    set_all(object, &[to], missing);
+}
+
+/// Sets members of the map at a path, which is made only if there are any. One by one, each would shift the others.
+pub(crate) fn set_all(object: &mut Value, path: &[&str], members: Vec<(Str, Value)>) {
+    if !members.is_empty() {
+        object.at_mut(path).make_object().extend(members);
     }
 }
 

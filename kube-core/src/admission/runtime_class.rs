@@ -90,9 +90,10 @@ fn same_amounts(a: &Value, b: &Value) -> bool {
 
 /// Merges the class's scheduling constraints into the pod.
 fn schedule(scheduling: &Value, pod: &mut Value) -> Result<(), String> {
-    let mut selector = pod.at(&["spec", "nodeSelector"]).and_then(Value::as_object).cloned().unwrap_or_default();
+    let selector = pod.at(&["spec", "nodeSelector"]);
+    let mut added = Vec::new();
     for (key, value) in scheduling.get("nodeSelector").and_then(Value::as_object).into_iter().flatten() {
-        match selector.get(key) {
+        match selector.and_then(|selector| selector.get(key)) {
             Some(own) if own != value => {
                 let (theirs, own) = (value.as_str().unwrap_or_default(), own.as_str().unwrap_or_default());
                 return Err(format!(
@@ -100,14 +101,10 @@ fn schedule(scheduling: &Value, pod: &mut Value) -> Result<(), String> {
                 ));
             }
             Some(_) => {}
-            None => {
-                selector.insert(key.clone(), value.clone());
-            }
+            None => added.push((key.clone(), value.clone())),
         }
     }
-    if !selector.is_empty() {
-        pod.set(&["spec", "nodeSelector"], selector);
-    }
+    crate::defaults::set_all(pod, &["spec", "nodeSelector"], added);
     let list = |v: Option<&Value>| v.and_then(Value::as_array).unwrap_or_default().to_vec();
     let mut all = list(pod.at(&["spec", "tolerations"]));
     all.extend(list(scheduling.get("tolerations")));

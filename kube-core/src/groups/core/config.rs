@@ -39,9 +39,8 @@ fn secret(secret: &mut Value) {
     text(secret, "type", "Opaque");
     let Some(texts) = secret.make_object().remove("stringData") else { return };
     let data = secret.at_mut(&["data"]).make_object();
-    for (key, value) in texts.as_object().into_iter().flatten() {
-        data.insert(key.clone(), BASE64.encode(value.as_str().unwrap_or_default()));
-    }
+    let texts = texts.as_object().into_iter().flatten();
+    data.extend(texts.map(|(key, text)| (key.clone(), BASE64.encode(text.as_str().unwrap_or_default()).into())));
     if data.is_empty() {
         secret.make_object().remove("data");
     }

@@ -136,9 +136,8 @@ fn assign(pod: &mut Value, binding: &Value, features: &Features) -> Result<(), S
         &["annotations"]
     };
     for member in copied {
-        for (key, value) in binding.at(&["metadata", member]).and_then(Value::as_object).into_iter().flatten() {
-            pod.set(&["metadata", member, key], value.clone());
-        }
+        let members = binding.at(&["metadata", member]).and_then(Value::as_object).into_iter().flatten();
+        crate::defaults::set_all(pod, &["metadata", member], members.cloned().collect());
     }
     let now = Timestamp::now().text(TimeForm::Seconds);
     let condition = object! {

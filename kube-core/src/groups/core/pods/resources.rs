@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use apimachinery::{Map, Str, Value, compatibility::Change, fields::items, meta::quantity::Quantity};
 use registry::features::{FeatureGate, Features};
 
-use crate::{defaults::is_empty, strategy::restore};
+use crate::{
+    defaults::{is_empty, set_all},
+    strategy::restore,
+};
 
 /// The gate that defaults pod-level resources after admission, when all containers are known.
 pub(super) const LATE_DEFAULTS: FeatureGate = FeatureGate::PodLevelResourcesFixDefaulting;
@@ -138,6 +141,7 @@ pub(super) fn keep_pod_level(features: &Features, new: &mut Value, old: &Value) 
 /// Defaults the limit of each requested resource that every container limits: to their sum, or to a higher request.
 fn default_pod_limits(spec: &mut Value) {
     let mut sums = container_limits(spec);
+    let mut added = Vec::new();
     for (name, request) in amounts(spec, "requests") {
         let path = ["resources", "limits", name.as_str()];
         let all_limit = super::validation::scope::containers(spec).all(|container| container.at(&path).is_some());
@@ -146,9 +150,10 @@ fn default_pod_limits(spec: &mut Value) {
             && spec.at(&path).is_none()
             && let Some(sum) = sums.remove(&name)
         {
-            spec.set(&path, if request > sum { request.text() } else { sum.text() });
+            added.push((name, Value::from(if request > sum { request.text() } else { sum.text() })));
         }
     }
+    set_all(spec, &["resources", "limits"], added);
 }
 
 /// Defaults pod-level requests to the containers' requests, or else to the pod-level limits.
@@ -160,11 +165,9 @@ pub(super) fn default_pod_requests(spec: &mut Value) {
             requests.insert(name, quantity.text());
         }
     }
-    for (name, limit) in &limits {
-        if is_pod_level(name) && !requests.contains_key(name) {
-            requests.insert(name.clone(), limit.clone());
-        }
-    }
+    let missing: Vec<_> =
+        limits.iter().filter(|(name, _)| is_pod_level(name) && !requests.contains_key(name)).cloned().collect();
+    requests.extend(missing);
     if !requests.is_empty() {
         spec.set(&["resources", "requests"], requests);
     }
@@ -176,12 +179,14 @@ pub(super) fn default_pod_huge_pages(spec: &mut Value) {
     if !own(spec, "limits") && !own(spec, "requests") {
         return;
     }
+    let mut added = Vec::new();
     for (name, sum) in container_limits(spec) {
         let is_given = ["requests", "limits"].into_iter().any(|list| spec.at(&["resources", list, &name]).is_some());
         if name.starts_with("hugepages-") && !is_given {
-            spec.set(&["resources", "limits", &name], sum.text());
+            added.push((name, Value::from(sum.text())));
         }
     }
+    set_all(spec, &["resources", "limits"], added);
 }
 
 /// Returns the QoS class, which determines the pods a node starves first: `BestEffort`, `Burstable` or `Guaranteed`.
