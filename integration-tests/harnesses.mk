@@ -292,6 +292,11 @@ instructions:
 	integration-tests/bench/instructions "$(or $(BENCH),$(TARGET)/release/bench)" \
 		"$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
+# Grows every list, map and string of every kind, and fails if allocations grow faster. ARGS=--help lists the options.
+.PHONY: cost
+cost: deps
+	COST_ARGS='--long $(ARGS)' cargo test -p bench --test integration -- --ignored cost::
+
 # Sets the hot paths' ceilings in integration-tests/bench/tests/allocations.tsv to what is measured now.
 allocations:
 	UPDATE_CEILINGS=1 cargo test --workspace --test integration allocations:: -- --nocapture

@@ -2,48 +2,19 @@
 //!
 //! The ceilings are in `allocations.tsv`. `make allocations` sets them to what is measured, plus a margin.
 
-use std::{
-    alloc::System,
-    env, fs,
-    io::{Read as _, Write as _},
-    os::unix::net::{UnixListener, UnixStream},
-    path::Path,
-    time::Duration,
-};
+use std::{env, fs, path::Path, time::Duration};
 
 use anyhow::Result;
 use bench::{Cluster, Limit, Operation, Prepared, Target};
-use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
-#[global_allocator]
-static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+use crate::counting_server::{self, SOCKET, allocations};
 
 const CEILINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/allocations.tsv");
-/// If set, this process is the server, and reports its count to whoever connects to this socket.
-const SOCKET: &str = "ALLOCATIONS_SOCKET";
 const PODS: usize = 60;
 /// Requests that are counted one by one. Background work only adds, so the lowest count is taken.
 const SAMPLES: usize = 15;
 /// The same for lists that need all pods written first.
 const FIRST_LIST_SAMPLES: usize = 3;
-
-fn serve(socket: &Path) -> Result<()> {
-    let listener = UnixListener::bind(socket)?;
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let stats = ALLOCATOR.stats();
-            let _ = stream.write_all(&(stats.allocations + stats.reallocations).to_be_bytes());
-        }
-    });
-    let code = kube_apiserver::main(env::args_os().skip_while(|argument| argument != "--").skip(1));
-    anyhow::bail!("the server ended with {code:?}")
-}
-
-fn allocations(socket: &Path) -> Result<usize> {
-    let mut bytes = [0; size_of::<usize>()];
-    UnixStream::connect(socket)?.read_exact(&mut bytes)?;
-    Ok(usize::from_be_bytes(bytes))
-}
 
 /// Returns the allocations for one request and its watch event, or for each pod of one list.
 async fn sample(operation: &Prepared<'_>, socket: &Path) -> Result<f64> {
@@ -60,16 +31,9 @@ async fn sample(operation: &Prepared<'_>, socket: &Path) -> Result<f64> {
 }
 
 async fn measure(socket: &Path) -> Result<Vec<(String, f64)>> {
-    let (variable, this) = (format!("{SOCKET}={}", socket.display()), env::current_exe()?.display().to_string());
-    let command =
-        ["env", &variable, &this, "--exact", "allocations::hot_paths_stay_below_ceilings", "--nocapture", "--"];
-    let target = Target {
-        title: "",
-        command: command.map(String::from).to_vec(),
-        etcd: None,
-        flags: Vec::new(),
-        watch_lists: true,
-    };
+    let mut command = vec!["env".to_owned(), format!("{SOCKET}={}", socket.display())];
+    command.extend(counting_server::command()?);
+    let target = Target { title: "", command, etcd: None, flags: Vec::new(), watch_lists: true };
     let mut cluster = Cluster::start(&target, 2, PODS).await?;
     let mut counts = Vec::new();
 
@@ -98,9 +62,6 @@ async fn measure(socket: &Path) -> Result<Vec<(String, f64)>> {
 
 #[test]
 fn hot_paths_stay_below_ceilings() -> Result<()> {
-    if let Some(socket) = env::var_os(SOCKET) {
-        return serve(Path::new(&socket));
-    }
     let directory = tempfile::tempdir()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let counts = runtime.block_on(measure(&directory.path().join("socket")))?;

@@ -2,3 +2,5 @@
 
 mod allocations;
 mod commands;
+mod cost;
+mod counting_server;

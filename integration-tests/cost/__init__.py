@@ -1,0 +1,1 @@
+"""Grows the lists, maps and strings of every kind, and checks that the server's work grows no faster."""
