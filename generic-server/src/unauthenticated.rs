@@ -55,6 +55,8 @@ pub(crate) struct UnauthenticatedConnections {
     waiting: Mutex<Waiting>,
     /// Notified when a connection is queued.
     queued: Notify,
+    /// Each socket that waits for its first byte has a clone.
+    silent: Arc<()>,
 }
 
 /// The connections that the server is waiting on, and those queued for admission.
@@ -130,6 +132,15 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 impl UnauthenticatedConnections {
+    /// Lets a socket wait for its first byte before it asks for admission, unless too many do. It has no buffers yet, and
+    /// a busy client may open thousands of connections before it begins a handshake.
+    pub(crate) async fn while_silent(&self, first_byte: impl Future) {
+        if Arc::strong_count(&self.silent) <= LOBBY {
+            let _counted = self.silent.clone();
+            first_byte.await;
+        }
+    }
+
     /// Waits until a connection from this address is admitted. Returns `None` if too many are queued.
     pub(crate) async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Visit> {
         let network = network(address);

@@ -215,6 +215,13 @@ async fn accept_all<S, F>(
         tokio::spawn(async move {
             let _guard = guard;
             let stop = server.lifecycle.stopped_listening().clone();
+            let close = server.lifecycle.close_connections().clone();
+            // It peeks, because tokio assumes that a new socket is readable.
+            let first_byte = timeout(HANDSHAKE_TIMEOUT, strangers.while_silent(async { stream.peek(&mut [0]).await }));
+            if let Some(Err(_)) = Box::pin(close.run_until_cancelled(first_byte)).await {
+                HANDSHAKE_ERRORS.get().inc();
+                return tracing::debug!(%remote, "closed a connection that sent nothing");
+            }
             // A connection that was accepted is served even during shutdown, unless it has to queue.
             let admitted = tokio::select! {
                 biased;
@@ -223,7 +230,6 @@ async fn accept_all<S, F>(
             };
             let Some(visit) = admitted else { return };
             let guest = visit.guest();
-            let close = server.lifecycle.close_connections().clone();
             // Boxed because the future is large and many connections may be queued.
             let connection = Box::pin(handle(server, tls, stream, (remote, guest.clone(), hold)));
             tokio::select! {

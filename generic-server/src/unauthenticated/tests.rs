@@ -168,6 +168,18 @@ async fn authentication_overtakes_eviction() {
 }
 
 #[test]
+fn silent_sockets_take_no_room_and_are_bounded() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let silent = || Box::pin(connections.while_silent(std::future::pending::<()>()));
+    let mut sockets: Vec<_> = (0..LOBBY).map(|_| silent()).collect();
+    assert!(sockets.iter_mut().all(|socket| socket.now_or_never().is_none()));
+    assert_eq!(leaving(&fill(&connections)), 0);
+    assert!(silent().now_or_never().is_some());
+    sockets.pop();
+    assert!(silent().now_or_never().is_none());
+}
+
+#[test]
 fn addresses_of_ipv6_side_by_side_are_one_network() {
     let of = |address: &str| network(address.parse().expect("an address"));
     assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:0:1"));
