@@ -3,8 +3,8 @@
 //! When it is used up, bodies wait unread, and the user who holds the least goes first. A body that has waited gets room
 //! for all of its rest, and one may exceed the budget, so that half-read bodies cannot wait for each other.
 //!
-//! A waiting body evicts one whose sender has stalled, or, if the queue stands still, the newest of a user who holds
-//! more. That request ends with a 429.
+//! If the queue stands still, a waiting body evicts one whose sender is slow, or else the newest of a user who holds more.
+//! That request ends with a 429.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -21,9 +21,9 @@ use crate::grants::{Grant, Withdrawal};
 /// The smallest budget, in bytes: 32 bodies of the maximum size.
 const BUDGET: usize = 96 << 20;
 
-/// The time without data after which a sender has stalled. A busy client with hundreds of uploads pauses each for seconds.
+/// The time after which a body that is still arriving is slow. A busy client with hundreds of uploads takes seconds.
 const SLOW: Duration = Duration::from_secs(10);
-/// The time without a grant after which the queue stands still.
+/// The time without progress after which the queue stands still.
 const STANDSTILL: Duration = Duration::from_secs(1);
 /// The time after which the body of a long-running request can be evicted.
 const SLOW_STREAM: Duration = Duration::from_secs(60);
@@ -56,12 +56,14 @@ struct State {
     waiting: BTreeMap<u64, (usize, oneshot::Sender<()>)>,
     /// When one of them last got it.
     granted: Option<Instant>,
+    /// When a body last arrived whole.
+    completed: Option<Instant>,
 }
 
 struct Body {
     user: Str,
     bytes: usize,
-    /// When it began or last made progress; `None` while it waits for room, and once it is complete.
+    /// When it began or got its room; `None` while it waits for room, and once it is complete.
     arriving: Option<Instant>,
     /// Tells the request when it is dropped.
     _evict: oneshot::Sender<()>,
@@ -94,7 +96,7 @@ impl Buffered {
         STREAMED.streamed(user, bytes).ok_or_else(refused)
     }
 
-    /// Notes that data has arrived, and makes the body at least this many bytes large if there is room.
+    /// Makes the body at least this many bytes large if there is room.
     pub(crate) fn try_grow_to(&self, bytes: usize) -> bool {
         let state = &mut *self.bodies.state();
         let Some(body) = state.all.get_mut(&self.id) else { return false };
@@ -102,7 +104,6 @@ impl Buffered {
         if more > 0 && state.used + more > self.bodies.budget {
             return false;
         }
-        body.arriving = Some(Instant::now());
         body.bytes += more;
         state.used += more;
         true
@@ -143,7 +144,9 @@ impl Buffered {
 
     /// Notes that the whole body has arrived.
     pub(crate) fn complete(&self) {
-        self.bodies.state().all.entry(self.id).and_modify(|body| body.arriving = None);
+        let mut state = self.bodies.state();
+        state.all.entry(self.id).and_modify(|body| body.arriving = None);
+        state.completed = Some(Instant::now());
     }
 }
 
@@ -183,6 +186,7 @@ impl Bodies {
                 all: BTreeMap::new(),
                 waiting: BTreeMap::new(),
                 granted: None,
+                completed: None,
             }),
         }
     }
@@ -216,11 +220,11 @@ impl Bodies {
                 continue;
             }
             let own = of_user(&state.all[&id]);
-            let stalled = state.all.iter().find(|(_, body)| body.is_slow(self.slow) && of_user(body) >= own);
-            let victim = match stalled {
-                Some((stalled, _)) => Some(*stalled),
-                None if state.granted.is_some_and(|at| at.elapsed() >= STANDSTILL) => state.of_heavier_user(id, more),
-                None => None,
+            let slow = state.all.iter().find(|(_, body)| body.is_slow(self.slow) && of_user(body) >= own);
+            let victim = match slow {
+                Some((slow, _)) if state.completed.is_none_or(|at| at.elapsed() >= STANDSTILL) => Some(*slow),
+                _ if state.granted.is_some_and(|at| at.elapsed() >= STANDSTILL) => state.of_heavier_user(id, more),
+                _ => None,
             };
             let Some(victim) = victim else { return };
             state.remove(victim);
@@ -339,6 +343,8 @@ mod tests {
         let mut held = ["light", "a", "a", "a"].map(|user| granted(&BODIES, user).expect("room"));
         held[1].complete();
         held[3].complete();
+        assert!(granted(&BODIES, "a").is_none(), "bodies are still arriving whole");
+        tokio::time::advance(STANDSTILL).await;
         let mut newest = [granted(&BODIES, "a").expect("a stalled sender is evicted")];
         assert_eq!(evicted(&mut held), [false, false, true, false]);
         held.iter().chain(&newest).for_each(Buffered::complete);
@@ -346,6 +352,19 @@ mod tests {
         tokio::time::advance(STANDSTILL).await;
         assert!(granted(&BODIES, "a").is_none() && granted(&BODIES, "b").is_some());
         assert_eq!(evicted(&mut newest), [true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn trickling_bodies_make_room() {
+        static BODIES: Bodies = Bodies::new(15, SLOW);
+        let mut held = ["a", "b"].map(|user| granted(&BODIES, user).expect("room"));
+        for _ in 0..SLOW.as_secs() {
+            assert!(granted(&BODIES, "c").is_none());
+            tokio::time::advance(Duration::from_secs(1)).await;
+            assert!(held.iter().all(|body| body.try_grow_to(10)));
+        }
+        assert!(granted(&BODIES, "c").is_some());
+        assert_eq!(evicted(&mut held), [true, false]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -155,8 +155,8 @@ impl Flow {
         let stalled = self.holders.iter().filter(|holder| holder.idle.is_some_and(|at| at.elapsed() >= STALL)).count();
         let at = if stalled > 0 { last } else { 0 };
         let bytes = self.waiting[at].0.bytes;
-        // An eighth of the budget stays free for other flows.
-        let overdraws = stalled == self.holders.len() && bytes + budget / 8 <= free;
+        // An eighth of the budget stays free for the user's other flows, and another for other users.
+        let overdraws = stalled == self.holders.len() && bytes + budget / 4 <= free;
         (overdraws || self.has_room(bytes, free)).then_some(at)
     }
 }
@@ -228,6 +228,19 @@ mod tests {
         assert!(of_a.as_mut().now_or_never().is_none());
         drop(of_b.await);
         assert!(of_a.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn stalled_flow_leaves_room_for_its_user() {
+        static LEASES: Leases = Leases::new(80);
+        let mut stalled = Vec::new();
+        while let Some(lease) = LEASES.take("a", "pods", 10).now_or_never() {
+            lease.set_idle(Instant::now().checked_sub(STALL));
+            stalled.push(lease);
+        }
+        assert!(stalled.len() > 4, "it exceeds its half");
+        let others = ["a", "b"].map(|user| LEASES.try_take(user, "secrets", 10));
+        assert!(others.iter().all(Option::is_some));
     }
 
     #[tokio::test]
