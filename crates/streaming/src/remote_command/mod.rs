@@ -36,8 +36,6 @@ pub struct CommandOptions {
     pub rate: Option<Rate>,
 }
 
-/// Idle timeout after which a WebSocket is closed.
-const IDLE: Duration = Duration::from_secs(4 * 60 * 60);
 /// Timeout for the client to receive the final message.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 /// Interval between pings to the kubelet.

@@ -12,14 +12,14 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    CommandOptions, ERROR, IDLE, LAST_WORDS, MAX_FRAME, RESIZE, STDERR, STDIN, STDOUT,
+    CommandOptions, ERROR, LAST_WORDS, MAX_FRAME, RESIZE, STDERR, STDIN, STDOUT,
     channels::{Channels, Input, Sizes},
     command::{Inputs, run, version_of},
     status::Outcome,
 };
 use crate::{
     spdy::Connection,
-    websocket::{Frame, Idle, NORMAL, WebSocketReader, WebSocketSink, close, sink},
+    websocket::{Frame, IDLE, Idle, NORMAL, WebSocketReader, WebSocketSink, close, sink},
 };
 
 /// A kubelet connection that has been upgraded to SPDY.

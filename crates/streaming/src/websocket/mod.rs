@@ -6,7 +6,7 @@ mod idle;
 mod reader;
 mod sink;
 
-pub(crate) use close::close;
+pub(crate) use close::{IDLE, close};
 pub use handshake::{Handshake, Refusal, asked_protocols, is_websocket};
 pub use idle::Idle;
 pub use reader::{Message, WebSocketReader};
