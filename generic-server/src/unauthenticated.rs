@@ -10,7 +10,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
     net::{IpAddr, Ipv6Addr},
     pin::Pin,
     sync::{
@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use platform::capacity;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{
@@ -48,6 +49,8 @@ const STORM_GRACE: Duration = Duration::from_secs(10);
 const LOBBY: usize = 8192;
 /// The same while a cluster is reconnecting.
 const STORM_LOBBY: usize = 4 * LOBBY;
+/// The process's memory for each connection that may idle before its first request, in bytes. One takes up to an eighth of it.
+const MEMORY_PER_IDLE: u64 = 512 << 10;
 
 /// The unauthenticated connections of one listener.
 #[derive(Debug, Default)]
@@ -65,6 +68,8 @@ struct Waiting {
     units: usize,
     last: u64,
     guests: HashMap<u64, Held>,
+    /// The connections that pause in their handshake or before their first request. They hold no units, and are not evicted.
+    idle: HashSet<u64>,
     /// The networks that hold units or have queued connections.
     networks: HashMap<IpAddr, Network>,
     /// The networks with queued connections in the order of admission: by units held, then by their first connection.
@@ -129,6 +134,11 @@ fn network(address: IpAddr) -> IpAddr {
         IpAddr::V4(_) => address,
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
     }
+}
+
+/// Returns how many connections may idle before their first request without holding units.
+fn max_idle() -> usize {
+    capacity::memory().map_or(LOBBY, |bytes| (bytes / MEMORY_PER_IDLE).min(LOBBY as u64) as usize)
 }
 
 impl UnauthenticatedConnections {
@@ -241,7 +251,9 @@ impl Waiting {
                 let late = storm.map_or(held.grace_ends(), |storm| storm.max(held.grace_ends()));
                 let has_priority = self.units_of(held.network) > holds + 1;
                 if late <= Instant::now() || (has_priority && !held.in_handshake && !self.is_storm()) {
-                    self.send_away(victim);
+                    if !held.in_handshake || !self.set_idle(victim) {
+                        self.send_away(victim);
+                    }
                     continue;
                 }
                 if !has_priority || self.units >= ROOM + RESERVE {
@@ -276,6 +288,16 @@ impl Waiting {
         }
     }
 
+    /// Frees the unit of a connection that has sent little, unless too many are idle. Returns whether it did.
+    fn set_idle(&mut self, id: u64) -> bool {
+        let fits = self.idle.len() < max_idle() && self.guests.get(&id).is_some_and(|held| held.units == 1);
+        if fits {
+            self.remove(id);
+            self.idle.insert(id);
+        }
+        fits
+    }
+
     fn send_away(&mut self, id: u64) {
         if let Some(held) = self.remove(id) {
             held.leave.notify_one();
@@ -299,6 +321,7 @@ impl Waiting {
     }
 
     fn remove(&mut self, id: u64) -> Option<Held> {
+        self.idle.remove(&id);
         let held = self.guests.remove(&id)?;
         self.units -= held.units;
         self.edit(held.network, |network| network.units -= held.units);
@@ -319,6 +342,15 @@ impl Guest {
     pub(crate) fn set_in_handshake(&self, in_handshake: bool) {
         if let Some(held) = self.0.strangers.lock().guests.get_mut(&self.0.id) {
             (held.in_handshake, held.since) = (in_handshake, Instant::now());
+        }
+    }
+
+    /// Gives up the connection's unit until its first request, unless too many have. A busy client or balancer may finish
+    /// thousands of handshakes before it sends a request.
+    pub(crate) fn await_first_request(&self) {
+        let mut waiting = self.0.strangers.lock();
+        if waiting.set_idle(self.0.id) {
+            waiting.usher();
         }
     }
 
@@ -359,6 +391,10 @@ impl Guest {
         }
         let units = 1 + (read.fetch_add(bytes, Relaxed) + bytes) / UNIT;
         let mut waiting = strangers.lock();
+        if units > 1 && waiting.idle.contains(id) {
+            drop(waiting);
+            return self.waits();
+        }
         let Some(held) = waiting.guests.get_mut(id) else { return };
         held.since = Instant::now();
         let more = units.saturating_sub(held.units);

@@ -9,7 +9,8 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use crate::body::{BoxError, OutboundBody};
 
 /// The maximum number of calls in progress. It ends the recursion of a webhook whose own request is admitted by it.
-const MAX_CALLS: usize = 1000;
+/// Each of the default 600 seats may call several validating webhooks at once.
+const MAX_CALLS: usize = 4000;
 
 type Handling = BoxFuture<'static, Response<OutboundBody>>;
 

@@ -11,11 +11,17 @@ const MACHINE_SHARE: u64 = 4;
 
 /// Returns a bound on memory: `minimum` for every full 4 GiB that the process may use, and never less.
 pub fn by_memory(minimum: usize) -> usize {
-    static FACTOR: LazyLock<usize> = LazyLock::new(|| {
+    let factor = usize::try_from(memory().unwrap_or(0) / BASE_MEMORY).unwrap_or(1);
+    minimum.saturating_mul(factor.max(1))
+}
+
+/// Returns the bytes that the process may use, if that is known.
+pub fn memory() -> Option<u64> {
+    static MEMORY: LazyLock<u64> = LazyLock::new(|| {
         let stated = std::env::var("GOMEMLIMIT").ok().and_then(|text| parse_size(&text));
-        usize::try_from(usable_memory(Path::new("/"), stated) / BASE_MEMORY).unwrap_or(1).max(1)
+        usable_memory(Path::new("/"), stated)
     });
-    minimum.saturating_mul(*FACTOR)
+    (*MEMORY > 0).then_some(*MEMORY)
 }
 
 /// Returns a bound on concurrency: `minimum` for every two CPUs that the process may use, and never less.

@@ -31,8 +31,8 @@ const SLOW_STREAM: Duration = Duration::from_secs(60);
 static BODIES: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW));
 /// A budget of the same size for the bodies that nothing reads yet, so that a queue cannot starve the requests that run.
 static UNREAD: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), Duration::MAX));
-/// The same for the bodies of long-running requests, which a backend may never read.
-static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(BUDGET), SLOW_STREAM));
+/// Twice that for the bodies of long-running requests, which a backend may never read, because a user gets only half.
+static STREAMED: LazyLock<Bodies> = LazyLock::new(|| Bodies::new(capacity::by_memory(2 * BUDGET), SLOW_STREAM));
 
 /// One body's place in the budget, given up on drop.
 pub(crate) struct Buffered {
@@ -91,7 +91,7 @@ impl Buffered {
     /// # Errors
     /// 429 if there is no room.
     pub(crate) fn streamed(user: &str, bytes: usize) -> Result<(Self, Grant), Status> {
-        STREAMED.streamed(user, bytes).ok_or_else(refused)
+        STREAMED.streamed(user, bytes).ok_or_else(|| over(STREAMED.budget))
     }
 
     /// Notes that data has arrived, and makes the body at least this many bytes large if there is room.
@@ -168,7 +168,10 @@ pub(crate) async fn unless_evicted<T>(body: &mut Option<Buffered>, wait: impl Fu
 }
 
 pub(super) fn refused() -> Status {
-    let budget = capacity::by_memory(BUDGET);
+    over(BODIES.budget)
+}
+
+fn over(budget: usize) -> Status {
     Status::too_many_requests(format!("too many large requests: the limit on buffered bodies is {budget} bytes"), 1)
 }
 

@@ -338,6 +338,7 @@ async fn shake_hands(
     guest.set_in_handshake(true);
     let stream = hello.into_stream(tls).await?;
     guest.set_in_handshake(false);
+    guest.await_first_request();
     Ok(Some(Box::new(stream)))
 }
 

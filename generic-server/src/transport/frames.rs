@@ -111,10 +111,14 @@ impl<S> Frames<S> {
             let Some(frame) = Frame::parse(&bytes[end..]) else { return Step::Wait };
             end += HEADER + frame.length;
             let is_foreign = index > 0 && (frame.kind != CONTINUATION || frame.stream != first.stream);
-            if is_foreign || frame.length > MAX_FRAME || end > MAX_BLOCK {
+            if frame.length > MAX_FRAME || end > MAX_BLOCK {
                 break;
             }
             let Some(frames) = bytes.get(..end) else { return Step::Wait };
+            // h2 rejects only a whole frame. Until then it would hold the decoded headers, which can be far larger.
+            if is_foreign {
+                break;
+            }
             if frame.has(END_HEADERS) {
                 return self.rewritten(first, frames).map_or(Step::Pass(end), |frames| Step::Replace(end, frames));
             }
@@ -318,6 +322,11 @@ mod tests {
             frame(DATA, END_STREAM, 1, b"x"),
         ];
         check(&sent, &[frame(HEADERS, END_HEADERS, 1, b"\x83\x44\x02/a"), sent[4].clone()]).await;
+    }
+
+    #[tokio::test]
+    async fn interrupted_block_waits_for_whole_frame() {
+        check(&[frame(HEADERS, 0, 1, b"\x83"), frame(DATA, 0, 1, b"x")[..HEADER].to_vec()], &[]).await;
     }
 
     #[tokio::test]

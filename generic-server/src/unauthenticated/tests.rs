@@ -136,12 +136,18 @@ async fn reconnect_storm_evicts_nobody() {
 #[tokio::test(start_paused = true)]
 async fn stalled_handshakes_delay_only_their_network() {
     let connections = Arc::new(UnauthenticatedConnections::default());
-    let flood = fill(&connections);
+    let visits = (2..max_idle()).map(|_| visit(&connections, FLOOD));
+    let _idle: Vec<_> = visits.inspect(|visit| visit.guest().await_first_request()).collect();
+    let mut flood = fill(&connections);
     flood.iter().for_each(|visit| visit.guest().set_in_handshake(true));
     drop(visit(&connections, OTHER));
     let since = Instant::now();
     let _late = come(&connections, FLOOD).await.expect("no panic").expect("is admitted");
-    assert_eq!((since.elapsed(), leaving(&flood)), (HANDSHAKE_GRACE, 1));
+    assert_eq!((since.elapsed(), leaving(&flood)), (HANDSHAKE_GRACE, 0));
+    for _ in 0..2 {
+        flood.push(come(&connections, FLOOD).await.expect("no panic").expect("is admitted"));
+    }
+    assert_eq!(leaving(&flood), 1, "no more may idle");
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,6 +183,28 @@ fn silent_sockets_take_no_room_and_are_bounded() {
     assert!(silent().now_or_never().is_some());
     sockets.pop();
     assert!(silent().now_or_never().is_none());
+}
+
+#[test]
+fn idle_connections_take_no_room_and_are_bounded() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let connect = || {
+        let visit = visit(&connections, FLOOD);
+        visit.guest().await_first_request();
+        visit.guest().sent(100);
+        visit
+    };
+    let idle: Vec<_> = (0..max_idle()).map(|_| connect()).collect();
+    assert_eq!(connections.lock().units, 0);
+    let _surplus = connect();
+    assert_eq!(connections.lock().units, 1);
+    idle[0].guest().sent(UNIT);
+    idle[1].guest().is_served();
+    idle[1].guest().is_answered();
+    assert_eq!(connections.lock().units, 4, "a large head and an anonymous request count again");
+    assert_eq!(leaving(&idle), 0);
+    drop(idle);
+    assert!(connections.lock().idle.is_empty());
 }
 
 #[test]

@@ -276,7 +276,7 @@ async fn queued_uploads_are_bounded_and_block_no_stream() {
 #[ignore = "needs a network address"]
 async fn uploads_to_silent_backend_are_bounded() {
     /// One user's half of the budget, in windows of a stream.
-    const ROOM: usize = 192;
+    const ROOM: usize = 384;
     let server = start(&[]);
     let backend = std::net::TcpListener::bind((own_address(), 0)).expect("a port");
     let status = json!({"addresses": [{"type": "InternalIP", "address": own_address()}]});
@@ -284,7 +284,7 @@ async fn uploads_to_silent_backend_are_bounded() {
     // The handshake is never answered, so no body is read.
     let path = format!("/api/v1/nodes/https:n:{}/proxy/upload", backend.local_addr().expect("an address").port());
     let body = Bytes::from(vec![b' '; 256 << 10]);
-    let connections = [http2(&server).await, http2(&server).await];
+    let connections = futures_util::future::join_all((0..4).map(|_| http2(&server))).await;
     let senders = connections.iter().cycle().take(ROOM + 1);
     let mut uploads: FuturesUnordered<_> = senders.map(|sender| ask(sender, &path, body.clone())).collect();
     assert_eq!(uploads.next().await.expect("a response").status(), 429);
