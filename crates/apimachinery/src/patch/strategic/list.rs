@@ -159,9 +159,16 @@ fn merge_repeatedly(
     for _ in 0..times {
         let before = current.clone();
         current = merge_object(current, patch, schema, budget)?;
-        let compared = Size::of(&Value::Object(current.clone())).unwrap_or(Size::LIMIT);
-        budget.charge(compared.values + compared.bytes / 64)?;
-        if current == before {
+        let mut is_same = current.len() == before.len();
+        for (name, value) in &current {
+            // What the patch leaves alone is shared, and costs nothing to compare.
+            if !before.get(name).is_some_and(|old| old.is_identical(value)) {
+                let compared = Size::of(value).unwrap_or(Size::LIMIT);
+                budget.charge(compared.values + compared.bytes / 64)?;
+                is_same &= before.get(name) == Some(value);
+            }
+        }
+        if is_same {
             break;
         }
     }

@@ -290,3 +290,11 @@ fn repeated_merges_into_a_list_are_bounded() {
     let refused = apply(&json(&original), &json(&patch(["y", "z"].map(container))), deployment());
     assert_eq!(refused.err().map(|error| error.code()), Some(413));
 }
+
+#[test]
+fn repeated_merges_are_not_charged_for_other_members() {
+    let original = containers(&format!(r#"[{{"name":"a","args":[{}]}}]"#, vec![r#""""#; 300_000].join(",")));
+    let runs = r#"{"name":"a"},{"name":"a"},{"name":"a","tty":null},{"name":"a","tty":null}"#;
+    let patch = containers(&format!("[{}]", vec![runs; 200].join(",")));
+    assert!(apply(&json(&original), &json(&patch), deployment()).is_ok());
+}

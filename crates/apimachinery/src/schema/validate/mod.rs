@@ -139,6 +139,10 @@ impl Walk<'_> {
 
     /// Validates a member or item with ratcheting: if it equals its old value, errors count as warnings.
     fn ratcheted(&self, schema: &Schema, value: &Value, old: Option<Old<'_>>, path: &Path<'_>) -> Outcome {
+        // Errors that will be forgiven must leave room for the text of those that will not.
+        if self.text.get() > MAX_TEXT / 4 && old.is_some_and(|old| old.equals(value)) {
+            return Outcome::default();
+        }
         let mut outcome = self.value(schema, value, old, path);
         if !outcome.is_valid()
             && let Some(old) = old

@@ -255,3 +255,14 @@ fn errors_have_a_limit() {
     let text: usize = errors(&schema, &format!("[{}]", vec!["\"x\""; 900].join(","))).iter().map(String::len).sum();
     assert!(text < 16 << 20, "{text}");
 }
+
+#[test]
+fn forgiven_errors_hide_no_other() {
+    let entry = format!(r#"{{"type":"object","required":["{}"]}}"#, "r".repeat(MAX_TEXT / 1000));
+    let members = format!(r#""a":{{"type":"object","additionalProperties":{entry}}},"z":{{"minimum":1}}"#);
+    let schema = structural::parse(&read(&format!(r#"{{"type":"object","properties":{{{members}}}}}"#)));
+    let entries: Vec<String> = (0..1000).map(|i| format!(r#""{i}":{{}}"#)).collect();
+    let object = |z: i64| read(&format!(r#"{{"a":{{{}}},"z":{z}}}"#, entries.join(",")));
+    let errors = validate_update(&schema, &object(1), &object(0), &Path::ROOT);
+    assert!(matches!(&errors[..], [error] if error.field == "z"), "{errors:?}");
+}

@@ -1,6 +1,6 @@
 //! Validates the attributes that a claim's requests derive with CEL, for its constraints to compare.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use cel::Type;
 use registry::{features::FeatureGate, printer::items};
@@ -10,13 +10,13 @@ use crate::validation::{Errors, Field};
 
 /// Validates the derived attributes in a claim's `devices`. They share one budget.
 pub(super) fn attributes(devices: &Field<'_>, errors: &mut Errors) {
-    // Pairs of a request, which is empty for all, and an attribute.
-    let mut constrained = HashSet::new();
+    // The requests of each attribute, where an empty name stands for all. A long attribute is thus hashed only once.
+    let mut constrained: HashMap<&str, HashSet<&str>> = HashMap::new();
     for constraint in devices.at("constraints").items() {
         let attribute = constraint.str_at(&["matchAttribute"]).or(constraint.str_at(&["distinctAttribute"]));
         let requests = items(constraint, &["requests"]);
         let names = requests.iter().filter_map(|name| name.as_str()).chain(requests.is_empty().then_some(""));
-        constrained.extend(names.map(|name| (name, attribute.unwrap_or_default())));
+        constrained.entry(attribute.unwrap_or_default()).or_default().extend(names);
     }
     let is_valid_type: fn(&Type) -> Result<(), &'static str> =
         if errors.enabled(FeatureGate::DRAListTypeAttributes) { scalar_or_list } else { scalar };
@@ -30,7 +30,9 @@ pub(super) fn attributes(devices: &Field<'_>, errors: &mut Errors) {
         let subrequest = format!("{request}/{}", choice.at("name").text());
         let rule = |attribute: Field<'_>, errors: &mut Errors| {
             let (name, expression) = (attribute.at("name"), attribute.at("expression"));
-            let is_used = ["", request, &subrequest].into_iter().any(|by| constrained.contains(&(by, name.text())));
+            let is_used = constrained
+                .get(name.text())
+                .is_some_and(|users| ["", request, &subrequest].into_iter().any(|by| users.contains(by)));
             if !name.is_empty() && !is_used {
                 let detail = "must be referenced by at least one matchAttribute or distinctAttribute constraint \
                               targeting this request";
