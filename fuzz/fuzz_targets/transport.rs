@@ -121,10 +121,18 @@ fn http2(input: &[u8], size: usize) {
     assert_eq!(output, rewritten(size, 4096));
     assert_eq!(output, rewritten(usize::MAX, size));
     if output != input
+        && !has_push_promise(&input[24..])
         && let Some(sent) = requests(input)
     {
         assert_eq!(Some(sent), requests(&output));
     }
+}
+
+/// Returns whether such a frame begins. The server refuses it at its header, and h2 alone only at the end of its block.
+fn has_push_promise(frames: &[u8]) -> bool {
+    const PUSH_PROMISE: u8 = 5;
+    let whole: usize = http2_frames(frames).map(|(_, payload)| 9 + payload.len()).sum();
+    http2_frames(frames).any(|(kind, _)| kind == PUSH_PROMISE) || frames.get(whole + 3) == Some(&PUSH_PROMISE)
 }
 
 /// Returns the heads and bodies that h2 reads, or `None` if it objects to anything.

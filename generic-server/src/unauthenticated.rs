@@ -50,7 +50,7 @@ const LOBBY: usize = 8192;
 /// The same while a cluster is reconnecting.
 const STORM_LOBBY: usize = 4 * LOBBY;
 /// The process's memory for each connection that may idle before its first request, in bytes. One takes up to an eighth of it.
-const MEMORY_PER_IDLE: u64 = 512 << 10;
+const MEMORY_PER_IDLE: u64 = 1 << 20;
 
 /// The unauthenticated connections of one listener.
 #[derive(Debug, Default)]
@@ -136,16 +136,21 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
+/// Returns how many sockets may wait for their first byte. Nothing evicts them, so they must leave descriptors to others.
+fn max_silent() -> usize {
+    platform::descriptor_limit().map_or(LOBBY, |limit| (limit / 4).min(LOBBY as u64) as usize)
+}
+
 /// Returns how many connections may idle before their first request without holding units.
 fn max_idle() -> usize {
-    capacity::memory().map_or(LOBBY, |bytes| (bytes / MEMORY_PER_IDLE).min(LOBBY as u64) as usize)
+    capacity::memory().map_or(LOBBY, |bytes| (bytes / MEMORY_PER_IDLE) as usize).min(max_silent())
 }
 
 impl UnauthenticatedConnections {
     /// Lets a socket wait for its first byte before it asks for admission, unless too many do. It has no buffers yet, and
     /// a busy client may open thousands of connections before it begins a handshake.
     pub(crate) async fn while_silent(&self, first_byte: impl Future) {
-        if Arc::strong_count(&self.silent) <= LOBBY {
+        if Arc::strong_count(&self.silent) <= max_silent() {
             let _counted = self.silent.clone();
             first_byte.await;
         }

@@ -9,8 +9,8 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use crate::body::{BoxError, OutboundBody};
 
 /// The maximum number of calls in progress. It ends the recursion of a webhook whose own request is admitted by it.
-/// Each of the default 600 seats may call several validating webhooks at once.
-const MAX_CALLS: usize = 4000;
+/// Each of the default 600 seats may call three validating webhooks at once. A recursion costs the square of this.
+const MAX_CALLS: usize = 2000;
 
 type Handling = BoxFuture<'static, Response<OutboundBody>>;
 

@@ -36,6 +36,7 @@ const HEADER: usize = 9;
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
+const PUSH_PROMISE: u8 = 5;
 const CONTINUATION: u8 = 9;
 
 const END_STREAM: u8 = 0x01;
@@ -96,6 +97,8 @@ impl<S> Frames<S> {
         match frame.kind {
             DATA if frame.length == 0 && frame.flags == 0 && frame.stream != 0 => Step::Replace(end, Vec::new()),
             HEADERS => self.header_block(frame, bytes),
+            // No client may send one, but h2 would first decode and hold its headers. It rejects this empty one at once.
+            PUSH_PROMISE => Step::Replace(HEADER, vec![0, 0, 0, PUSH_PROMISE, END_HEADERS, 0, 0, 0, 0]),
             SETTINGS if frame.length <= MAX_FRAME => {
                 let Some(settings) = bytes.get(HEADER..end) else { return Step::Wait };
                 self.interim.note_settings(settings);
@@ -327,6 +330,12 @@ mod tests {
     #[tokio::test]
     async fn interrupted_block_waits_for_whole_frame() {
         check(&[frame(HEADERS, 0, 1, b"\x83"), frame(DATA, 0, 1, b"x")[..HEADER].to_vec()], &[]).await;
+    }
+
+    #[tokio::test]
+    async fn push_promise_is_refused_before_its_payload() {
+        let sent = frame(PUSH_PROMISE, 0, 1, b"\0\0\0\x02\x83");
+        check(&[sent], &[frame(PUSH_PROMISE, END_HEADERS, 0, b"")]).await;
     }
 
     #[tokio::test]

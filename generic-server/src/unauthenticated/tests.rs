@@ -177,7 +177,7 @@ async fn authentication_overtakes_eviction() {
 fn silent_sockets_take_no_room_and_are_bounded() {
     let connections = Arc::new(UnauthenticatedConnections::default());
     let silent = || Box::pin(connections.while_silent(std::future::pending::<()>()));
-    let mut sockets: Vec<_> = (0..LOBBY).map(|_| silent()).collect();
+    let mut sockets: Vec<_> = (0..max_silent()).map(|_| silent()).collect();
     assert!(sockets.iter_mut().all(|socket| socket.now_or_never().is_none()));
     assert_eq!(leaving(&fill(&connections)), 0);
     assert!(silent().now_or_never().is_some());
