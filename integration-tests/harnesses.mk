@@ -79,14 +79,15 @@ chaos-short: deps
 	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=1-6 --jobs=2 --faults=2
 	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=2 --histories=8 --faults=$(HISTORY_FAULTS)
 
-# Checks only histories, on each topology, with many clients and threads. The debug build's caches lag the longest.
+# Checks only histories, on each topology, with many clients and threads. The debug build's caches lag the longest. KINE
+# names a kine binary to use as the store instead.
 .PHONY: chaos-histories
 HISTORY_FAULTS = reload-keys,change-crd,restore
 chaos-histories: SEEDS = 1-6
 chaos-histories: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
 	TOKIO_WORKER_THREADS=64 $(CHAOS) -m chaos "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --seeds=$(SEEDS) \
-		--histories=16 --faults=$(HISTORY_FAULTS),$(HISTORY_FAULTS)
+		$(if $(KINE),--kine="$(KINE)",--histories=16 --faults=$(HISTORY_FAULTS),$(HISTORY_FAULTS))
 
 # Takes a server through restarts, backups, restores, migrations and key rotations, and compares its objects with a
 # model. SERVER names a binary to use instead of a release build. ARGS=--help lists the options.

@@ -14,6 +14,7 @@ from testbed import TESTS
 from testbed.client import Json
 from testbed.seeds import clean_up, run_isolated_seed, seed_list
 
+from . import kine
 from .deployment import Topology
 
 
@@ -28,6 +29,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--histories", type=int, default=0, metavar="N", help="check only histories, with N busy clients per resource"
     )
+    parser.add_argument("--kine", type=Path, help="check only histories, on this kine and beside the Go server")
     return parser.parse_args()
 
 
@@ -67,6 +69,8 @@ def print_figures(results: list[Json]) -> None:
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
+    if arguments.kine:
+        return kine.compare(arguments.server, arguments.kine, arguments.seeds)
     peers = subprocess.check_output([TESTS.parent / "tools/go-peers"], text=True).strip()
     with ThreadPoolExecutor(arguments.jobs) as pool:
         results = list(pool.map(lambda seed: run_seed(seed, arguments, peers), arguments.seeds))

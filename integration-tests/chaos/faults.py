@@ -263,7 +263,8 @@ class Nemesis:
         def change() -> bool:
             schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
             schema["properties"] = {f"field{time.monotonic_ns()}": {"type": "string"}}
-            return client.request(self._random.choice(self._deployment.ours).endpoint, "PATCH", path, definition).ok
+            server = self._random.choice(self._deployment.ours or self._deployment.servers)
+            return client.request(server.endpoint, "PATCH", path, definition).ok
 
         for _ in range(4):
             if not until(change, START_TIMEOUT):

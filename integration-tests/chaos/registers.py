@@ -80,7 +80,7 @@ class RegisterClient(Worker):
 
     def step(self) -> None:
         name = self.random.choice(self._registers.names)
-        steps = [self._get, self._list, self._create, self._update, self._patch, self._delete]
+        steps = [self._get, self._list, self._create, self._update, self._patch, self._remove]
         self.random.choices(steps, [3, 2, 2, 3, 2, 1])[0](name)
 
     def _send(self, method: str, path: str, body: Json | None = None) -> Response:
@@ -156,7 +156,7 @@ class RegisterClient(Worker):
     def _patch(self, name: str) -> None:
         self._record_absent(name, self._write("PATCH", name, {}, Action.WRITE))
 
-    def _delete(self, name: str) -> None:
+    def _remove(self, name: str) -> None:
         response = self._send("DELETE", self._resource.path(name))
         if response.ok or response.unknown:
             self._record(name, response, Action.WRITE)

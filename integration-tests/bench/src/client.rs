@@ -1,6 +1,6 @@
 //! One identity's HTTP/2 connection, set up as client-go's.
 
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{cell::RefCell, error::Error as _, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use apimachinery::codec::protobuf;
@@ -16,6 +16,8 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use serde_json::Value;
 use tokio::{net::TcpStream, sync::Mutex, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use crate::balancer::Balancer;
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 const JSON: &str = "application/json";
@@ -109,7 +111,8 @@ impl Request {
             let message = excerpt(&body.collect().await?.to_bytes());
             return Err(Refused { status: head.status, message }.into());
         }
-        Ok(Body { rest: body, chunk: Bytes::new() })
+        let media_type = head.headers.get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+        Ok(Body { rest: body, chunk: Bytes::new(), is_protobuf: media_type.starts_with(PROTOBUF.as_bytes()) })
     }
 }
 
@@ -121,6 +124,12 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
+    /// Converts the Status of a watch's error event.
+    pub(crate) fn of(status: &Value) -> Self {
+        let code = status["code"].to_string().parse().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        Refused { status: code, message: status["message"].to_string() }
+    }
+
     /// Whether `error` is a response with this status.
     pub(crate) fn with(error: &anyhow::Error, status: StatusCode) -> bool {
         error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == status)
@@ -166,7 +175,7 @@ pub(crate) async fn record<T>(work: impl Future<Output = Result<T>>) -> Result<V
 
 /// A client that connects on first use, and again after its connection has closed.
 pub(crate) struct Client {
-    port: u16,
+    balancer: Arc<Balancer>,
     tls: ClientConfig,
     /// The User-Agent, from which the server derives the field manager.
     agent: String,
@@ -177,10 +186,19 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(port: u16, mut tls: ClientConfig, program: &str, token: Option<&str>) -> Arc<Self> {
+    pub(crate) fn new(port: u16, tls: ClientConfig, program: &str, token: Option<&str>) -> Arc<Self> {
+        Self::behind(Balancer::new(vec![port]), tls, program, token)
+    }
+
+    pub(crate) fn behind(
+        balancer: Arc<Balancer>,
+        mut tls: ClientConfig,
+        program: &str,
+        token: Option<&str>,
+    ) -> Arc<Self> {
         tls.resumption = rustls::client::Resumption::disabled();
         Arc::new(Client {
-            port,
+            balancer,
             tls,
             agent: format!("{program}/v1.36.2 (linux/amd64) kubernetes/0000000"),
             authorization: token.map(|token| format!("Bearer {token}")),
@@ -191,21 +209,26 @@ impl Client {
 
     /// Returns a client with the same identity for another server.
     pub(crate) fn at(&self, port: u16) -> Arc<Self> {
-        self.copy(port, self.window)
+        self.copy(Balancer::new(vec![port]), self.window)
+    }
+
+    /// Returns a client with the same identity and a connection of its own.
+    pub(crate) fn reconnected(&self) -> Arc<Self> {
+        self.with_window(self.window)
     }
 
     /// Returns a client with the same identity that takes only this many bytes of a response before it reads them.
     pub(crate) fn with_window(&self, window: u32) -> Arc<Self> {
-        self.copy(self.port, window)
+        self.copy(self.balancer.clone(), window)
     }
 
-    fn copy(&self, port: u16, window: u32) -> Arc<Self> {
+    fn copy(&self, balancer: Arc<Balancer>, window: u32) -> Arc<Self> {
         let (tls, agent, authorization) = (self.tls.clone(), self.agent.clone(), self.authorization.clone());
-        Arc::new(Client { port, tls, agent, authorization, window, sender: Mutex::default() })
+        Arc::new(Client { balancer, tls, agent, authorization, window, sender: Mutex::default() })
     }
 
     async fn connect(&self, protocol: &[u8]) -> Result<TokioIo<TlsStream<TcpStream>>> {
-        let tcp = TcpStream::connect(("127.0.0.1", self.port)).await.context("cannot connect")?;
+        let tcp = TcpStream::connect(("127.0.0.1", self.balancer.pick())).await.context("cannot connect")?;
         tcp.set_nodelay(true)?;
         let mut tls = self.tls.clone();
         tls.alpn_protocols = vec![protocol.to_vec()];
@@ -253,7 +276,12 @@ impl Client {
     }
 
     async fn send(&self, request: &Request) -> Result<Body> {
-        request.check(self.sender().await?.send_request(self.message(request)?).await?).await
+        loop {
+            match self.sender().await?.send_request(self.message(request)?).await {
+                Err(error) if was_not_processed(&error) => tokio::time::sleep(Duration::from_millis(1)).await,
+                response => return request.check(response?).await,
+            }
+        }
     }
 
     fn message(&self, request: &Request) -> http::Result<http::Request<Full<Bytes>>> {
@@ -280,7 +308,7 @@ impl Client {
         let response = timeout(TIMEOUT, body.collect()).await??.to_bytes();
         // Usually nobody records.
         let _ = RECORDED.try_with(|recorded| {
-            let (connection, client) = (std::ptr::from_ref(self).addr(), self.at(self.port));
+            let (connection, client) = (std::ptr::from_ref(self).addr(), self.reconnected());
             let exchange = Exchange { connection, client, request: request.clone(), response: response.clone() };
             recorded.borrow_mut().push(exchange);
         });
@@ -301,10 +329,18 @@ impl Client {
     }
 }
 
+/// Whether a request met a connection that was closing. Go's client then sends it on a new one.
+fn was_not_processed(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
+    let is_graceful = |cause: &h2::Error| cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR);
+    error.is_canceled() || error.is_closed() || cause.is_some_and(is_graceful)
+}
+
 /// A response's body, read as it arrives.
 pub(crate) struct Body {
     rest: Incoming,
     chunk: Bytes,
+    pub(crate) is_protobuf: bool,
 }
 
 impl Body {

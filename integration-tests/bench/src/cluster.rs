@@ -97,7 +97,11 @@ impl Cluster {
 
     /// Like [`Cluster::start`], with pods that differ more. Each workload has its own nodes.
     pub(crate) async fn with_variety(target: &Target, nodes: usize, pods: usize, variety: Variety) -> Result<Self> {
-        let server = Server::start(target).await?;
+        Self::on(Server::start(target).await?, nodes, pods, variety).await
+    }
+
+    /// Like [`Cluster::with_variety`], on a server that runs already.
+    pub(crate) async fn on(server: Server, nodes: usize, pods: usize, variety: Variety) -> Result<Self> {
         let mut cluster = Cluster {
             admin: server.admin()?,
             controller_manager: server.client("kube-controller-manager", "system:kube-controller-manager", &[])?,
@@ -172,11 +176,12 @@ impl Cluster {
 
     /// Creates services, spread over the namespaces.
     pub(crate) async fn add_services(&self, count: usize) -> Result<()> {
-        let add = |i: usize| async move {
-            let path = format!("/api/v1/namespaces/{}/services", namespace_of(i % self.kubelets.len()));
-            self.admin.call(&Request::create(path, encode(&objects::service(i))?)).await.map(drop)
-        };
-        Limit::count(count).drive(add).await.map(drop)
+        Limit::count(count).drive(|i| self.add_service(i)).await.map(drop)
+    }
+
+    pub(crate) async fn add_service(&self, number: usize) -> Result<()> {
+        let path = format!("/api/v1/namespaces/{}/services", namespace_of(number % self.kubelets.len()));
+        self.admin.call(&Request::create(path, encode(&objects::service(number))?)).await.map(drop)
     }
 
     /// Renews the nodes' leases in turn, this many times in all.
@@ -242,6 +247,12 @@ impl Cluster {
         self.write(&self.kubelets[pod.node].client, &request).await.map(drop)
     }
 
+    /// Deletes a pod as its kubelet does once it has stopped.
+    pub(crate) async fn remove_pod(&self, pod: &Pod) -> Result<()> {
+        let request = Request::delete(pod.path(), &json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod.uid}}));
+        self.write(&self.kubelets[pod.node].client, &request).await.map(drop)
+    }
+
     /// Starts, or restarts, the controller's watches of pods, nodes and leases. No write may be in flight.
     pub async fn start_controller(&mut self) -> Result<()> {
         let mut watches = Watches::default();
@@ -264,24 +275,28 @@ impl Cluster {
     /// Opens the first `each` watches of every kubelet, all at once.
     pub(crate) fn watch_as_kubelets(&self, each: usize) -> Watches {
         let mut watches = Watches::default();
-        let listed = || if self.server.target.watch_lists { Start::Objects } else { Start::Now };
         for (node, kubelet) in self.kubelets.iter().enumerate() {
-            let (name, namespace) = (node::name(node), namespace_of(node));
-            let root_ca = "configmaps?fieldSelector=metadata.name%3Dkube-root-ca.crt";
-            let all = [
-                (format!("{PODS}?fieldSelector=spec.nodeName%3D{name}"), listed()),
-                (format!("{NODES}?fieldSelector=metadata.name%3D{name}"), listed()),
-                // As after a reconnect. All services for all nodes would be tens of gigabytes.
-                ("/api/v1/services?fieldSelector=spec.clusterIP%21%3DNone".to_owned(), Start::Now),
-                (format!("/api/v1/namespaces/{namespace}/{root_ca}"), listed()),
-                ("/apis/storage.k8s.io/v1/csidrivers".to_owned(), listed()),
-                ("/apis/node.k8s.io/v1/runtimeclasses".to_owned(), listed()),
-            ];
-            for (collection, start) in all.into_iter().take(each) {
+            for (collection, start) in self.watched_by(node).into_iter().take(each) {
                 watches.add(&kubelet.client, collection, start);
             }
         }
         watches
+    }
+
+    /// Returns the collections that a kubelet watches.
+    pub(crate) fn watched_by(&self, node: usize) -> [(String, Start); 6] {
+        let listed = || if self.server.target.watch_lists { Start::Objects } else { Start::Now };
+        let (name, namespace) = (node::name(node), namespace_of(node));
+        let root_ca = "configmaps?fieldSelector=metadata.name%3Dkube-root-ca.crt";
+        [
+            (format!("{PODS}?fieldSelector=spec.nodeName%3D{name}"), listed()),
+            (format!("{NODES}?fieldSelector=metadata.name%3D{name}"), listed()),
+            // As after a reconnect. All services for all nodes would be tens of gigabytes.
+            ("/api/v1/services?fieldSelector=spec.clusterIP%21%3DNone".to_owned(), Start::Now),
+            (format!("/api/v1/namespaces/{namespace}/{root_ca}"), listed()),
+            ("/apis/storage.k8s.io/v1/csidrivers".to_owned(), listed()),
+            ("/apis/node.k8s.io/v1/runtimeclasses".to_owned(), listed()),
+        ]
     }
 
     /// Closes the connections of the kubelets and the controller.

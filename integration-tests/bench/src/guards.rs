@@ -138,18 +138,23 @@ async fn add_policies(admin: &Client) -> Result<()> {
 
 /// Registers webhooks, and waits until a create calls them.
 pub(crate) async fn add_webhooks(admin: &Client, kind: &str, webhook: &Webhook) -> Result<()> {
+    add_some_webhooks(admin, kind, WEBHOOKS, webhook).await
+}
+
+/// Like [`add_webhooks`], for this many.
+pub(crate) async fn add_some_webhooks(admin: &Client, kind: &str, count: usize, webhook: &Webhook) -> Result<()> {
     let calls_of_create = async || {
         let before = webhook.calls();
         admin.call(&dry_run("allowed", "1")).await?;
         anyhow::Ok(webhook.calls() - before)
     };
-    let expected = calls_of_create().await? + WEBHOOKS;
+    let expected = calls_of_create().await? + count;
     let entry = |number: usize| {
         let url = format!("https://127.0.0.1:{}/{kind}/{number}", webhook.port());
         json!({"name": format!("hook-{number}.example.com"), "rules": rules(), "sideEffects": "None",
             "admissionReviewVersions": ["v1"], "clientConfig": {"url": url, "caBundle": webhook.bundle()}})
     };
-    let object = json!({"metadata": {"name": "guards"}, "webhooks": (0..WEBHOOKS).map(entry).collect::<Value>()});
+    let object = json!({"metadata": {"name": "guards"}, "webhooks": (0..count).map(entry).collect::<Value>()});
     admin.call(&Request::create_json(format!("{ADMISSION}/{kind}webhookconfigurations"), &object)).await?;
     let deadline = Instant::now() + TIMEOUT;
     while calls_of_create().await? != expected {

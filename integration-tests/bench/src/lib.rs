@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod backup;
+mod balancer;
 mod baseline;
 mod bounds;
 mod chart;
@@ -8,6 +9,8 @@ mod churn;
 mod client;
 mod cluster;
 mod comparison;
+mod delay;
+mod etcd;
 mod growth;
 mod guards;
 mod load;

@@ -185,7 +185,7 @@ impl Prepared<'_> {
         })
     }
 
-    async fn request(&self, i: usize) -> Result<()> {
+    pub(crate) async fn request(&self, i: usize) -> Result<()> {
         let cluster = self.cluster;
         let (node, pod) = (i % cluster.kubelets.len(), &cluster.pods[i % cluster.pods.len()]);
         let all_pods = |count: usize| {
@@ -230,15 +230,15 @@ impl Prepared<'_> {
     }
 }
 
-const WIDGETS: &str = "/apis/example.com/v1/namespaces/operator/widgets";
+pub(crate) const WIDGETS: &str = "/apis/example.com/v1/namespaces/operator/widgets";
 
-fn apply(widget: usize, tick: usize) -> Request {
+pub(crate) fn apply(widget: usize, tick: usize) -> Request {
     let name = format!("widget-{widget}");
     Request::apply(format!("{WIDGETS}/{name}?fieldManager=operator&force=true"), &custom::widget(&name, tick))
 }
 
 /// Creates the CRD, the operator's permissions, and as many widgets as there are nodes.
-async fn install_operator(cluster: &Cluster) -> Result<Arc<Client>> {
+pub(crate) async fn install_operator(cluster: &Cluster) -> Result<Arc<Client>> {
     let operator = service_account(&cluster.server, "operator", "operator", "operator").await?;
     let role = json!({"metadata": {"name": "operator"},
         "rules": [{"apiGroups": ["example.com"], "resources": ["widgets"], "verbs": ["create", "list", "patch"]}]});

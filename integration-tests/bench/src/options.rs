@@ -29,7 +29,9 @@ bench neighbors [PART...]  Measures bystanders beside a greedy or slow party. By
                                queued-uploads
                              embedded etcd go
 bench serial [PART...]     Measures the stores' threads and tasks. By default, all parts: writes etcd gets
-bench scale                Runs a full-size cluster on one server
+bench scale [PART...]      Runs a full-size cluster on one server. The parts use three replicas on etcd instead:
+                             replicas (that cluster with add-ons, drains and restarts)
+                             concurrency (each kind of request alone, and with --in-flight at once)
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests
                              sleep
@@ -44,7 +46,7 @@ bench in-process           Compares control planes in one process with server pr
   --go PATH            The Go kube-apiserver. Without it, `cluster`, `patches` and `simulation` leave Go out
   --kubeconform PATH   kubeconform. Without it, `validate` leaves that part out
   --etcd PATH          etcd [etcd]
-  --target NAME        For `run` and `scale`: embedded, etcd or go [embedded]
+  --target NAME        For `run` and `scale`: embedded, etcd or go [embedded; scale's parts: etcd]
   --flag FLAG          One more flag for the servers. Can be repeated
   --nodes N            [100; serial: 256; scale: 5000]
   --pods N             [1000; patches: 10000; serial, scale: 150000]
@@ -54,7 +56,7 @@ bench in-process           Compares control planes in one process with server pr
   --seconds S          The length of a measurement [1.5; serial: 5; neighbors, patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
-  --in-flight N        Concurrent requests [16; serial: 256; neighbors: 400]
+  --in-flight N        Concurrent requests [16; scale: 200; serial: 256; neighbors: 400]
   --out DIR            Where charts go [.]
 run:
   --wrap COMMAND       Runs the server under a command, such as valgrind. Its working directory is temporary
@@ -77,6 +79,8 @@ scale (and --node-watches for the `nodes` curve):
   --renewals N         Lease renewals before the load, as fast as possible, to give a short run a history [0]
   --node-watches N     How many of a kubelet's watches each node holds: its pods, its node, services, a ConfigMap,
                        CSI drivers, runtime classes [6]
+  --members N          For its parts: etcd's members [3]
+  --etcd-delay-ms N    For its parts: the delay of a round trip to etcd [replicas: 2; concurrency: 20]
 ";
 
 /// The parsed command line. `USAGE` describes the fields.
@@ -88,7 +92,7 @@ pub(crate) struct Options {
     pub(crate) go: Option<String>,
     pub(crate) kubeconform: Option<String>,
     etcd: String,
-    target: String,
+    target: Option<String>,
     flags: Vec<String>,
     pub(crate) nodes: usize,
     pub(crate) pods: usize,
@@ -112,6 +116,8 @@ pub(crate) struct Options {
     pub(crate) churn: Option<u32>,
     pub(crate) renewals: usize,
     pub(crate) node_watches: usize,
+    pub(crate) members: usize,
+    pub(crate) etcd_delay: Option<Duration>,
 }
 
 impl Options {
@@ -127,13 +133,14 @@ impl Options {
         Options {
             pod_rate: if command == "patches" { 100 } else { 200 },
             in_flight: match command.as_str() {
+                "scale" => 200,
                 "serial" => 256,
                 "neighbors" => 400,
                 _ => 16,
             },
             command,
             etcd: "etcd".into(),
-            target: "embedded".into(),
+            members: 3,
             nodes,
             pods,
             time: Duration::from_millis(millis),
@@ -185,7 +192,9 @@ impl Options {
             "go" => self.go = Some(value),
             "kubeconform" => self.kubeconform = Some(value),
             "etcd" => self.etcd = value,
-            "target" => self.target = value,
+            "target" => self.target = Some(value),
+            "members" => self.members = positive()? as usize,
+            "etcd-delay-ms" => self.etcd_delay = Some(Duration::from_millis(value.parse()?)),
             "flag" => self.flags.push(value),
             "nodes" => self.nodes = value.parse()?,
             "pods" => self.pods = value.parse()?,
@@ -235,7 +244,14 @@ impl Options {
 
     /// Returns the server that `--target` names.
     pub(crate) fn target(&self) -> Result<Target> {
-        self.named(&self.target)
+        self.named(self.target.as_deref().unwrap_or("embedded"))
+    }
+
+    /// Like [`Options::target`], for replicas.
+    pub(crate) fn target_on_etcd(&self) -> Result<Target> {
+        let target = self.named(self.target.as_deref().unwrap_or("etcd"))?;
+        ensure!(target.etcd.is_some(), "replicas need --target etcd or go");
+        Ok(target)
     }
 
     /// Returns the server `embedded`, `etcd` or `go`.

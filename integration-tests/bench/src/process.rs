@@ -4,15 +4,19 @@ use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
+use thread_safe::lock;
 
 /// A process that is killed when this is dropped.
 pub(crate) struct Process {
-    child: Child,
+    child: Mutex<Child>,
+    /// The CPU time of the processes that this one has replaced.
+    earlier_cpu: Mutex<Duration>,
     log: Option<PathBuf>,
 }
 
@@ -30,11 +34,11 @@ impl Process {
         }
         let child = command.spawn();
         let child = child.with_context(|| format!("cannot start {}", command.get_program().display()))?;
-        Ok(Process { child, log: log.map(Path::to_owned) })
+        Ok(Process { child: Mutex::new(child), earlier_cpu: Mutex::default(), log: log.map(Path::to_owned) })
     }
 
     pub(crate) fn id(&self) -> u32 {
-        self.child.id()
+        lock(&self.child).id()
     }
 
     /// Returns the user and system time of all threads so far, to a clock tick (10 ms).
@@ -42,7 +46,7 @@ impl Process {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ticks = fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
-        Ok(Duration::from_millis(ticks * 10))
+        Ok(*lock(&self.earlier_cpu) + Duration::from_millis(ticks * 10))
     }
 
     /// Returns the CPU time of the threads that are alive, which is exact enough for an idle process.
@@ -70,8 +74,8 @@ impl Process {
     }
 
     /// Fails, with the end of the log, if the process has exited.
-    pub(crate) fn ensure_running(&mut self) -> Result<()> {
-        match self.child.try_wait()? {
+    pub(crate) fn ensure_running(&self) -> Result<()> {
+        match lock(&self.child).try_wait()? {
             Some(status) => bail!("the process ended with {status}:\n{}", self.log_tail()),
             None => Ok(()),
         }
@@ -79,7 +83,7 @@ impl Process {
 
     /// Returns whether the process has exited. Fails if it has failed.
     pub(crate) fn has_finished(&mut self) -> Result<bool> {
-        match self.child.try_wait()? {
+        match lock(&self.child).try_wait()? {
             Some(status) if !status.success() => bail!("the process ended with {status}:\n{}", self.log_tail()),
             status => Ok(status.is_some()),
         }
@@ -92,19 +96,37 @@ impl Process {
     }
 
     /// Sends a signal and waits for the exit. After a minute, it kills the process.
-    pub(crate) async fn stop(&mut self, signal: Signal) -> Result<()> {
-        if self.child.try_wait()?.is_none() {
-            kill_process(Pid::from_child(&self.child), signal)?;
+    pub(crate) async fn stop(&self, signal: Signal) -> Result<()> {
+        if lock(&self.child).try_wait()?.is_none() {
+            kill_process(Pid::from_child(&lock(&self.child)), signal)?;
         }
         let deadline = Instant::now() + Duration::from_secs(60);
-        while self.child.try_wait()?.is_none() {
+        while lock(&self.child).try_wait()?.is_none() {
             if Instant::now() > deadline {
-                self.child.kill()?;
+                lock(&self.child).kill()?;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(())
     }
+
+    /// Stops the process, and puts the one that `spawn` then starts in its place.
+    pub(crate) async fn replace(&self, spawn: impl FnOnce() -> Result<Process>) -> Result<()> {
+        let cpu = self.cpu()?;
+        self.stop(Signal::TERM).await?;
+        let next = spawn()?;
+        std::mem::swap(&mut *lock(&self.child), &mut *lock(&next.child));
+        *lock(&self.earlier_cpu) = cpu;
+        Ok(())
+    }
+}
+
+/// Returns the time for which the machine's CPUs have been busy.
+pub(crate) fn machine_cpu() -> Result<Duration> {
+    let stat = fs::read_to_string("/proc/stat")?;
+    let ticks: Vec<u64> = stat.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
+    let [user, nice, system, _idle, _iowait, irq, softirq, ..] = ticks[..] else { bail!("cannot read /proc/stat") };
+    Ok(Duration::from_millis((user + nice + system + irq + softirq) * 10))
 }
 
 /// Returns a field of a process's `/proc/PID/status`, in MiB.
@@ -124,7 +146,7 @@ fn mebibytes(status: &str, field: &str) -> Result<f64> {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let _ = lock(&self.child).kill();
+        let _ = lock(&self.child).wait();
     }
 }

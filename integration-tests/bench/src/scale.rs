@@ -1,36 +1,37 @@
 //! `bench scale`: a full-size cluster under a steady load, with relists, a backup and a restart.
 
+mod concurrency;
+mod informers;
+mod open_loop;
+mod production;
+mod replicas;
 mod turnover;
 
 use std::{
-    cell::RefCell,
-    collections::BTreeMap,
     sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use futures_util::{StreamExt as _, stream};
-use serde_json::json;
 use tokio::time::sleep_until;
 
+use self::open_loop::Load;
 use crate::{
     chart::{Chart, Scale},
-    churn,
     client::Request,
     cluster::{Cluster, PODS},
+    guards::with_webhook,
     objects::pod::Template,
     operation::Operation,
     options::Options,
     report::{Report, count, figure, median, table},
-    watch::{self, Failures, Start, Watches},
+    server::Server,
+    watch::{self, Watches},
 };
 
 /// The writes that replace one pod, and the time between them.
 const WRITES_PER_POD: u32 = 5;
 const STEP: Duration = Duration::from_millis(500);
-/// How often a kubelet reports a status that has not changed.
-const NODE_STATUS_PERIOD: f64 = 300.0;
 /// Bounds the generator's memory if the server falls behind. Later requests still count from their intended start.
 pub(crate) const MAX_PENDING: usize = 20_000;
 
@@ -46,29 +47,47 @@ impl Results {
 }
 
 pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
-    let (target, start) = (options.target()?, Instant::now());
+    if options.operands.is_empty() {
+        return on_one_server(options, report).await;
+    }
+    options.check_parts(&["replicas", "concurrency"])?;
+    ensure!(options.turnovers.is_none(), "--turnovers is for one server");
+    with_webhook(async |webhook| {
+        if options.selects("replicas") {
+            report.check("replicas", replicas::run(options, report, webhook).await);
+        }
+        if options.selects("concurrency") {
+            report.check("concurrency", concurrency::run(options, report, webhook).await);
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Gives a server its nodes, pods and services.
+async fn fill(server: Server, options: &Options, results: &mut Results) -> Result<Cluster> {
+    let (title, start) = (server.target.title, Instant::now());
     let [nodes, pods, services] = [options.nodes, options.pods, options.services].map(count);
     let length = options.turnovers.map_or(format!("{:?}", options.time), |turnovers| format!("{turnovers} turnovers"));
-    println!("{}: {nodes} nodes, {pods} pods and {services} services, for {length}.\n", target.title);
-    if target.etcd.is_some() {
-        options.print_versions()?;
-    }
-    let mut cluster = Cluster::with_variety(&target, options.nodes, options.nodes, options.variety).await?;
+    println!("{title}: {nodes} nodes, {pods} pods and {services} services, for {length}.\n");
+    let mut cluster = Cluster::on(server, options.nodes, options.nodes, options.variety).await?;
     for tenth in 1..=10 {
         cluster.grow(options.nodes, options.nodes.max(options.pods * tenth / 10)).await?;
-        eprintln!(
-            "{} pods after {:.0?}, RSS {:.0} MiB",
-            cluster.pods.len(),
-            start.elapsed(),
-            cluster.server.process.rss()?
-        );
+        eprintln!("{} pods after {:.0?}, RSS {:.0} MiB", cluster.pods.len(), start.elapsed(), cluster.server.rss()?);
     }
     cluster.add_services(options.services).await?;
     cluster.renew_leases(options.renewals).await?;
     println!("{}\n", cluster.sizes().await?);
-    let mut results = Results::default();
     results.add("Filling the cluster", format!("{:.0?}", start.elapsed()));
+    Ok(cluster)
+}
 
+async fn on_one_server(options: &Options, report: &Report) -> Result<()> {
+    let (target, mut results) = (options.target()?, Results::default());
+    if target.etcd.is_some() {
+        options.print_versions()?;
+    }
+    let mut cluster = fill(Server::start(&target).await?, options, &mut results).await?;
     report.check("lists", list_costs(&cluster, &mut results).await);
     cluster.disconnect().await;
     let kubelets = connect(&cluster, "All nodes connecting at once", options, report, &mut results).await;
@@ -82,7 +101,7 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
 
     drop(kubelets);
     cluster.disconnect().await;
-    if let Some(took) = report.check("restart", cluster.server.restart().await) {
+    if let Some(took) = report.check("restart", cluster.server.restart_replica(0).await) {
         results.add("Restart to ready", format!("{took:.1?}"));
         let _kubelets = connect(&cluster, "All nodes connecting after it", options, report, &mut results).await;
         let rss = report.check("RSS", cluster.server.process.rss());
@@ -139,112 +158,6 @@ async fn connect(cluster: &Cluster, what: &str, options: &Options, report: &Repo
     watches
 }
 
-/// An open loop: requests start on schedule, whether or not earlier ones have been answered.
-struct Load<'a> {
-    cluster: &'a Cluster,
-    start: Instant,
-    end: Instant,
-    /// Milliseconds from each request's intended start to its response, by the kind of request.
-    latencies: RefCell<BTreeMap<&'static str, Vec<f64>>>,
-    /// The same for all kinds, since the last progress line.
-    recent: RefCell<Vec<f64>>,
-    errors: Failures,
-}
-
-impl Load<'_> {
-    /// Starts `action` `rate` times a second, with its number and intended start.
-    async fn schedule<F: Future<Output = Option<()>>>(&self, rate: f64, action: impl Fn(usize, Instant) -> F) {
-        let times = (0..).map(|i: usize| (i, self.start + Duration::from_secs_f64(i as f64 / rate)));
-        let due = stream::iter(times.take_while(|(_, at)| *at < self.end)).then(|(i, at)| async move {
-            sleep_until(at.into()).await;
-            (i, at)
-        });
-        // A server that is far behind does not get to work off its backlog.
-        let due = due.take_until(sleep_until((self.end + Duration::from_secs(5)).into()));
-        due.map(|(i, at)| action(i, at)).buffer_unordered(MAX_PENDING).count().await;
-    }
-
-    /// Makes a request no earlier than `at`, and records its latency from then.
-    async fn timed<T>(&self, kind: &'static str, at: Instant, request: impl Future<Output = Result<T>>) -> Option<T> {
-        if at > Instant::now() {
-            sleep_until(at.into()).await;
-        }
-        let result = request.await;
-        let millis = at.elapsed().as_secs_f64() * 1e3;
-        self.latencies.borrow_mut().entry(kind).or_default().push(millis);
-        self.recent.borrow_mut().push(millis);
-        result.inspect_err(|error| self.errors.record(kind, error)).ok()
-    }
-
-    /// Renews the nodes' leases, this many a second, and reports their statuses.
-    async fn heartbeats(&self, lease_rate: u32) {
-        let (cluster, nodes) = (self.cluster, self.cluster.kubelets.len());
-        let renew = |i, at| self.timed("Lease renewal", at, cluster.renew_lease(i % nodes));
-        let report = |i, at| self.timed("Node status patch", at, cluster.report_node_status(i % nodes));
-        tokio::join!(self.schedule(lease_rate.into(), renew), self.schedule(nodes as f64 / NODE_STATUS_PERIOD, report));
-    }
-
-    /// Replaces a pod as a rollout does, so that the number of pods stays the same.
-    async fn replace_pod(&self, templates: &[Template], i: usize, at: Instant, step: Duration) -> Option<()> {
-        let cluster = self.cluster;
-        let mut pod = cluster.pods[i % cluster.pods.len()].lock().await;
-        let old = pod.clone();
-        *pod = self.timed("Pod create", at, cluster.create_pod(&templates[old.workload], old.node)).await?;
-        self.timed("Binding", at + step, cluster.bind(&pod)).await?;
-        self.timed("Pod status patch", at + 2 * step, cluster.patch_pod(&pod, &pod.started())).await?;
-        let graceful = Request::delete(old.path(), &json!({}));
-        self.timed("Pod delete", at + 3 * step, cluster.write(&cluster.replica_sets, &graceful)).await?;
-        let last = Request::delete(old.path(), &json!({"gracePeriodSeconds": 0, "preconditions": {"uid": old.uid}}));
-        self.timed("Pod delete", at + 4 * step, cluster.write(&cluster.kubelets[old.node].client, &last))
-            .await
-            .map(drop)
-    }
-
-    /// Lets a client come and go in each period of this many seconds.
-    async fn churn(&self, seconds: Option<u32>) {
-        let Some(period) = seconds.map(|seconds| Duration::from_secs(seconds.into())) else { return };
-        let visit = |i, _| async move {
-            churn::visit(self.cluster, i, period).await.inspect_err(|error| self.errors.record("churn", error)).ok()
-        };
-        self.schedule(period.as_secs_f64().recip(), visit).await;
-    }
-
-    /// Lists all pods and watches from there, once in each period. Returns the seconds that the lists took.
-    async fn relist(&self, period: Duration, counted_with: &Watches) -> Vec<f64> {
-        let (client, mut seconds) = (&self.cluster.controller_manager, Vec::new());
-        while Instant::now() < self.end {
-            let (start, mut watch) = (Instant::now(), counted_with.sharing_counts());
-            match watch::list(client, PODS).await {
-                Ok((_, version)) => watch.add(client, PODS, Start::At(version)),
-                Err(error) => self.errors.record("relist", &error),
-            }
-            seconds.push(start.elapsed().as_secs_f64());
-            sleep_until(self.end.min(start + period).into()).await;
-        }
-        seconds
-    }
-
-    /// Samples the server's RSS, and prints progress. Returns minutes and MiB.
-    async fn observe(&self, ended: impl Fn() -> usize) -> Vec<(f64, f64)> {
-        let mut samples = Vec::new();
-        for i in 1..=300_u32 {
-            sleep_until((self.start + (self.end - self.start) * i / 300).into()).await;
-            let Ok(rss) = self.cluster.server.process.rss().inspect_err(|error| self.errors.record("RSS", error))
-            else {
-                break;
-            };
-            samples.push((self.start.elapsed().as_secs_f64() / 60.0, rss));
-            if i.is_multiple_of(10) {
-                let [_, p50, p99, max] = percentiles(self.recent.take());
-                let (time, errors, ended) = (self.start.elapsed(), self.errors.count(), ended());
-                let latency = format!("p50 {p50} p99 {p99} max {max} ms");
-                eprintln!("{time:.0?}: RSS {rss:.0} MiB, {latency}, {errors} errors, {ended} watches ended");
-            }
-        }
-        samples
-    }
-}
-
 /// Returns the count, median, 99th percentile and maximum.
 pub(crate) fn percentiles(mut values: Vec<f64>) -> [String; 4] {
     values.sort_by(f64::total_cmp);
@@ -260,8 +173,7 @@ async fn steady_load(
     results: &mut Results,
 ) -> Result<()> {
     let (templates, start) = (Template::resident(false, cluster.variety)?, Instant::now());
-    let (latencies, recent, errors) = Default::default();
-    let load = Load { cluster, start, end: start + options.time, latencies, recent, errors };
+    let load = Load::new(cluster, options.time);
     let all_watches = || cluster.controller.iter().chain([kubelets]).map(|watches| &watches.counts);
     let ended = || all_watches().map(|counts| counts.ended.count()).sum::<usize>();
     let failed = || all_watches().map(|counts| counts.failed.count()).sum::<usize>();
@@ -296,7 +208,7 @@ async fn steady_load(
     if let Some(after) = report.check("usage", cluster.server.usage().await) {
         let cores = |cpu: Duration| cpu.div_duration_f64(start.elapsed());
         results.add("Server CPU", format!("{:.2} cores", cores(after.cpu - before.cpu)));
-        if let Some(etcd) = cluster.server.etcd() {
+        if let Some(etcd) = cluster.server.etcd().and_then(|etcd| etcd.processes().next()) {
             results.add(
                 "etcd",
                 format!("{:.2} cores, RSS {} MiB", cores(after.etcd_cpu - before.etcd_cpu), figure(etcd.rss().ok())),
@@ -311,7 +223,7 @@ async fn steady_load(
         }
     }
     print_memory(rss, options.target()?.title, report, results);
-    print_latencies(load.latencies.take(), results);
+    print_latencies(&load, results);
     Ok(())
 }
 
@@ -329,12 +241,16 @@ fn draw_memory(name: &str, samples: Vec<(f64, f64)>, server: &'static str, repor
     report.draw(name, &Chart { title, x_label: "Minutes", y_label: "MiB", scale: Scale::Linear, lines });
 }
 
-fn print_latencies(mut latencies: BTreeMap<&'static str, Vec<f64>>, results: &mut Results) {
-    let all: Vec<f64> = latencies.values().flatten().copied().collect();
-    let [_, p50, p99, _] = percentiles(all.clone());
-    results.add("Single-object requests", format!("p50 {p50} ms, p99 {p99} ms"));
-    latencies.insert("All", all);
-    let rows =
-        latencies.into_iter().map(|(kind, values)| [kind.to_owned()].into_iter().chain(percentiles(values)).collect());
-    table(&["Request", "Count", "p50 ms", "p99 ms", "Maximum ms"], rows);
+fn print_latencies(load: &Load<'_>, results: &mut Results) {
+    let mut outcomes = load.outcomes.take();
+    let all: Vec<_> = outcomes.values().flatten().copied().collect();
+    let millis = |outcomes: &[(f64, bool)]| percentiles(outcomes.iter().map(|(millis, _)| *millis).collect());
+    let [_, p50, p99, _] = millis(&all);
+    results.add("All requests of the table above", format!("p50 {p50} ms, p99 {p99} ms"));
+    outcomes.insert("All", all);
+    let rows = outcomes.into_iter().map(|(kind, outcomes)| {
+        let failed = count(outcomes.iter().filter(|(_, has_failed)| *has_failed).count());
+        [kind.to_owned()].into_iter().chain(millis(&outcomes)).chain([failed]).collect()
+    });
+    table(&["Request", "Count", "p50 ms", "p99 ms", "Maximum ms", "Failed"], rows);
 }

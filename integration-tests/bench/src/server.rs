@@ -11,7 +11,6 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::Authority;
 use platform::reserve_port;
-use rustix::process::Signal;
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore,
     client::WantsClientCert,
@@ -19,13 +18,11 @@ use rustls::{
 };
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
 
 use crate::{
+    balancer::Balancer,
     client::{Client, Request, TIMEOUT},
+    etcd::Etcd,
     process::Process,
 };
 
@@ -61,6 +58,16 @@ pub struct Target {
     pub watch_lists: bool,
 }
 
+/// How many servers and etcd members there are, and how they are connected.
+#[derive(Clone, Copy)]
+pub(crate) struct Topology {
+    pub(crate) replicas: usize,
+    pub(crate) members: usize,
+    /// What the network adds to a round trip between a server and etcd.
+    pub(crate) delay: Duration,
+    pub(crate) etcd_tls: bool,
+}
+
 /// Returns the first line of a program's `--version`.
 pub(crate) fn version_of(program: &str) -> Result<String> {
     let output = Command::new(program).arg("--version").output().with_context(|| format!("cannot run {program}"))?;
@@ -83,11 +90,13 @@ pub(crate) struct Usage {
 }
 
 pub(crate) struct Server {
+    /// The first replica, which is usually the only one.
     pub(crate) process: Process,
-    etcd: Option<(Process, u16)>,
+    others: Vec<Process>,
+    etcd: Option<Etcd>,
     pub(crate) target: Target,
     arguments: Vec<String>,
-    port: u16,
+    balancer: Arc<Balancer>,
     authority: Authority,
     tls: ConfigBuilder<ClientConfig, WantsClientCert>,
     // Last, so that it is removed after the processes are gone.
@@ -97,6 +106,11 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server on an empty store, and waits until it is ready.
     pub(crate) async fn start(target: &Target) -> Result<Self> {
+        Self::start_as(target, Topology { replicas: 1, members: 1, delay: Duration::ZERO, etcd_tls: false }).await
+    }
+
+    /// Like [`Server::start`], for several replicas. In a flag, REPLICA stands for each one's port.
+    pub(crate) async fn start_as(target: &Target, topology: Topology) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("bench-").tempdir()?;
         let dir = directory.path();
         let authority = Authority::new("bench");
@@ -105,52 +119,73 @@ impl Server {
         roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes())?)?;
         let tls = ClientConfig::builder().with_root_certificates(roots);
 
-        let (port, etcd_port, peer_port) = (reserve_port()?, reserve_port()?, reserve_port()?);
         let mut arguments = FLAGS.map(|flag| flag.replace("DIR", &dir.to_string_lossy())).to_vec();
-        arguments.push(format!("--secure-port={port}"));
+        arguments.push("--secure-port=REPLICA".to_owned());
         let mut etcd = None;
         if let Some(program) = &target.etcd {
-            etcd = Some((start_etcd(program, dir, etcd_port, peer_port).await?, etcd_port));
-            arguments.push(format!("--etcd-servers=http://127.0.0.1:{etcd_port}"));
+            arguments.extend(etcd.insert(Etcd::start(program, dir, topology).await?).flags());
         } else {
             arguments.push(format!("--data-dir={}", dir.join("data").display()));
         }
         arguments.extend(target.flags.iter().cloned());
-        let process = spawn(target, &arguments, dir)?;
-        let mut server = Server { process, etcd, target: target.clone(), arguments, port, authority, tls, directory };
-        server.wait_until_ready().await?;
+        let balancer = Balancer::new((0..topology.replicas).map(|_| reserve_port()).collect::<Result<_, _>>()?);
+        let (process, others) = (spawn(target, &arguments, dir, balancer.ports[0])?, Vec::new());
+        let mut server =
+            Server { process, others, etcd, target: target.clone(), arguments, balancer, authority, tls, directory };
+        server.wait_until_ready(0).await?;
+        for replica in 1..topology.replicas {
+            server.others.push(server.spawn(replica)?);
+            server.wait_until_ready(replica).await?;
+        }
         Ok(server)
     }
 
-    async fn wait_until_ready(&mut self) -> Result<()> {
-        let (admin, deadline) = (self.admin()?, Instant::now() + 5 * TIMEOUT);
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Process> {
+        [&self.process].into_iter().chain(&self.others)
+    }
+
+    fn spawn(&self, replica: usize) -> Result<Process> {
+        spawn(&self.target, &self.arguments, self.directory(), self.balancer.ports[replica])
+    }
+
+    async fn wait_until_ready(&self, replica: usize) -> Result<()> {
+        let (admin, deadline) = (self.admin()?.at(self.balancer.ports[replica]), Instant::now() + 5 * TIMEOUT);
+        let process = self.replicas().nth(replica).context("no such replica")?;
         while let Err(error) = admin.call(&Request::get("/readyz")).await {
-            self.process.ensure_running()?;
-            ensure!(Instant::now() < deadline, "not ready: {error:#}\n{}", self.process.log_tail());
+            process.ensure_running()?;
+            ensure!(Instant::now() < deadline, "not ready: {error:#}\n{}", process.log_tail());
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
         Ok(())
     }
 
-    /// Stops the server and starts it again. Returns the time from that start until it is ready.
-    pub(crate) async fn restart(&mut self) -> Result<Duration> {
-        self.process.stop(Signal::TERM).await?;
+    /// Stops a replica and starts it again. Meanwhile, new connections go to the others. Returns the time from that
+    /// start until it is ready.
+    pub(crate) async fn restart_replica(&self, replica: usize) -> Result<Duration> {
+        self.balancer.set_unready(Some(replica));
+        self.replicas().nth(replica).context("no such replica")?.replace(|| self.spawn(replica)).await?;
         let start = Instant::now();
-        self.process = spawn(&self.target, &self.arguments, self.directory())?;
-        self.wait_until_ready().await?;
+        self.wait_until_ready(replica).await?;
+        self.balancer.set_unready(None);
         Ok(start.elapsed())
+    }
+
+    /// Returns the highest resident memory among the replicas that run, in MiB.
+    pub(crate) fn rss(&self) -> Result<f64> {
+        let highest = self.replicas().filter_map(|replica| replica.rss().ok()).reduce(f64::max);
+        highest.map_or_else(|| self.process.rss(), Ok)
     }
 
     /// Backs up the running store, with `etcdctl` from PATH if it is etcd. Returns the file's size in bytes.
     pub(crate) async fn back_up(&self) -> Result<u64> {
         let file = self.directory().join("backup");
         let mut command;
-        if let Some((_, port)) = self.etcd {
-            command = tokio::process::Command::new("etcdctl");
-            command.arg(format!("--endpoints=127.0.0.1:{port}")).args(["snapshot", "save"]).arg(&file);
+        if let Some(etcd) = &self.etcd {
+            command = etcd.etcdctl(0);
+            command.args(["snapshot", "save"]).arg(&file);
         } else {
             command = tokio::process::Command::new(self.target.command.last().context("no program")?);
-            command.arg("backup").args(&self.arguments).arg(&file);
+            command.arg("backup").args(at_port(&self.arguments, self.balancer.ports[0])).arg(&file);
         }
         let output = command.kill_on_drop(true).output().await?;
         ensure!(output.status.success(), "backup failed: {}", String::from_utf8_lossy(&output.stderr));
@@ -170,7 +205,7 @@ impl Server {
     /// Writes an administrator's kubeconfig, and returns its path.
     pub(crate) fn write_kubeconfig(&self) -> Result<PathBuf> {
         let issued = self.authority.issue("admin", &["system:masters"], &[]);
-        let server = format!("https://127.0.0.1:{}", self.port);
+        let server = format!("https://127.0.0.1:{}", self.balancer.ports[0]);
         let config = json!({"current-context": "bench",
             "clusters": [{"name": "bench", "cluster": {"server": server, "certificate-authority": "ca.crt"}}],
             "users": [{"name": "bench", "user": {"client-certificate": "admin.crt", "client-key": "admin.key"}}],
@@ -187,11 +222,11 @@ impl Server {
         let issued = self.authority.issue(user, groups, &[]);
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes())?;
         let tls = self.tls.clone().with_client_auth_cert(vec![issued.der().into()], key)?;
-        Ok(Client::new(self.port, tls, program, None))
+        Ok(Client::behind(self.balancer.clone(), tls, program, None))
     }
 
     pub(crate) fn token_client(&self, program: &str, token: &str) -> Arc<Client> {
-        Client::new(self.port, self.tls.clone().with_no_client_auth(), program, Some(token))
+        Client::behind(self.balancer.clone(), self.tls.clone().with_no_client_auth(), program, Some(token))
     }
 
     /// Returns a client of another server that has this one's certificate.
@@ -199,18 +234,16 @@ impl Server {
         Client::new(port, self.tls.clone().with_no_client_auth(), "kubectl", None)
     }
 
-    pub(crate) fn etcd(&self) -> Option<&Process> {
-        self.etcd.as_ref().map(|(process, _)| process)
+    pub(crate) fn etcd(&self) -> Option<&Etcd> {
+        self.etcd.as_ref()
     }
 
     pub(crate) async fn usage(&self) -> Result<Usage> {
-        let cpu = self.process.cpu()?;
-        let Some((etcd, port)) = &self.etcd else { return Ok(Usage { cpu, ..Usage::default() }) };
-        let etcd_cpu = etcd.cpu()?;
+        let cpu = self.replicas().map(Process::cpu).sum::<Result<_>>()?;
+        let Some(etcd) = &self.etcd else { return Ok(Usage { cpu, ..Usage::default() }) };
+        let etcd_cpu = etcd.processes().map(Process::cpu).sum::<Result<_>>()?;
         // Messages, rather than calls, include the progress requests on watch streams.
-        let metrics = etcd_page(*port, "/metrics").await?;
-        let counts = metrics.lines().filter(|line| line.starts_with("grpc_server_msg_received_total{"));
-        let etcd_requests = counts.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum();
+        let etcd_requests = etcd.sum("grpc_server_msg_received_total").await?;
         Ok(Usage { cpu, etcd_cpu, etcd_requests })
     }
 }
@@ -228,35 +261,14 @@ fn write_credentials(authority: &Authority, dir: &Path) -> Result<()> {
     Ok(files.into_iter().try_for_each(|(name, pem)| fs::write(dir.join(name), pem))?)
 }
 
-fn spawn(target: &Target, arguments: &[String], dir: &Path) -> Result<Process> {
+fn at_port(arguments: &[String], port: u16) -> impl Iterator<Item = String> {
+    arguments.iter().map(move |argument| argument.replace("REPLICA", &port.to_string()))
+}
+
+fn spawn(target: &Target, arguments: &[String], dir: &Path, port: u16) -> Result<Process> {
     let (program, leading) = target.command.split_first().context("no program")?;
     // What a server writes by default goes below its working directory.
     let mut command = Command::new(program);
-    Process::spawn(command.args(leading).args(arguments).current_dir(dir), Some(&dir.join("server.log")))
-}
-
-async fn start_etcd(program: &str, dir: &Path, port: u16, peer_port: u16) -> Result<Process> {
-    let mut command = Command::new(program);
-    command.arg("--data-dir").arg(dir.join("etcd")).args([
-        format!("--listen-client-urls=http://127.0.0.1:{port}"),
-        format!("--advertise-client-urls=http://127.0.0.1:{port}"),
-        format!("--listen-peer-urls=http://127.0.0.1:{peer_port}"),
-        format!("--quota-backend-bytes={}", 8_u64 << 30),
-    ]);
-    let mut etcd = Process::spawn(&mut command, Some(&dir.join("etcd.log")))?;
-    let deadline = Instant::now() + TIMEOUT;
-    while !etcd_page(port, "/health").await.is_ok_and(|page| page.contains(r#""health":"true""#)) {
-        etcd.ensure_running()?;
-        ensure!(Instant::now() < deadline, "etcd is not healthy:\n{}", etcd.log_tail());
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-    Ok(etcd)
-}
-
-async fn etcd_page(port: u16, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).await?;
-    let mut page = String::new();
-    tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut page)).await??;
-    Ok(page)
+    command.args(leading).args(at_port(arguments, port)).current_dir(dir);
+    Process::spawn(&mut command, Some(&dir.join(format!("server-{port}.log"))))
 }

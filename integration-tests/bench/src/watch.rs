@@ -19,9 +19,12 @@ use tokio::{task::JoinSet, time::timeout};
 use crate::client::{Body, Client, Refused, Request, TIMEOUT, excerpt};
 
 #[derive(prost::Message)]
-struct ListMeta {
+pub(crate) struct ListMeta {
     #[prost(string, tag = "2")]
     resource_version: String,
+    /// The continue token.
+    #[prost(string, tag = "3")]
+    pub(crate) next: String,
 }
 
 /// Lists a collection from the watch cache, as an informer does. Returns its size and resourceVersion.
@@ -80,7 +83,7 @@ enum Event {
 }
 
 /// Opens a watch. `collection` is a path, with or without a selector.
-async fn open(client: &Client, collection: &str, start: &Start) -> Result<Body> {
+pub(crate) async fn open(client: &Client, collection: &str, start: &Start) -> Result<Body> {
     let start = match start {
         Start::Objects => "resourceVersionMatch=NotOlderThan&sendInitialEvents=true".to_owned(),
         Start::Now => "resourceVersionMatch=NotOlderThan&sendInitialEvents=false".to_owned(),
@@ -92,7 +95,7 @@ async fn open(client: &Client, collection: &str, start: &Start) -> Result<Body> 
     client.open(&Request::get(path)).await
 }
 
-async fn next_frame(body: &mut Body) -> Result<Bytes> {
+pub(crate) async fn next_frame(body: &mut Body) -> Result<Bytes> {
     let length = body.take(4).await?.get_u32();
     body.take(length as usize).await
 }
@@ -135,11 +138,16 @@ impl Changes {
     }
 }
 
+/// Whether a bookmark is the one that follows a watch-list's objects.
+pub(crate) fn ends_objects(bookmark: &[u8]) -> bool {
+    memchr::memmem::find(bookmark, b"initial-events-end").is_some()
+}
+
 async fn next_event(body: &mut Body) -> Result<Event> {
     let frame = next_frame(body).await?;
     Ok(match watch_event(&frame)? {
         ("ERROR", status) => bail!("{}", excerpt(status)),
-        ("BOOKMARK", object) if memchr::memmem::find(object, b"initial-events-end").is_some() => Event::EndOfObjects,
+        ("BOOKMARK", object) if ends_objects(object) => Event::EndOfObjects,
         ("BOOKMARK", _) => Event::Bookmark,
         _ => Event::Change,
     })
@@ -193,17 +201,24 @@ impl Failures {
     pub(crate) fn count(&self) -> usize {
         self.0.load(Relaxed)
     }
+
+    /// Returns the count, and starts again from zero.
+    pub(crate) fn take(&self) -> usize {
+        self.0.swap(0, Relaxed)
+    }
 }
 
 /// What happened to a set of watches.
 #[derive(Default)]
 pub(crate) struct Counts {
     /// Watches that have been established at least once.
-    established: AtomicUsize,
+    pub(crate) established: AtomicUsize,
     /// Changes received, without the initial objects.
     pub(crate) events: AtomicUsize,
     /// Attempts that got 429, which clients repeat silently.
     pub(crate) throttled: AtomicUsize,
+    /// Attempts of an informer that got 410, after which it lists again.
+    pub(crate) expired: AtomicUsize,
     /// Attempts that failed otherwise.
     pub(crate) failed: Failures,
     /// Established watches that the server ended.
@@ -224,7 +239,12 @@ impl Watches {
     }
 
     pub(crate) fn add(&mut self, client: &Arc<Client>, collection: impl Into<String>, start: Start) {
-        self.tasks.spawn(follow(client.clone(), collection.into(), start, self.counts.clone()));
+        self.spawn(follow(client.clone(), collection.into(), start, self.counts.clone()));
+    }
+
+    /// Adds a watch that keeps the counts by itself.
+    pub(crate) fn spawn(&mut self, watch: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(watch);
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -31,7 +31,7 @@ struct Recording {
 impl Floor {
     /// Records each operation on the embedded store, with one request for each node.
     pub(crate) async fn record(options: &Options) -> Result<Self> {
-        let mut cluster = Cluster::start(&options.named("embedded")?, options.nodes, options.pods).await?;
+        let cluster = Cluster::start(&options.named("embedded")?, options.nodes, options.pods).await?;
         let mut recordings = Vec::new();
         for operation in Operation::ALL {
             let recording = Recording::of(operation, &cluster, Limit::count(options.nodes)).await;

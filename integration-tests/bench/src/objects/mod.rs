@@ -15,15 +15,17 @@ pub(crate) fn encode(object: &Value) -> Result<Vec<u8>> {
 }
 
 #[derive(prost::Message)]
-struct Object {
+pub(crate) struct Object {
     #[prost(message, required, tag = "1")]
-    metadata: Metadata,
+    pub(crate) metadata: Metadata,
 }
 
 #[derive(prost::Message)]
-struct Metadata {
+pub(crate) struct Metadata {
     #[prost(string, tag = "5")]
-    uid: String,
+    pub(crate) uid: String,
+    #[prost(string, tag = "6")]
+    pub(crate) resource_version: String,
 }
 
 /// Returns the UID of an object in protobuf.
@@ -37,7 +39,7 @@ fn time(tick: usize) -> String {
 }
 
 /// Returns 64 hexadecimal digits that look random.
-fn digest(seed: usize) -> String {
+pub(crate) fn digest(seed: usize) -> String {
     (1..=4).map(|part| format!("{:016x}", (seed as u64 * 4 + part).wrapping_mul(0x9e37_79b9_7f4a_7c15))).collect()
 }
 

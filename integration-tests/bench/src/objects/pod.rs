@@ -164,7 +164,7 @@ fn of_workload(workload: usize) -> Value {
 }
 
 impl Pod {
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}-{:08}", owner_of(self.workload), self.number)
     }
 

@@ -28,21 +28,21 @@ use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-pub(super) const GET: &str = "/apis/shop.test/v1/carts/one";
+pub(crate) const GET: &str = "/apis/shop.test/v1/carts/one";
 pub(super) const LIST: &str = "/apis/shop.test/v1/carts";
 pub(super) const WATCH: &str = "/apis/shop.test/v1/carts?watch=true";
 pub(super) const LIST_BYTES: usize = 50_000_000;
 
 static TEXT: [u8; 100_000] = [b' '; _];
 
-pub(super) struct Backend {
+pub(crate) struct Backend {
     pub(super) port: u16,
     pub(super) dials: Arc<AtomicUsize>,
 }
 
 impl Backend {
     /// Starts a server that lasts as long as the runtime.
-    pub(super) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let own = rcgen::generate_simple_self_signed(["shop.default.svc".to_owned()])?;
         let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
         let mut tls =

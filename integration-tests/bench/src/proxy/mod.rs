@@ -1,6 +1,6 @@
 //! `bench proxy`: requests to an aggregated server, through this server, the Go server and nginx.
 
-mod backend;
+pub(crate) mod backend;
 
 use std::{
     fs,
@@ -65,15 +65,19 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
 
 async fn through_server(target: &Target, backend: &Backend, options: &Options) -> Result<Vec<String>> {
     let server = Server::start(target).await?;
-    let admin = server.admin()?;
+    register(&*server.admin()?, backend).await?;
+    measure(&server.process, &|| server.admin(), backend, options).await
+}
+
+/// Registers the backend as an aggregated API, and waits until it is served.
+pub(crate) async fn register(admin: &Client, backend: &Backend) -> Result<()> {
     let service = json!({"metadata": {"name": "shop"}, "spec": {"type": "ExternalName", "externalName": "127.0.0.1"}});
     admin.eventually(&Request::create_json("/api/v1/namespaces/default/services", &service)).await?;
     let registration = json!({"metadata": {"name": "v1.shop.test"}, "spec": {
         "group": "shop.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
         "insecureSkipTLSVerify": true, "service": {"namespace": "default", "name": "shop", "port": backend.port}}});
     admin.call(&Request::create_json("/apis/apiregistration.k8s.io/v1/apiservices", &registration)).await?;
-    admin.eventually(&Request::get(GET)).await?;
-    measure(&server.process, &|| server.admin(), backend, options).await
+    admin.eventually(&Request::get(GET)).await.map(drop)
 }
 
 async fn through_nginx(backend: &Backend, options: &Options) -> Result<Vec<String>> {
@@ -82,7 +86,7 @@ async fn through_nginx(backend: &Backend, options: &Options) -> Result<Vec<Strin
     let (dir, config) = (server.directory(), NGINX.replace("BACKEND", &backend.port.to_string()));
     fs::write(dir.join("nginx.conf"), config.replace("PORT", &port.to_string()))?;
     let mut command = Command::new("nginx");
-    let mut nginx =
+    let nginx =
         Process::spawn(command.arg("-p").arg(dir).args(["-c", "nginx.conf"]), Some(&dir.join("nginx.log")))?;
     while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
         nginx.ensure_running()?;

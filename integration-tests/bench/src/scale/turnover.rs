@@ -91,8 +91,7 @@ pub(super) async fn run(
     results: &mut Results,
 ) -> Result<()> {
     let (mut phases, start) = (Phases::default(), Instant::now());
-    let (latencies, recent, errors) = Default::default();
-    let load = Load { cluster: &cluster, start, end: start + LONGEST, latencies, recent, errors };
+    let load = Load::new(&cluster, LONGEST);
     let (samples, mut medians) = (RefCell::new(Vec::new()), Vec::new());
     let replace = async {
         for turnover in 1..=turnovers {
@@ -129,7 +128,7 @@ pub(super) async fn run(
 
     drop(kubelets);
     cluster.disconnect().await;
-    results.add("Restart to ready", format!("{:.1?}", cluster.server.restart().await?));
+    results.add("Restart to ready", format!("{:.1?}", cluster.server.restart_replica(0).await?));
     let _kubelets = connect(&cluster, "All nodes connecting after it", options, report, results).await;
     cluster.start_controller().await?;
     if let Some((aged, restarted)) = aged.zip(phases.add_after_lists("Restarted", &cluster).await?) {

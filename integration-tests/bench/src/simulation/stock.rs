@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     client::{Client, Request},
+    etcd::Etcd,
     load::Limit,
     objects::{encode, node, pod::Pod},
     process::Process,
@@ -66,7 +67,10 @@ impl Stock {
     }
 
     pub(super) fn processes(&self) -> Vec<&Process> {
-        [&self.server.process, &self.manager, &self.scheduler].into_iter().chain(self.server.etcd()).collect()
+        [&self.server.process, &self.manager, &self.scheduler]
+            .into_iter()
+            .chain(self.server.etcd().into_iter().flat_map(Etcd::processes))
+            .collect()
     }
 }
 

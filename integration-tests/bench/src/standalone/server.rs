@@ -46,7 +46,7 @@ impl Standalone {
     }
 
     /// Stops the server, and starts another on its data.
-    pub(super) async fn restart(mut self, target: &Target) -> Result<Self> {
+    pub(super) async fn restart(self, target: &Target) -> Result<Self> {
         self.admin.disconnect().await;
         self.process.stop(Signal::TERM).await?;
         Standalone::start_in(self.directory, target, &[]).await
@@ -60,8 +60,8 @@ impl Standalone {
         command.arg(format!("--secure-port={port}")).args(flags).args(&target.flags).current_dir(dir);
 
         let (log, spawned) = (dir.join("server.log"), Instant::now());
-        let mut process = Process::spawn(&mut command, Some(&log))?;
-        let mut printed = async |start: &str| {
+        let process = Process::spawn(&mut command, Some(&log))?;
+        let printed = async |start: &str| {
             while !fs::read_to_string(&log)?.lines().any(|line| line.starts_with(start)) {
                 process.ensure_running()?;
                 ensure!(spawned.elapsed() < TIMEOUT, "not ready:\n{}", process.log_tail());
