@@ -108,6 +108,15 @@ pub struct RangeResult {
 }
 
 impl RangeResult {
+    /// Drops the keys from `end` on.
+    pub(crate) fn before(mut self, end: Option<&str>) -> Self {
+        if let Some(first) = end.and_then(|end| self.items.iter().position(|kv| *kv.key >= *end)) {
+            self.items.truncate(first);
+            self.remaining = 0;
+        }
+        self
+    }
+
     /// Returns the item with this key.
     pub(crate) fn into_value_of(self, key: &str) -> Option<KeyValue> {
         self.items.into_iter().find(|item| *item.key == *key)
@@ -243,6 +252,12 @@ pub trait Store: Send + Sync + 'static {
     /// Like [`Store::range`], but may leave the values empty or encrypted.
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
         self.range(range).await
+    }
+
+    /// Like [`Store::range_keys`], without the keys from `end` on. They may still count as remaining. An `end` needs
+    /// [any ranges](crate::Guarantees::any_ranges).
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        Ok(self.range_keys(range).await?.before(end))
     }
 
     /// Returns the revision that was current at a time, which must not be in the future. Fails with

@@ -18,6 +18,9 @@ pub struct Guarantees {
     pub complete_reads: bool,
     /// Whether each member has its own copy of the data, which can be damaged alone. A cache check then asks them all.
     pub separate_copies: bool,
+    /// Whether a range can end at any key, and not only at the end of a directory. A cache check then gives each page
+    /// an end.
+    pub any_ranges: bool,
 }
 
 /// How a store orders a watch's progress reports and its events.
@@ -34,8 +37,13 @@ pub enum Progress {
 
 impl Guarantees {
     /// A store in this process.
-    pub const LOCAL: Self =
-        Guarantees { progress: Progress::Exact, current_revisions: true, complete_reads: true, separate_copies: false };
+    pub const LOCAL: Self = Guarantees {
+        progress: Progress::Exact,
+        current_revisions: true,
+        complete_reads: true,
+        separate_copies: false,
+        any_ranges: true,
+    };
 
     /// etcd 3.4.31, 3.5.13 and later.
     pub const ETCD: Self = Guarantees { separate_copies: true, ..Self::LOCAL };
@@ -50,5 +58,6 @@ impl Guarantees {
         current_revisions: false,
         complete_reads: false,
         separate_copies: false,
+        any_ranges: false,
     };
 }

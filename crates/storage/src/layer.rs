@@ -64,6 +64,11 @@ pub trait Layer: Send + Sync + 'static {
         Layer::range(self, range).await
     }
 
+    /// The default reads past the end, for the same reason.
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        Ok(Layer::range_keys(self, range).await?.before(end))
+    }
+
     /// The default reads a range, for the same reason. A layer that may wrap kine must forward this as a get.
     async fn get_at(&self, key: &str, at: Revision) -> Result<Option<KeyValue>, Error> {
         Ok(Layer::range(self, Range::starting_with(key, at)).await?.into_value_of(key))
@@ -131,6 +136,10 @@ impl<L: Layer> Store for L {
 
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
         Layer::range_keys(self, range).await
+    }
+
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        Layer::range_keys_before(self, range, end).await
     }
 
     async fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {

@@ -10,6 +10,6 @@ pub trait MemberReader: Send + Sync {
     /// Returns the member's address, without credentials.
     fn address(&self) -> &str;
 
-    /// Like [`Store::range_keys`](crate::Store::range_keys), but fails if this member does not answer.
-    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error>;
+    /// Like [`Store::range_keys_before`](crate::Store::range_keys_before), but fails if this member does not answer.
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error>;
 }

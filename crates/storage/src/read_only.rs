@@ -34,6 +34,10 @@ impl crate::Layer for ReadOnly {
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
         self.0.range_keys(range).await
     }
+
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        self.0.range_keys_before(range, end).await
+    }
 }
 
 #[cfg(test)]

@@ -69,6 +69,10 @@ impl Layer for Encoded {
         self.inner().range_keys(range).await
     }
 
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        self.inner().range_keys_before(range, end).await
+    }
+
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         self.store.put(key, self.form.encode(&value)?, expect, ttl).await
     }
@@ -116,6 +120,10 @@ impl Layer for ProtobufIfLarge {
 
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
         self.inner().range_keys(range).await
+    }
+
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        self.inner().range_keys_before(range, end).await
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {

@@ -219,6 +219,10 @@ impl Layer for Measured {
         self.timed(Operation::List, self.store.range_keys(range)).await
     }
 
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        self.timed(Operation::List, self.store.range_keys_before(range, end)).await
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.timed(Operation::Count, self.store.count(prefix)).await
     }

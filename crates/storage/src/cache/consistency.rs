@@ -135,7 +135,8 @@ async fn check(store: &dyn Store, shared: &Shared) -> Result<Finding, Error> {
 }
 
 async fn compare(store: &dyn Store, prefix: &str, cached: Snapshot) -> Result<Finding, Error> {
-    let scan = KeyScan::run(prefix, &cached, |range| store.range_keys(range)).await?;
+    let read = move |range, end: Option<String>| async move { store.range_keys_before(range, end.as_deref()).await };
+    let scan = KeyScan::run(prefix, &cached, store.guarantees(), read).await?;
     let Some(difference) = scan.difference else { return Ok(Finding::Equal) };
     let members = if store.guarantees().separate_copies { store.member_readers().await? } else { Vec::new() };
     if members.len() < 2 {
@@ -143,7 +144,9 @@ async fn compare(store: &dyn Store, prefix: &str, cached: Snapshot) -> Result<Fi
     }
     let mut scans = Vec::new();
     for member in &members {
-        scans.push(KeyScan::run(prefix, &cached, |range| member.range_keys(range)));
+        let read =
+            move |range, end: Option<String>| async move { member.range_keys_before(range, end.as_deref()).await };
+        scans.push(KeyScan::run(prefix, &cached, store.guarantees(), read));
     }
     let scans = join_all(scans).await;
     let answers: Vec<&KeyScan> = scans.iter().flatten().collect();

@@ -9,7 +9,7 @@ use std::{
 use tokio::task::spawn_blocking;
 
 use super::{object::CacheEntry, snapshot::Snapshot};
-use crate::{Error, KeyValue, Range, RangeResult};
+use crate::{Error, Guarantees, KeyValue, Range, RangeResult};
 
 /// The most keys in one request (same as upstream).
 pub(super) const PAGE: usize = 10_000;
@@ -38,26 +38,38 @@ pub(super) struct KeyScan {
 
 impl KeyScan {
     /// Scans the keys under `prefix`, with one call of `read` for each page.
-    pub(super) async fn run<F>(prefix: &str, cached: &Snapshot, read: impl Fn(Range) -> F) -> Result<Self, Error>
+    ///
+    /// To count them, etcd visits all keys of a range whatever its limit, and writes wait meanwhile. Each page therefore
+    /// ends where the snapshot expects the next one, if the store allows that. The scan would otherwise be quadratic.
+    pub(super) async fn run<F>(
+        prefix: &str,
+        cached: &Snapshot,
+        guarantees: Guarantees,
+        read: impl Fn(Range, Option<String>) -> F,
+    ) -> Result<Self, Error>
     where
         F: Future<Output = Result<RangeResult, Error>>,
     {
         let mut scan = KeyScan::default();
         let mut stored = 0;
-        let mut last: Option<Arc<str>> = None;
+        let (mut start, mut last) = (None::<String>, None::<Arc<str>>);
         loop {
-            let start = last.as_ref().map(|key| format!("{key}\0"));
             let limit = page_size(cached, start.as_deref());
-            let mut page = read(Range { prefix: prefix.to_owned(), start, limit, at: Some(cached.revision()) }).await?;
+            let end = cached.range("", start.as_deref()).nth(limit).map(|next| next.key().to_string());
+            let end = end.filter(|_| guarantees.any_ranges);
+            let range = Range { prefix: prefix.to_owned(), start, limit, at: Some(cached.revision()) };
+            let mut page = read(range, end.clone()).await?;
             // A gateway that drops the NUL may repeat the previous key.
             page.items.retain(|kv| Some(&kv.key) != last.as_ref());
-            let Some(end) = page.items.last() else { break };
-            last = Some(end.key.clone());
+            last = page.items.last().map(|kv| kv.key.clone());
+            start = last.as_ref().filter(|_| page.remaining > 0).map(|key| format!("{key}\0")).or(end);
             stored += page.items.len();
-            let cached = cached.clone();
-            let extended = spawn_blocking(move || scan.with(page.items, &cached)).await;
-            scan = supervisor::propagate(extended).ok_or(Error::Closed)?;
-            if page.remaining == 0 {
+            if last.is_some() {
+                let cached = cached.clone();
+                let extended = spawn_blocking(move || scan.with(page.items, &cached)).await;
+                scan = supervisor::propagate(extended).ok_or(Error::Closed)?;
+            }
+            if start.is_none() {
                 break;
             }
         }

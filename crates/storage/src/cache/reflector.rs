@@ -29,6 +29,8 @@ const MIN_AGING: Duration = Duration::from_secs(1);
 const FINE_AFTER: Duration = Duration::from_secs(5);
 /// How long watchers outlast the feed, which a store only ends after trying to restore it.
 const DETACHED_GRACE: Duration = Duration::from_secs(1);
+/// The size that the pages of a list aim for after the first, in bytes.
+const PAGE_BYTES: usize = 32 << 20;
 
 /// Runs until it is aborted or the store is closed. After a panic, the cache is unsynced until it has listed again.
 pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
@@ -187,9 +189,11 @@ async fn list(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot, Error
 /// Decodes each page while the next one is read.
 async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot, Error> {
     let prefix = &shared.prefix;
-    let page = |start, at| store.range(Range { prefix: prefix.clone(), start, limit: shared.options.page, at });
+    let page = |start, limit, at| Range { prefix: prefix.clone(), start, limit, at };
+    // For each page, etcd visits all remaining keys, and writes wait meanwhile. Its pages are therefore larger.
+    let most = shared.options.page.saturating_mul(if store.guarantees().separate_copies { 2 } else { 1 });
     let mut tree = Tree::new(&shared.options.indexed, shared.options.labels_from);
-    let mut found = page(None, None).await?;
+    let mut found = store.range(page(None, shared.options.page, None)).await?;
     let at = found.revision;
     loop {
         shared.counters.store_objects.add(found.items.len());
@@ -198,9 +202,11 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
             _ => None,
         };
         let last = next.is_none();
+        let read: usize = found.items.iter().map(|kv| kv.value.len()).sum();
+        let limit = (PAGE_BYTES / read.div_ceil(found.items.len().max(1)).max(1)).max(1).min(most);
         let decoding = async {
             // A large cache must not be in memory uncompressed, even once.
-            let bytes = tree.bytes() + found.items.iter().map(|kv| kv.value.len()).sum::<usize>();
+            let bytes = tree.bytes() + read;
             let compresses = bytes >= compression::LARGE && shared.decode.may_compress();
             let entries = decode(shared, found.items, compresses).await?;
             let loading = spawn_blocking(move || {
@@ -216,7 +222,7 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
         };
         let reading = async {
             match next {
-                Some(start) => page(Some(start), Some(at)).await.map(Some),
+                Some(start) => store.range_within(page(Some(start), limit, Some(at)), 8 * PAGE_BYTES).await.map(Some),
                 None => Ok(None),
             }
         };

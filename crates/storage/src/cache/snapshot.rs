@@ -232,6 +232,15 @@ impl Snapshot {
         Some(keys.filter_map(|key| self.get(key)?.object()).filter(move |object| term.holds(object)))
     }
 
+    /// Returns the number and the bytes of the objects that match a term, if they are few and an index has them.
+    pub fn volume_of(&self, term: &Term) -> Option<(u64, u64)> {
+        let index = self.tree.index_of(term).filter(|_| self.tree.broken == 0)?;
+        index.keys(term, "").nth(FEW).is_none().then(|| {
+            let objects = index.keys(term, "").filter_map(|key| self.get(key)?.object());
+            objects.fold((0, 0), |(count, bytes), object| (count + 1, bytes + object.json_len() as u64))
+        })
+    }
+
     /// Returns the objects under `prefix` that match the most selective of `terms`, in key order, from key `start`
     /// (inclusive) if given. They include all objects that match every term. Returns `None` if no index applies, if
     /// every term matches so many that a full scan is as fast, or if some entries would be found only by a scan.

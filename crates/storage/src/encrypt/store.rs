@@ -150,6 +150,10 @@ impl Layer for Encrypted {
         self.inner().range_keys(range).await
     }
 
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        self.inner().range_keys_before(range, end).await
+    }
+
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {
         let decrypting = Decrypting { sink: sink.clone(), rule: self.rule.clone() };
         let watch = self.store.watch(prefix, after, Arc::new(decrypting)).await?;

@@ -107,9 +107,11 @@ pub(super) fn prefix_end(prefix: &str) -> Vec<u8> {
 }
 
 /// Returns the first key and the options of a request for a range without its values.
-pub(super) fn keys_request(range: &Range) -> (&str, GetOptions) {
+pub(super) fn keys_request<'a>(range: &'a Range, end: Option<&str>) -> (&'a str, GetOptions) {
     let from = range.start.as_deref().unwrap_or_default().max(range.prefix.as_str()).max("\0");
-    let options = GetOptions::new().with_range(prefix_end(&range.prefix)).with_keys_only();
+    let is_inside = |end: &&str| end.starts_with(&range.prefix) || *end < from;
+    let end = end.filter(is_inside).map_or_else(|| prefix_end(&range.prefix), Vec::from);
+    let options = GetOptions::new().with_range(end).with_keys_only();
     (from, options.with_limit(range.limit as i64).with_revision(range.at.unwrap_or(0) as i64))
 }
 

@@ -40,6 +40,7 @@ use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
 use supervisor::supervise;
 use thread_safe::lock;
+use tokio::sync::OnceCell;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use traces::Dial;
 
@@ -63,8 +64,9 @@ use crate::{
     Watch, limits,
 };
 
-/// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
-const PAGE: (usize, usize) = (500, 2500);
+/// The number of keys in a range's first request, and the most in later ones (as upstream). All are read at a single
+/// revision.
+const PAGE: (usize, usize) = (500, 10_000);
 /// The size that later pages aim for, in bytes. gRPC cannot carry more than 2 GiB.
 const PAGE_BYTES: usize = 64 << 20;
 /// The default time between two comparisons of a watch cache with etcd (same as upstream).
@@ -135,6 +137,8 @@ struct Shared {
     /// The key that is read to learn the revision. It need not exist.
     health_key: String,
     leases: Leases,
+    /// The answer to the next request for the revision, which has not been sent yet.
+    next_revision: Mutex<Arc<OnceCell<Result<Revision, Error>>>>,
     /// The notifiers for requesting progress from watches.
     progress: Prompts,
     closed: CancellationToken,
@@ -151,6 +155,7 @@ impl Etcd {
             members: Arc::new(Members::new(dialers.iter().map(|dialer| dialer.address.clone()).collect())),
             health_key: format!("/{}/health", options.prefix.trim_matches('/')),
             leases: Leases::default(),
+            next_revision: Mutex::default(),
             progress: Prompts::default(),
             closed: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -415,7 +420,11 @@ impl Store for Etcd {
     }
 
     async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
-        let (from, options) = keys_request(&range);
+        self.range_keys_before(range, None).await
+    }
+
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        let (from, options) = keys_request(&range, end);
         match self.shared.get(from.as_bytes(), &options).await {
             Ok((answer, ..)) => keys_of(answer),
             Err(failed) => Err(self.shared.explain(failed, range.at.unwrap_or(0)).await),
@@ -432,8 +441,16 @@ impl Store for Etcd {
         watch::open(&self.shared, prefix, after, sink).await
     }
 
+    /// Caches that are read together, such as the four of RBAC, share one request.
     async fn revision(&self) -> Result<Revision, Error> {
-        Ok(self.shared.revision().await?)
+        let answer = lock(&self.shared.next_revision).clone();
+        let ask = || async {
+            tokio::task::yield_now().await;
+            // Whoever comes after this point must not get an answer that was asked for before.
+            *lock(&self.shared.next_revision) = Arc::default();
+            Ok(self.shared.revision().await?)
+        };
+        answer.get_or_init(ask).await.clone()
     }
 
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {

@@ -7,8 +7,8 @@ use tokio::time::sleep;
 
 use super::{remote::*, *};
 use crate::{
-    Range,
-    cache::key_scan::{MAX_PAGE_BYTES, PAGE},
+    Guarantees, Range, RangeResult,
+    cache::key_scan::{KeyScan, MAX_PAGE_BYTES, PAGE},
 };
 
 async fn checked_cache(store: &Arc<Remote>) -> Arc<Cache> {
@@ -134,6 +134,36 @@ async fn pages_are_bounded_by_bytes() {
     assert_eq!(next_check(&cache).await, "success");
     let pages = store.key_ranges.lock().unwrap();
     assert!(pages.len() == 3 && pages.iter().all(|bytes| *bytes <= MAX_PAGE_BYTES), "{pages:?}");
+    assert_eq!(store.visited_keys.load(SeqCst), 1000, "each key once");
+}
+
+/// Each set of stored keys is compared with a cache that takes three pages.
+#[tokio::test(start_paused = true)]
+async fn scan_finds_a_difference_at_any_page_boundary() {
+    let store = Remote::new();
+    let large = format!("l f {}", "x".repeat(MAX_PAGE_BYTES / 3 + 1));
+    for n in [1, 3, 5, 7, 9] {
+        put(&*store.memory, &format!("n/{n}"), &large).await;
+    }
+    let cached = checked_cache(&store).await.synced().unwrap();
+    for n in [0, 2, 4, 6, 8] {
+        put(&*store.memory, &format!("n/{n}"), "l f 1").await;
+    }
+    let all = store.memory.range(Range { prefix: PREFIX.into(), ..Range::default() }).await.unwrap().items;
+    for stored in 0..1 << all.len() {
+        let read = |range: Range, end: Option<String>| {
+            let items = all.iter().enumerate().filter(|(n, _)| stored >> n & 1 == 1).map(|(_, kv)| kv.clone());
+            let items = items.filter(|kv| Some(&*kv.key) >= range.start.as_deref()).collect();
+            let mut page = RangeResult { items, ..RangeResult::default() }.before(end.as_deref());
+            page.remaining = page.items.len().saturating_sub(range.limit);
+            page.items.truncate(range.limit);
+            std::future::ready(Ok(page))
+        };
+        let bounded = KeyScan::run(PREFIX, &cached, Guarantees::ETCD, read).await.unwrap();
+        let unbounded = KeyScan::run(PREFIX, &cached, Guarantees::KINE, read).await.unwrap();
+        assert_eq!(bounded.difference.is_none(), stored == 0b10_1010_1010, "{stored:b}");
+        assert_eq!(bounded.digest, unbounded.digest, "{stored:b}");
+    }
 }
 
 pub(super) async fn lose_write(store: &Remote, name: &str) {

@@ -22,6 +22,8 @@ pub(super) struct Remote {
     pub(super) ranges_panic: AtomicBool,
     /// The bytes in the values of each range of keys.
     pub(super) key_ranges: Mutex<Vec<usize>>,
+    /// The keys in those ranges, including the ones beyond their limits.
+    pub(super) visited_keys: AtomicUsize,
     /// The first one answers ranges of keys.
     pub(super) members: Mutex<Vec<Condition>>,
     /// The numbers of revision requests, progress requests and gets.
@@ -55,8 +57,8 @@ impl MemberReader for Member {
         "member"
     }
 
-    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
-        self.1.answer(self.0.range(range).await?)
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        self.1.answer(self.0.range(range).await?.before(end))
     }
 }
 
@@ -109,6 +111,7 @@ impl Remote {
             refuse_watches: AtomicBool::new(false),
             ranges_panic: AtomicBool::new(false),
             key_ranges: Mutex::default(),
+            visited_keys: AtomicUsize::new(0),
             members: Mutex::new(vec![Condition::Intact]),
             questions: Default::default(),
         })
@@ -182,8 +185,12 @@ impl Store for Remote {
         self.memory.range(range).await
     }
 
-    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
-        let page = self.range(range).await?;
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
+        assert!(end.is_none() || self.guarantees.any_ranges, "kine takes every range for a directory");
+        let mut page = self.range(Range { limit: 0, ..range }).await?.before(end);
+        self.visited_keys.fetch_add(page.items.len(), Ordering::SeqCst);
+        page.remaining = page.items.len().saturating_sub(range.limit);
+        page.items.truncate(range.limit);
         self.key_ranges.lock().unwrap().push(page.items.iter().map(|kv| kv.value.len()).sum());
         self.members.lock().unwrap()[0].answer(page)
     }

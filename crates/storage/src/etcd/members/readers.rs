@@ -71,9 +71,9 @@ impl MemberReader for Reader {
         &self.address
     }
 
-    async fn range_keys(&self, range: Range) -> Result<RangeResult, Error> {
+    async fn range_keys_before(&self, range: Range, end: Option<&str>) -> Result<RangeResult, Error> {
         let mut kv = self.kv.clone().ok_or_else(|| Error::Unavailable("the member cannot be reached".into()))?;
-        let (from, options) = keys_request(&range);
+        let (from, options) = keys_request(&range, end);
         match timeout(self.timeout, kv.get(from, Some(options))).await {
             Ok(answer) => keys_of(answer.map_err(failure)?),
             Err(_) => Err(Error::Timeout(format!("the member did not answer in {:?}", self.timeout))),
