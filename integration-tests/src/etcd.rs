@@ -157,12 +157,23 @@ impl Etcd {
 
     /// Sends a request to etcd's JSON gateway.
     pub fn call(&self, path: &str, body: &Value) -> std::io::Result<Value> {
-        let body = body.to_string();
+        serde_json::from_str(&self.send("POST", path, &body.to_string())?).map_err(std::io::Error::other)
+    }
+
+    /// Returns the number of calls of a gRPC method so far.
+    pub fn calls(&self, method: &str) -> usize {
+        let metrics = self.send("GET", "/metrics", "").expect("etcd's metrics");
+        let series = format!("grpc_server_started_total{{grpc_method=\"{method}\"");
+        let line = metrics.lines().find(|line| line.starts_with(&series));
+        line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).expect("a count")
+    }
+
+    fn send(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         write!(
             stream,
-            "POST {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         )?;
         let mut answer = Vec::new();
@@ -172,7 +183,7 @@ impl Etcd {
         if !head.contains(" 200 ") {
             return Err(std::io::Error::other(text.into_owned()));
         }
-        serde_json::from_str(body).map_err(std::io::Error::other)
+        Ok(body.to_owned())
     }
 }
 

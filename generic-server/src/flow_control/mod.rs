@@ -138,7 +138,10 @@ impl Flow {
                     .as_ref()
                     .is_some_and(|r| !r.settings().features.enabled(FeatureGate::SizeBasedListCostEstimate));
                 let list = ListRequest { single: !info.name.is_empty(), limit, by_count };
-                estimate_list(list, registry.map(|registry| registry.stored()), self.max_seats)
+                // Differs: upstream charges a kubelet's list for all pods, so few nodes can wait for etcd at a time.
+                let selector = if may_read_store(request) { &[][..] } else { &info.field_selector };
+                let stored = registry.map(|it| it.stored_in_index(selector).unwrap_or_else(|| it.stored()));
+                estimate_list(list, stored, self.max_seats)
             }
             Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if info.is_resource => {
                 if info.resource == "serviceaccounts" && info.subresource == "token" {
@@ -151,6 +154,16 @@ impl Flow {
             _ => Work::seats(1),
         }
     }
+}
+
+/// Returns whether a list asks for a past state, for which the cache and its indexes may be of no use.
+fn may_read_store(request: &Request) -> bool {
+    let given = |name| request.query.get(name).filter(|value| !matches!(*value, "" | "0"));
+    let is_exact = match given("resourceVersionMatch") {
+        Some(rule) => rule == "Exact",
+        None => given("resourceVersion").and(given("limit")).is_some(),
+    };
+    is_exact || given("continue").or(given("at")).is_some()
 }
 
 /// Returns whether a watch sends the initial state before changes.

@@ -13,13 +13,23 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{client::TIMEOUT, delay::Delay, process::Process, server::Topology};
+use crate::{client::TIMEOUT, delay::Delay, process::Process};
 
 /// Members, servers and etcdctl all use the server's certificate.
 const MEMBER_TLS: [&str; 4] =
     ["cert-file=server.crt", "key-file=server.key", "trusted-ca-file=ca.crt", "client-cert-auth"];
 const SERVER_TLS: [&str; 3] = ["--etcd-cafile=ca.crt", "--etcd-certfile=server.crt", "--etcd-keyfile=server.key"];
 const ETCDCTL_TLS: [&str; 3] = ["--cacert=ca.crt", "--cert=server.crt", "--key=server.key"];
+
+/// How many servers and etcd members there are, and how they are connected.
+#[derive(Clone, Copy)]
+pub(crate) struct Topology {
+    pub(crate) replicas: usize,
+    pub(crate) members: usize,
+    /// What the network adds to a round trip between a server and etcd.
+    pub(crate) delay: Duration,
+    pub(crate) etcd_tls: bool,
+}
 
 struct Member {
     process: Process,

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use crate::{
     balancer::Balancer,
     client::{Client, Request, TIMEOUT},
-    etcd::Etcd,
+    etcd::{Etcd, Topology},
     process::Process,
 };
 
@@ -56,16 +56,6 @@ pub struct Target {
     pub flags: Vec<String>,
     /// Whether it serves watch-lists. The Go server refuses them on an old etcd.
     pub watch_lists: bool,
-}
-
-/// How many servers and etcd members there are, and how they are connected.
-#[derive(Clone, Copy)]
-pub(crate) struct Topology {
-    pub(crate) replicas: usize,
-    pub(crate) members: usize,
-    /// What the network adds to a round trip between a server and etcd.
-    pub(crate) delay: Duration,
-    pub(crate) etcd_tls: bool,
 }
 
 /// Returns the first line of a program's `--version`.

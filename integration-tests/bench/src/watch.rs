@@ -95,7 +95,7 @@ pub(crate) async fn open(client: &Client, collection: &str, start: &Start) -> Re
     client.open(&Request::get(path)).await
 }
 
-pub(crate) async fn next_frame(body: &mut Body) -> Result<Bytes> {
+async fn next_frame(body: &mut Body) -> Result<Bytes> {
     let length = body.take(4).await?.get_u32();
     body.take(length as usize).await
 }

@@ -40,6 +40,7 @@ mod encryption;
 mod envtest;
 mod etcd;
 mod etcd_addresses;
+mod etcd_cost;
 mod etcd_faults;
 mod every_kind;
 mod fairness;

@@ -429,6 +429,17 @@ impl Lister {
         flowcontrol::Stored { objects, bytes }
     }
 
+    /// Returns the part of that volume which a field selector finds through an index, such as one node's pods.
+    pub fn stored_in_index(&self, selector: &[apimachinery::meta::selector::Term]) -> Option<flowcontrol::Stored> {
+        // A custom resource may have to be converted before it is selected.
+        let term = selector.iter().filter(|term| term.equal && self.row.built_in).find_map(|term| {
+            let field = self.row.selectable_fields.iter().position(|it| it.indexed && it.name == term.field)?;
+            Some(storage::cache::Term::Field(field, term.value.clone()))
+        })?;
+        let (objects, bytes) = self.cache.get()?.synced().ok()?.volume_of(&term)?;
+        Some(flowcontrol::Stored { objects, bytes })
+    }
+
     /// Returns the number of watchers that a change to this object would reach.
     pub fn watchers_of(&self, namespace: &str, name: &str) -> u64 {
         self.cache.get().map_or(0, |cache| cache.watchers_of(&self.key(namespace, name)))

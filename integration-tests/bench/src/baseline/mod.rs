@@ -43,8 +43,7 @@ impl Baseline {
         fs::write(like.directory().join(server::RECORD), record)?;
         let port = platform::reserve_port()?;
         let mut command = Command::new(std::env::current_exe()?);
-        let process =
-            Process::spawn(command.arg("serve-baseline").arg(like.directory()).arg(port.to_string()), None)?;
+        let process = Process::spawn(command.arg("serve-baseline").arg(like.directory()).arg(port.to_string()), None)?;
         let (client, deadline) = (like.client_at(port), Instant::now() + TIMEOUT);
         while let Err(error) = client.call(&Request::get("/")).await {
             process.ensure_running()?;

@@ -86,8 +86,7 @@ async fn through_nginx(backend: &Backend, options: &Options) -> Result<Vec<Strin
     let (dir, config) = (server.directory(), NGINX.replace("BACKEND", &backend.port.to_string()));
     fs::write(dir.join("nginx.conf"), config.replace("PORT", &port.to_string()))?;
     let mut command = Command::new("nginx");
-    let nginx =
-        Process::spawn(command.arg("-p").arg(dir).args(["-c", "nginx.conf"]), Some(&dir.join("nginx.log")))?;
+    let nginx = Process::spawn(command.arg("-p").arg(dir).args(["-c", "nginx.conf"]), Some(&dir.join("nginx.log")))?;
     while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
         nginx.ensure_running()?;
         sleep(Duration::from_millis(25)).await;

@@ -7,11 +7,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use apimachinery::codec::protobuf::{self, MAGIC, watch_event};
-use bytes::BytesMut;
+use apimachinery::codec::protobuf::{self, MAGIC};
+use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
-use prost::Message as _;
+use prost::{Message as _, decode_length_delimiter};
 use serde_json::Value;
 use thread_safe::lock;
 use tokio::time::sleep;
@@ -175,10 +175,14 @@ impl Events {
             Some(Event { kind: kind.to_owned(), metadata, ends_list })
         };
         if self.body.is_protobuf {
-            let Ok(frame) = watch::next_frame(&mut self.body).await else { return Ok(None) };
-            return match watch_event(&frame)? {
-                ("ERROR", status) => Err(Refused::of(&serde_json::to_value(protobuf::decode(status)?)?).into()),
-                (kind, object) => Ok(event(kind, Object::decode(protobuf::envelope(object)?.raw)?.metadata, object)),
+            let Ok(frame) = self.start_of_frame().await else { return Ok(None) };
+            let object = field(field(&frame, 2)?, 1)?;
+            return match std::str::from_utf8(field(&frame, 1)?)? {
+                "ERROR" => Err(Refused::of(&serde_json::to_value(protobuf::decode(object)?)?).into()),
+                kind => {
+                    let envelope = object.strip_prefix(&MAGIC[..]).context("no protobuf")?;
+                    Ok(event(kind, Metadata::decode(field(field(envelope, 2)?, 1)?)?, object))
+                }
             };
         }
         let line = loop {
@@ -193,5 +197,25 @@ impl Events {
             "ERROR" => Err(Refused::of(&decoded["object"]).into()),
             kind => Ok(event(kind, metadata_of(&decoded["object"]), &line)),
         }
+    }
+
+    /// Skips the rest of a large frame. Copying it for every node would take the CPUs from the servers.
+    async fn start_of_frame(&mut self) -> Result<Bytes> {
+        let length = self.body.take(4).await?.get_u32() as usize;
+        let start = self.body.take(length.min(12 << 10)).await?;
+        self.body.skip(length - start.len()).await?;
+        Ok(start)
+    }
+}
+
+/// Returns a field of a message that may be cut off, and in which every field has a length.
+fn field(mut message: &[u8], number: usize) -> Result<&[u8]> {
+    loop {
+        let (key, length) = (decode_length_delimiter(&mut message)?, decode_length_delimiter(&mut message)?);
+        let (value, rest) = message.split_at(length.min(message.len()));
+        if key >> 3 == number {
+            return Ok(value);
+        }
+        message = rest;
     }
 }

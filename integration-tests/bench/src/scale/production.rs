@@ -13,13 +13,14 @@ use super::informers;
 use crate::{
     client::{Client, Request},
     cluster::{Cluster, PODS, namespace_of, service_account},
+    etcd::Topology,
     guards,
     load::Limit,
     objects::{self, node, pod::Pod},
     operation::{self, WIDGETS},
     options::Options,
     proxy::{self, backend::Backend},
-    server::{Server, Topology},
+    server::Server,
     watch,
 };
 

@@ -114,8 +114,13 @@ async fn load(
         }
         anyhow::Ok((bytes, restarts, load.end.elapsed()))
     };
-    let requests =
-        KINDS.map(|(kind, title, rate)| load.schedule(rate, move |i, at| load.timed(title, at, add_ons.send(kind, i))));
+    let requests = KINDS.map(|(kind, title, rate)| {
+        // Multiples of the golden ratio spread evenly, so the kinds do not all start at the same instants.
+        let offset = move |i: usize| ((i + kind as usize) as f64 * 0.618_034).fract() / rate;
+        load.schedule(rate, move |i, at| {
+            load.timed(title, at + Duration::from_secs_f64(offset(i)), add_ons.send(kind, i))
+        })
+    });
     let pod_rate = f64::from(options.pod_rate) / f64::from(WRITES_PER_POD);
     let (.., lists, rss, maintained) = tokio::join!(
         load.heartbeats(options.lease_rate),

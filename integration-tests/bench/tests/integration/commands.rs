@@ -106,3 +106,14 @@ fn serial_prints_tables() {
     let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
     assert!(markdown.contains("| Pod create | ") && markdown.contains("\n| 3 | "), "{markdown}");
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn replicas_keep_their_watchers_right() {
+    let arguments = "scale replicas concurrency --nodes=3 --pods=30 --services=3 --seconds=2 --lease-rate=10 \
+        --pod-rate=10 --in-flight=2 --etcd-delay-ms=1 --flag=--shutdown-watch-termination-grace-period=0s";
+    let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
+    for row in ["| Watchers with a wrong state | 0 of 24 |", "| Restart to ready |", "| Service create |"] {
+        assert!(markdown.contains(row), "{row}: {markdown}");
+    }
+}

@@ -151,6 +151,8 @@ impl NodeRestriction {
                 self.owner(a, pod, node).await?;
                 refused(a, pod, mirror_pod::names_nothing(pod, node))
             }
+            // The delete has just read this state. That of a collection has no name, and is refused.
+            Operation::Delete if !a.name.is_empty() && a.old.is_some_and(|old| node_name(old) == node) => Ok(()),
             Operation::Delete => {
                 let why = format!("node {} can only delete pods with spec.nodeName set to itself", quote(node));
                 self.on_node(a, pod, node, a.name, &why).await.map(|_| ())

@@ -59,7 +59,12 @@ pub(super) async fn check(
     if uid.is_empty() {
         return Err(a.forbidden(request, "node requested token with a pod binding without a uid"));
     }
-    let pod = found(pods, a.namespace, text("name")).await?;
+    // A pod keeps its node and its volumes, so a cached one can admit the request. Only a refusal needs the store.
+    let cached = pods.find(a.namespace, text("name")).await.ok().flatten();
+    let pod = match cached.and_then(|pod| pods.decode(&pod.json()).ok()) {
+        Some(pod) if Meta::of(&pod).uid() == uid && node_name(&pod) == node => pod,
+        _ => found(pods, a.namespace, text("name")).await?,
+    };
     if uid != Meta::of(&pod).uid() {
         let why = format!(
             "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been \

@@ -36,6 +36,7 @@ pub(crate) fn endpoints(
             Arc::new(pods::Eviction {
                 pods: pods.clone(),
                 budgets: registries.of("policy", "poddisruptionbudgets").clone(),
+                writers: Default::default(),
             }),
         ),
     ];

@@ -1,6 +1,10 @@
 //! `pods/eviction`: pod deletion subject to disruption budgets.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
 
 use apimachinery::{
     Str, Value,
@@ -32,6 +36,8 @@ const BACKOFF: Duration = Duration::from_millis(20);
 pub(crate) struct Eviction {
     pub(crate) pods: Arc<Registry>,
     pub(crate) budgets: Arc<Registry>,
+    /// A lock for each budget that is being written, by its key.
+    pub(crate) writers: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
 }
 
 #[async_trait]
@@ -167,7 +173,7 @@ impl Eviction {
         };
         let budget_name = Str::from(Meta::of(budget).name());
         if is_ready(&pod) || !spares_unready(budget) {
-            self.disrupt(namespace, &budget_name, name, options.dry_run).await?;
+            self.disrupt(namespace, budget, name, options.dry_run).await?;
             self.remove(namespace, name, options).await?;
             return Ok(Attempt::Done(pod));
         }
@@ -223,17 +229,31 @@ impl Eviction {
     }
 
     /// Consumes one of a budget's allowed disruptions.
-    async fn disrupt(&self, namespace: &str, budget: &str, pod: &str, dry_run: bool) -> Result<(), Status> {
+    async fn disrupt(&self, namespace: &str, current: &Value, pod: &str, dry_run: bool) -> Result<(), Status> {
         let features = &self.budgets.settings().features;
+        take_disruption(&mut current.clone(), pod, features)?;
         if dry_run {
-            return take_disruption(&mut self.budgets.get_value(namespace, budget).await?, pod, features);
+            return Ok(());
         }
+        // A drain evicts its pods at once. If they all raced for the budget, the store's writes would be quadratic.
+        let budget = Meta::of(current).name();
+        let writer = self.writer_of(self.budgets.key(namespace, budget));
+        let _turn = writer.lock().await;
         let take = |budget: &Value| {
             let mut budget = budget.clone();
             take_disruption(&mut budget, pod, features)?;
             Ok(budget)
         };
         self.budgets.edit(namespace, budget, "status", take).await.map(|_| ())
+    }
+
+    fn writer_of(&self, key: String) -> Arc<tokio::sync::Mutex<()>> {
+        let mut writers = self.writers.lock().unwrap_or_else(PoisonError::into_inner);
+        writers.retain(|_, writer| writer.strong_count() > 0);
+        let known = writers.entry(key).or_default();
+        let writer = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&writer);
+        writer
     }
 }
 
