@@ -137,16 +137,16 @@ async fn pages_are_bounded_by_bytes() {
     assert_eq!(store.visited_keys.load(SeqCst), 1000, "each key once");
 }
 
-/// Each set of stored keys is compared with a cache that takes three pages.
+/// Each set of stored keys is compared with a cache that takes two pages.
 #[tokio::test(start_paused = true)]
 async fn scan_finds_a_difference_at_any_page_boundary() {
     let store = Remote::new();
-    let large = format!("l f {}", "x".repeat(MAX_PAGE_BYTES / 3 + 1));
-    for n in [1, 3, 5, 7, 9] {
+    let large = format!("l f {}", "x".repeat(MAX_PAGE_BYTES / 6 + 1));
+    for n in [1, 2, 3, 4, 5, 7, 8] {
         put(&*store.memory, &format!("n/{n}"), &large).await;
     }
     let cached = checked_cache(&store).await.synced().unwrap();
-    for n in [0, 2, 4, 6, 8] {
+    for n in [0, 6, 9] {
         put(&*store.memory, &format!("n/{n}"), "l f 1").await;
     }
     let all = store.memory.range(Range { prefix: PREFIX.into(), ..Range::default() }).await.unwrap().items;
@@ -161,7 +161,7 @@ async fn scan_finds_a_difference_at_any_page_boundary() {
         };
         let bounded = KeyScan::run(PREFIX, &cached, Guarantees::ETCD, read).await.unwrap();
         let unbounded = KeyScan::run(PREFIX, &cached, Guarantees::KINE, read).await.unwrap();
-        assert_eq!(bounded.difference.is_none(), stored == 0b10_1010_1010, "{stored:b}");
+        assert_eq!(bounded.difference.is_none(), stored == 0b01_1011_1110, "{stored:b}");
         assert_eq!(bounded.digest, unbounded.digest, "{stored:b}");
     }
 }
