@@ -43,7 +43,7 @@ class Twins:
                 # Each step writes another object, so that the rest keep the managers that the migration left.
                 first, second, third, _ = self._case.objects
                 self._compare_writes(first, "v1", [first])
-                self._compare_writes(second, "v2", self._models_in_v2(second))
+                self._compare_writes(second, "v2", [second])
                 self._retire()
                 self._compare_writes(third, "v2", [third, self._moved_copy(third)])
                 self._remove()
@@ -96,11 +96,20 @@ class Twins:
         condition = self._outcome()
         has_succeeded = bool(condition["reason"] == SUCCEEDED)
         self.counts["migrations succeeded" if has_succeeded else "migrations stopped"] += 1
-        _require(has_succeeded or not is_harmless, f"a harmless migration stopped: {condition['message']}")
+        if self._case.webhook is Webhook.NONE and any(map(self._becomes_invalid, self._stored)):
+            self.counts["changes that make an object invalid"] += 1
+            _require(not has_succeeded, "the migration stored an invalid object")
+        else:
+            _require(has_succeeded or not is_harmless, f"a harmless migration stopped: {condition['message']}")
         # A migration that stops must not have damaged an object either.
         for name in self._stored:
             self._compare_readings(name)
         return has_succeeded
+
+    def _becomes_invalid(self, name: str) -> bool:
+        """Returns whether the twin refuses a copy of an object in v2. All objects are valid in v1."""
+        copy = self._send(self._twin, "GET", self._path("v2", name)) | {"metadata": {"name": "dry-run"}}
+        return self._client.request(self._twin, "POST", f"{self._path('v2')}?dryRun=All", copy).status == 422
 
     def _loss(self, name: str) -> str | None:
         """Stores a copy of an object in the twin's v2, and says what it has lost there."""
@@ -122,11 +131,6 @@ class Twins:
                 changed = changed_fields(self._case, version, self._stored[name]["spec"], old, new)
                 _require(not changed, f"a reading changed: {changed} of {name} in {version}, from {old} to {new}")
                 _require_managers(before.body, after)
-
-    def _models_in_v2(self, name: str) -> list[str]:
-        """An object whose managers have stayed in v1 has to behave exactly as it does without the migration."""
-        owners = _owners(self._send(self._guarded, "GET", self._path("v2", name)))
-        return [name] if any(version == "v1" for _, version, _ in owners) else [name, self._moved_copy(name)]
 
     def _moved_copy(self, name: str) -> str:
         """Gives the twin's copy of an object the original's managers, moved to v2. Returns its name."""

@@ -55,7 +55,7 @@ class Migration:
         with Webhooks(self._site.new_path("webhooks")) as webhooks:
             self._install(webhooks)
             self._migrate(webhooks)
-            self._check_managers(["v1", "v2"])
+            self._check_managers("v1")
             self._check_applies("v1")
             self._send("DELETE", f"{MUTATORS}/{GROUP}")
             self._drop_v1()
@@ -143,18 +143,17 @@ class Migration:
             versions = [kind.version("v1", storage=False, served=False), kind.version("v2", storage=True)]
             self._send("PATCH", _definition(kind), {"spec": {"versions": versions}})
         self._wait()
-        self._check_managers(["v2"])
+        self._check_managers("v2")
         for kind in self._kinds:
             versions = [kind.version("v2", storage=True, tier=TEXT | {"default": "low"})]
             self._send("PATCH", _definition(kind), {"spec": {"versions": versions, "conversion": None}})
 
-    def _check_managers(self, versions: list[str]) -> None:
-        """Each applier has to own exactly what an apply of its manifest would give it, in one of these versions."""
+    def _check_managers(self, version: str) -> None:
+        """Each applier has to own exactly what an apply of its manifest would give it, in this version."""
         for item in self._items:
             found = self._check_spec(item, "after the migration")
             for manager, spec in item.specs.items():
                 owned = _owned(found, manager)
-                version = next((it for it in versions if f"{GROUP}/{it}" in owned), versions[-1])
                 manifest = spec if version == "v1" else convert(spec, "v2")
                 new = Item(item.kind, "new", {})
                 expected = _owned(self._apply(new, version, manager, manifest, "&dryRun=All"), manager)

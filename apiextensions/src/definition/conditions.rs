@@ -16,6 +16,8 @@ pub(crate) const TERMINATING: &str = "Terminating";
 pub(crate) const NON_STRUCTURAL: &str = "NonStructuralSchema";
 /// A protected group's approval annotation is valid.
 pub(crate) const API_APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
+/// `--migrate-custom-resources` has stored all objects in the storage version.
+pub(crate) const STORAGE_MIGRATED: &str = "StorageMigrated";
 
 /// A condition without its timestamp.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,6 +74,17 @@ pub(crate) fn set_condition(definition: &mut Value, new: &Condition) {
     match list.iter_mut().find(|c| c.str_at(&["type"]) == Some(new.kind)) {
         Some(found) => *found = value,
         None => list.push(value),
+    }
+}
+
+/// Gives [`STORAGE_MIGRATED`] an earlier generation if an older client or server has dropped its own. `kubectl wait`
+/// would otherwise take it to describe the changed definition.
+pub(super) fn outdate_migration(definition: &mut Value, earlier: i64) {
+    if condition(definition, STORAGE_MIGRATED).is_some_and(|found| found.get("observedGeneration").is_none())
+        && let Some(all) = definition.at_mut(&["status", "conditions"]).as_array_mut()
+        && let Some(found) = all.iter_mut().find(|found| found.str_at(&["type"]) == Some(STORAGE_MIGRATED))
+    {
+        found.set(&["observedGeneration"], earlier);
     }
 }
 

@@ -1,11 +1,17 @@
 //! The CustomResourceDefinition strategy.
 
-use apimachinery::{Str, Value, go_text, meta::field_error::FieldError, object, patch::apply::ResetFields, schema};
+use apimachinery::{
+    Str, Value, go_text,
+    meta::{Meta, field_error::FieldError},
+    object,
+    patch::apply::ResetFields,
+    schema,
+};
 use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
 use super::{
     CLEANUP,
-    conditions::{Condition, TERMINATING, set_condition},
+    conditions::{Condition, TERMINATING, outdate_migration, set_condition},
     upgrade, validate,
     view::Definition,
     warnings,
@@ -84,12 +90,13 @@ impl Strategy for DefinitionStrategy {
     }
 
     fn prepare_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
-        if new.get("spec") != old.get("spec") {
-            coerce_defaults(new);
-        }
         match old.get("status") {
             Some(status) => new.set(&["status"], status.clone()),
             None => reset_status(new),
+        }
+        if new.get("spec") != old.get("spec") {
+            coerce_defaults(new);
+            outdate_migration(new, Meta::of(old).generation());
         }
         note_storage_version(new);
     }

@@ -27,7 +27,7 @@ use registry::{
 use self::scan::{judge, scan};
 use crate::{
     definition::{Definition, PROTECT, UNPROTECT},
-    impact::{CrdChange, Webhooks},
+    impact::{CrdChange, Webhooks, is_additive},
     serving::{Dependencies, idle_lister, is_migrated, unserved_webhook},
 };
 
@@ -138,13 +138,14 @@ impl Guard {
             }
             return Ok(());
         }
-        // A warning is not worth making every update of the CRD wait for its webhook.
-        let (limit, webhooks) = if is_protected {
+        // A warning is not worth making every update of the CRD wait for its webhook, which an installer may have stopped.
+        let webhooks = if is_protected && !offload::once(usize::MAX, || is_additive(Definition(old), Definition(new))) {
             let of = |crd| offload::once(usize::MAX, || unserved_webhook(Definition(crd), &self.dependencies));
-            (MAX_PROTECTION_TIME, of(new).map(|new| Webhooks { old: of(old), new }))
+            of(new).map(|new| Webhooks { old: of(old), new })
         } else {
-            (MAX_WARNING_TIME, None)
+            None
         };
+        let limit = if is_protected { MAX_PROTECTION_TIME } else { MAX_WARNING_TIME };
         let impact = judge(&lister, &a.user.name, limit, &change, webhooks.as_ref()).await;
         if is_protected && (impact.loses_data() || !impact.is_complete()) {
             let harm = if impact.loses_data() { "the change loses data" } else { "not all of them could be checked" };

@@ -6,17 +6,16 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use apimachinery::{
     Str, Value,
-    meta::{FieldError, Meta, field_error::BadValue, kind_of},
+    meta::{FieldError, kind_of},
     schema,
 };
-use auth::User;
-use registry::{
-    features::Features,
-    resource::{Resource, WriteContext},
-};
+use registry::{features::Features, resource::Resource};
 
 pub(crate) use self::webhook::Webhooks;
-use super::difference::{Difference, lost_fields};
+use super::{
+    difference::{Difference, lost_fields},
+    validity::{self, ROOT},
+};
 use crate::{definition::Definition, serving::unserved_rows};
 
 /// The most served versions in which an object is examined.
@@ -74,7 +73,6 @@ pub struct CrdChange {
     changed: Vec<Str>,
     is_storage_changed: bool,
     features: Features,
-    user: User,
 }
 
 /// The versions of one state of a CRD.
@@ -116,7 +114,6 @@ impl CrdChange {
             changed: Vec::new(),
             is_storage_changed: false,
             features: features.clone(),
-            user: User::loopback(),
         }
     }
 
@@ -184,24 +181,8 @@ impl CrdChange {
     }
 
     fn errors(&self, object: &Reading<'_>, version: &Str) -> Vec<FieldError> {
-        let (row, object) = (&object.versions.rows[version], object.versions.converted(&object.read, version));
-        let context = WriteContext {
-            group: &row.group,
-            version,
-            namespace: Meta::of(&object).namespace(),
-            subresource: "",
-            user: &self.user,
-            features: &self.features,
-        };
-        let mut errors = row.strategy.validate(&context, &object);
-        // This one only says that the errors before it have kept the CEL rules from running.
-        if let [_, .., last] = errors.as_slice()
-            && last.field == ROOT
-            && last.value == BadValue::Value(Value::Null)
-        {
-            errors.pop();
-        }
-        errors
+        let converted = object.versions.converted(&object.read, version);
+        validity::errors(&object.versions.rows[version], &converted, &self.features)
     }
 }
 
@@ -271,9 +252,6 @@ fn conformed(row: &Resource, mut object: Value) -> Value {
     }
     object
 }
-
-/// The path of an error about the whole object.
-const ROOT: &str = "<nil>";
 
 /// Returns an error's path in the form of [`Effect::field`].
 fn without_indexes(field: &str) -> String {

@@ -4,6 +4,7 @@
 //! server's warnings and refusals, `validate`, `check` and the automatic migration all use them. They work on objects as
 //! they are stored, because the watch cache hides fields that the schema lacks and adds defaults that were never written.
 
+mod additive;
 mod change;
 mod difference;
 mod loss;
@@ -13,7 +14,9 @@ mod round_trip;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod validity;
 
+pub(crate) use additive::is_additive;
 pub(crate) use change::Webhooks;
 pub use change::{CrdChange, Effect, EffectKind};
 pub use difference::lost_fields;
@@ -21,6 +24,7 @@ pub(crate) use loss::lost_on_round_trip;
 pub use pages::{StoredPages, decode_stored};
 pub use round_trip::{RoundTrip, round_trip};
 pub use summary::Impact;
+pub use validity::new_error;
 
 #[allow(deprecated, reason = "released")]
 pub use crate::compat::lost_by_webhook;

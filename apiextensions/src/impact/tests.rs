@@ -4,6 +4,7 @@ use apimachinery::{Value, codec::yaml, object};
 use registry::features::Features;
 
 use super::*;
+use crate::definition::Definition;
 
 fn parse(text: &str) -> Value {
     yaml::decode(format!("it: {text}").as_bytes()).expect("YAML").get("it").expect("a value").clone()
@@ -108,4 +109,36 @@ fn bounds_are_reported() {
     assert!(!impact.is_complete() && sentences.concat().len() < 4096);
     assert_eq!(sentences[0], "the check stopped after 1 objects: no time");
     assert_eq!(sentences[sentences.len() - 1], "further effects are not shown");
+}
+
+/// The oracle is what the two schemas do to objects.
+#[test]
+fn additive_changes_lose_nothing() {
+    let open = "x-kubernetes-preserve-unknown-fields: true";
+    let parents = [
+        "a: {type: object, properties: {b: LEAF}}".to_owned(),
+        "a: {type: object, additionalProperties: LEAF}".to_owned(),
+        "a: {type: array, items: LEAF}".to_owned(),
+        format!("a: {{type: array, {open}, items: LEAF}}"),
+    ];
+    let leaves = ["", "nullable: true", open, "properties: {c: {type: object}}", "additionalProperties: true"];
+    let (mut additive, mut lossy) = (0, 0);
+    let schemas = Vec::from_iter(parents.iter().flat_map(|parent| {
+        let pairs = leaves.iter().enumerate().flat_map(|(i, one)| leaves[i + 1..].iter().map(move |two| [*one, *two]));
+        pairs.chain([["", ""]]).map(move |pair| {
+            let keywords = Vec::from_iter(pair.into_iter().filter(|it| !it.is_empty()).chain(["type: object"]));
+            crd(&[&parent.replace("LEAF", &format!("{{{}}}", keywords.join(", ")))])
+        })
+    }));
+    let specs = ["a: {b: null}", "a: {b: {c: {d: 1}, e: 1}}", "a: [{c: {d: 1}, e: 1}]"];
+    for old in &schemas {
+        for new in schemas.iter().filter(|new| *new != old) {
+            let loses = specs.iter().any(|spec| impact(old, new, "v1", spec).loses_data());
+            let is_additive = is_additive(Definition(old), Definition(new));
+            assert!(!(loses && is_additive), "{old:?} to {new:?}");
+            additive += usize::from(is_additive);
+            lossy += usize::from(loses);
+        }
+    }
+    assert!(additive > 20 && lossy > 20, "{additive} and {lossy}");
 }

@@ -36,7 +36,8 @@ pub(crate) use tables::Tables;
 
 use self::{generation::ServedGeneration, schemas::Schemas, webhook::Webhook};
 use crate::definition::{
-    Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, condition, has_bad_ca_bundle, is_true,
+    Definition, ESTABLISHED, NAMES_ACCEPTED, Names, STORAGE_MIGRATED, TERMINATING, condition, has_bad_ca_bundle,
+    is_true,
 };
 
 /// The storage paths of built-in resources that have the form of a custom resource's.
@@ -204,7 +205,7 @@ fn visibility(definition: Definition<'_>) -> Visibility {
 
 /// Returns whether `--migrate-custom-resources` has ever begun on a CRD, on any replica.
 pub(crate) fn is_migrated(definition: Definition<'_>) -> bool {
-    condition(definition.0, "StorageMigrated").is_some()
+    condition(definition.0, STORAGE_MIGRATED).is_some()
 }
 
 fn is_terminating(definition: Definition<'_>) -> bool {

@@ -1,6 +1,9 @@
 //! What `--migrate-custom-resources` stores, audits and reports. `make safeguards` has its generated cases.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicIsize, Ordering::SeqCst},
+};
 
 use integration_tests::{Answer, Etcd, Reply, Server, Webhook, send};
 use serde_json::{Value, json};
@@ -92,9 +95,19 @@ fn change_versions(server: &Server, change: impl FnOnce(&mut Vec<Value>)) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-fn wait_for_managers(server: &Server, name: &str) {
-    let is_moved = || get(server, name)["metadata"]["managedFields"][0]["apiVersion"] == "a.test/v2";
-    server.in_the_end("the managers are moved", is_moved);
+/// Stops serving v1, and waits until an object's managers have left it.
+fn retire_v1(server: &Server, name: &str) {
+    change_versions(server, |versions| versions[0]["served"] = false.into());
+    server.in_the_end("the managers are moved", || manager_version(server, name) == "a.test/v2");
+}
+
+fn manager_version(server: &Server, name: &str) -> Value {
+    get(server, name)["metadata"]["managedFields"][0]["apiVersion"].take()
+}
+
+fn condition(definition: &mut Value) -> &mut Value {
+    let all = definition["status"]["conditions"].as_array_mut().expect("conditions");
+    all.iter_mut().find(|found| found["type"] == "StorageMigrated").expect("the condition")
 }
 
 /// Waits for a condition of the current generation with this reason, and returns its message.
@@ -156,7 +169,7 @@ fn concurrent_update_survives() {
     server.in_the_end("the migration has read it", || !held.lock().expect("a lock").is_null());
     assert_eq!(apply(&server, "v1", "a", "git", json!({"size": "small"})).status, 200);
     release.send(held.lock().expect("a lock").take()).expect("the webhook waits");
-    wait_for_managers(&server, "a");
+    wait_for(&server, "MigrationSucceeded");
     assert_eq!(get(&server, "a")["spec"]["size"], "small");
 }
 
@@ -177,14 +190,12 @@ fn obstacles_are_named_and_passed() {
     ] {
         assert!(message.contains(part), "{message}");
     }
-    wait_for_managers(&server, "plain");
+    assert_eq!(server.request("GET", &path("v1", "plain"), None).json()["spec"]["hold"], "1m30s");
     assert_eq!(server.request("GET", &path("v1", "off"), None).json()["spec"]["on"], false);
 
     server.request("PATCH", &path("v1", "off"), Some(&json!({})));
-    // A change of the spec ends the pause.
-    server.request("PATCH", CRD, Some(&json!({"spec": {"names": {"shortNames": ["ww"]}}})));
+    retire_v1(&server, "off");
     wait_for(&server, "MigrationFailed");
-    wait_for_managers(&server, "off");
 }
 
 #[test]
@@ -196,7 +207,7 @@ fn shared_respelled_field_still_applies() {
         |version| ["git", "helm"].map(|manager| apply(&server, version, "a", manager, spec.clone()).status);
     assert_eq!(apply_both("v1"), [201, 200]);
     store_in_v2(&server, &fields, &fields, Some(&webhook));
-    wait_for_managers(&server, "a");
+    wait_for(&server, "MigrationSucceeded");
     assert_eq!(apply(&server, "v2", "a", "git", json!({"size": "small"})).status, 409);
     assert_eq!(apply_both("v2"), [200, 200]);
 }
@@ -216,8 +227,7 @@ fn new_struct_keeps_separate_owners() {
     apply(&server, "v1", "a", "git", json!({"host": "one"}));
     apply(&server, "v1", "a", "helm", json!({"port": 80}));
     store_in_v2(&server, &old, &json!({"peer": {"type": "object", "properties": old}}), Some(&webhook));
-    change_versions(&server, |versions| versions[0]["served"] = false.into());
-    wait_for_managers(&server, "a");
+    retire_v1(&server, "a");
     assert_eq!(apply(&server, "v2", "a", "helm", json!({"peer": {"host": "other", "port": 80}})).status, 409);
     assert_eq!(apply(&server, "v2", "a", "helm", json!({"peer": {"port": 81}})).status, 200);
 }
@@ -407,26 +417,30 @@ fn unchanged(review: &Value) -> Answer {
 
 #[test]
 fn refused_probe_is_no_failure() {
-    let fields = json!({"size": {"type": "string"}});
-    let server = start(&fields);
-    apply(&server, "v1", "a", "git", json!({"size": "big"}));
-    let webhook = Webhook::start(&["127.0.0.1"], |review| match review["request"]["objects"][0]["spec"].get("size") {
-        Some(_) => unchanged(&review),
-        None => Answer::Raw(500, "no size".to_owned()),
+    let (old, new) = (json!({"v1": {"type": "string"}}), json!({"v2": {"type": "string"}}));
+    let server = start(&old);
+    apply(&server, "v1", "a", "git", json!({"v1": "big"}));
+    let webhook = Webhook::start(&["127.0.0.1"], |review| {
+        let spec = &review["request"]["objects"][0]["spec"];
+        let Some(size) = spec.get("v1").or(spec.get("v2")) else { return Answer::Raw(500, "no size".to_owned()) };
+        Answer::Json(kube_rs::convert(&review, |mut object, to| {
+            (object["spec"], object["apiVersion"]) = (json!({to.trim_start_matches("a.test/"): size}), to.into());
+            object
+        }))
     });
-    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    store_in_v2(&server, &old, &new, Some(&webhook));
     wait_for(&server, "MigrationSucceeded");
+    let removal = json!({"spec": {"versions": [version("v2", true, &new)]}});
+    let removal = server.request("PATCH", &format!("{CRD}?dryRun=All"), Some(&removal));
+    assert!(removal.headers.iter().any(|(_, text)| text.contains("field managers may still be in v1")));
+    retire_v1(&server, "a");
     let metrics = server.request("GET", "/metrics", None).text();
     let calls = Vec::from_iter(metrics.lines().filter(|line| line.starts_with("apiserver_conversion_webhook_request")));
     assert!(
         !calls.is_empty() && calls.iter().all(|line| line.contains("success") || line.ends_with(" 0")),
         "{calls:?}"
     );
-    for version in ["v1", "v2"] {
-        assert_eq!(apply(&server, version, "a", "git", json!({"size": version})).json()["spec"]["size"], version);
-    }
-    let removal = server.request("PATCH", CRD, Some(&json!({"spec": {"versions": [version("v2", true, &fields)]}})));
-    assert!(removal.headers.iter().any(|(_, text)| text.contains("field managers may still be in v1")));
+    assert_eq!(apply(&server, "v2", "a", "git", json!({"v2": "small"})).status, 200);
 }
 
 #[test]
@@ -464,4 +478,166 @@ fn new_webhook_does_not_excuse_its_own_loss() {
     store_in_v2(&server, &fields, &fields, Some(&faithful));
     let refusal = try_store_in_v2(&server, &fields, &more, Some(&lossy));
     assert!(refusal.status == 403 && refusal.text().contains("lose spec.size"), "{}", refusal.text());
+}
+
+#[test]
+fn additive_change_needs_no_webhook() {
+    let text = json!({"type": "string"});
+    let fields = json!({"size": text});
+    let server = start_with(&fields, &["--protect-custom-resources", "--migrate-custom-resources=false"]);
+    let webhook = Webhook::start(&["127.0.0.1"], |_| Answer::Raw(503, "stopped".to_owned()));
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    assert_eq!(apply(&server, "v2", "a", "git", json!({"size": "big"})).status, 201);
+    let defaulted = json!({"type": "string", "default": "x"});
+    let more = json!({"size": {"type": "string", "description": "How large it is."}, "zone": defaulted});
+    let v2 = version("v2", true, &more);
+    for (versions, status) in [
+        (json!([version("v1", false, &more), v2]), 200),
+        (json!([version("v1", false, &json!({"zone": text})), v2]), 403),
+        (json!([version("v1", false, &json!({"size": defaulted})), v2]), 403),
+        (json!([version("v1", false, &more), v2, version("v3", false, &more)]), 403),
+        (json!([version("v1", true, &more), version("v2", false, &more)]), 403),
+    ] {
+        let spec = json!({"versions": versions, "conversion": {"webhook": {"clientConfig": {"caBundle": null}}}});
+        let reply = server.request("PATCH", &format!("{CRD}?dryRun=All"), Some(&json!({"spec": spec})));
+        assert_eq!(reply.status, status, "{versions}: {}", reply.text());
+    }
+}
+
+#[test]
+fn newly_invalid_object_awaits_webhook() {
+    let text = json!({"type": "string"});
+    let server = start(&json!({"policy": text, "rule": text, "short": text, "count": text}));
+    for (name, spec) in [
+        ("both", json!({"policy": "old", "short": "too long"})),
+        ("enum", json!({"policy": "old"})),
+        ("rule", json!({"rule": "old"})),
+        ("was-invalid", json!({"short": "too long"})),
+        ("was-mistyped", json!({"count": "many"})),
+    ] {
+        assert_eq!(apply(&server, "v1", name, "git", spec).status, 201);
+    }
+    let [old, new] = [("old", 3), ("new", 4)].map(|(word, length)| {
+        json!({
+            "policy": {"type": "string", "enum": [word]},
+            "rule": {"type": "string", "x-kubernetes-validations": [{"rule": format!("self == '{word}'")}]},
+            "short": {"type": "string", "maxLength": length},
+            "count": {"type": "integer"},
+        })
+    });
+    store_in_v2(&server, &old, &new, None);
+    let message = wait_for(&server, "MigrationFailed");
+    assert!(message.starts_with("3 of 5 objects") && !message.contains("was-"), "{message}");
+
+    let webhook = converting(|spec, is_up| {
+        let (from, to) = if is_up { ("old", "new") } else { ("new", "old") };
+        serde_json::from_str(&spec.to_string().replace(from, to)).expect("JSON")
+    });
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    wait_for(&server, "MigrationSucceeded");
+    for (name, field) in [("both", "policy"), ("enum", "policy"), ("rule", "rule")] {
+        assert_eq!(get(&server, name)["spec"][field], "new");
+    }
+}
+
+#[test]
+fn outage_fails_apply() {
+    let text = json!({"type": "string"});
+    let (old, new) = (json!({"v1": text, "size": text}), json!({"v2": text, "size": text}));
+    let calls_left = Arc::new(AtomicIsize::new(isize::MAX));
+    let left = calls_left.clone();
+    let webhook = Webhook::start(&["127.0.0.1"], move |review| {
+        if left.fetch_sub(1, SeqCst) <= 0 {
+            return Answer::Raw(500, "stopped".to_owned());
+        }
+        Answer::Json(kube_rs::convert(&review, |mut object, to| {
+            if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut)
+                && let Some(value) = spec.remove("v1").or_else(|| spec.remove("v2"))
+            {
+                spec.insert(to.trim_start_matches("a.test/").to_owned(), value);
+            }
+            object["apiVersion"] = to.into();
+            object
+        }))
+    });
+    let server = start(&old);
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    wait_for(&server, "MigrationSucceeded");
+    for (first, second) in [("v1", "v2"), ("v2", "v1"), ("v1", "v1")] {
+        // The outage begins one call later each time, until the apply has ended before it.
+        for calls in 0.. {
+            let name = format!("{first}-{second}-{calls}");
+            assert_eq!(apply(&server, first, &name, "git", json!({first: "red", "size": "big"})).status, 201);
+            let withdraw = || apply(&server, second, &name, "git", json!({"size": "big"}));
+            calls_left.store(calls, SeqCst);
+            let status = withdraw().status;
+            let has_failed = calls_left.swap(isize::MAX, SeqCst) < 0;
+            assert_eq!(status, if has_failed { 500 } else { 200 }, "{name}");
+            assert_eq!(withdraw().json()["spec"], json!({"size": "big"}), "{name}");
+            if !has_failed {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn only_unserving_moves_managers() {
+    let fields = json!({"size": {"type": "string"}});
+    let (server, webhook) = (start(&fields), converting(|spec, _| spec.clone()));
+    apply(&server, "v1", "a", "git", json!({"size": "big"}));
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    wait_for(&server, "MigrationSucceeded");
+    assert_eq!((webhook.calls(), manager_version(&server, "a")), (2, json!("a.test/v1")));
+    retire_v1(&server, "a");
+
+    let succeeded_at = || {
+        wait_for(&server, "MigrationSucceeded");
+        condition(&mut server.request("GET", CRD, None).json())["lastTransitionTime"].take()
+    };
+    let before = succeeded_at();
+    let conversion = json!({"webhook": {"clientConfig": {"caBundle": null}}});
+    assert_eq!(server.request("PATCH", CRD, Some(&json!({"spec": {"conversion": conversion}}))).status, 200);
+    assert_eq!(succeeded_at(), before);
+
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    assert_eq!(succeeded_at(), before);
+    assert_eq!(apply(&server, "v1", "b", "git", json!({"size": "big"})).status, 201);
+    retire_v1(&server, "b");
+}
+
+#[test]
+fn condition_survives_older_clients() {
+    let fields = json!({"size": {"type": "string"}});
+    let server = start(&fields);
+    apply(&server, "v1", "a", "git", json!({"size": "big"}));
+    store_in_v2(&server, &fields, &fields, None);
+    for _ in 0..2 {
+        wait_for(&server, "MigrationSucceeded");
+        let mut definition = server.request("GET", CRD, None).json();
+        condition(&mut definition).as_object_mut().expect("an object").remove("observedGeneration");
+        assert_eq!(server.request("PUT", &format!("{CRD}/status"), Some(&definition)).status, 200);
+    }
+    let mut versions = [version("v1", false, &fields), version("v2", true, &fields)];
+    versions[0]["served"] = false.into();
+    let mut changed = server.request("PATCH", CRD, Some(&json!({"spec": {"versions": versions}}))).json();
+    assert_eq!(changed["metadata"]["generation"], 3);
+    assert_eq!(condition(&mut changed)["observedGeneration"], 2);
+    server.in_the_end("the managers are moved", || manager_version(&server, "a") == "a.test/v2");
+}
+
+#[test]
+fn moved_manager_spares_third_version() {
+    let old =
+        json!({"size": {"type": "string"}, "tags": {"type": "object", "additionalProperties": {"type": "string"}}});
+    let mut new = old.clone();
+    new["tags"]["x-kubernetes-map-type"] = "atomic".into();
+    let server = start(&old);
+    apply(&server, "v1", "a", "helm", json!({"size": "big"}));
+    store_in_v2(&server, &old, &new, None);
+    change_versions(&server, |versions| versions.push(version("v2beta1", false, &old)));
+    retire_v1(&server, "a");
+    for tags in [json!({"app": "shop", "track": "canary"}), json!({"app": "store"})] {
+        assert_eq!(apply(&server, "v2beta1", "a", "git", json!({"tags": tags})).json()["spec"]["tags"], tags);
+    }
 }

@@ -3,7 +3,7 @@
 //! The CRD's status is the only state, so a migration resumes after a restart. It needs no StorageVersionMigration,
 //! whose API and role are off by default before 1.37.
 //!
-//! It is a storage operation: admission and validation do not run, since they could change or refuse what was checked.
+//! It is a storage operation: admission does not run, since it could change or refuse what was checked.
 
 mod late_writes;
 mod managers;
@@ -12,7 +12,7 @@ mod pass;
 mod redact;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -21,7 +21,7 @@ use std::{
 use apiextensions::impact::StoredPages;
 use apimachinery::{
     Str, Value,
-    json::scan,
+    json::{self, scan},
     meta::{GrRef, Meta, status::Status},
     object,
 };
@@ -64,6 +64,8 @@ const FAILED: &str = "MigrationFailed";
 const SUCCEEDED: &str = "MigrationSucceeded";
 /// The time in which writes in the old version usually end. Waiting for it makes [`late_writes`] rare.
 const SETTLE: Duration = Duration::from_secs(5);
+/// The time after which the condition gets back an `observedGeneration` that a writer has dropped.
+const RESTORE_DELAY: Duration = Duration::from_secs(2);
 /// A stopped migration pauses for this many times the duration of its last pass, between 5 and 105 seconds.
 const PAUSE_FACTOR: u32 = 20;
 /// A pass that has lasted this long reports its first obstacle without waiting for its end.
@@ -82,7 +84,15 @@ struct Migrator {
     shared: Arc<ControllerContext>,
     queue: Queue<Str>,
     turns: Semaphore,
-    late_writes: Mutex<HashMap<Str, LateWrites>>,
+    tracked: Mutex<HashMap<Str, Tracked>>,
+}
+
+/// What is remembered of one CRD during a term.
+#[derive(Default)]
+struct Tracked {
+    late_writes: LateWrites,
+    /// The unserved versions whose managers are known to have moved. Forgetting them costs one pass.
+    retired: HashSet<Str>,
 }
 
 /// Runs migrations.
@@ -96,10 +106,13 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         let paths: [&[&str]; 3] = [&["spec"], &["metadata", "generation"], &["status", "storedVersions"]];
         if paths.iter().any(|path| scan::field(&before, path) != scan::field(&after, path)) {
             added.add(new.name().into());
+        } else if lacks_observed_generation(&after) {
+            // Whoever has dropped it may write the CRD again after each change.
+            added.add_after(new.name().into(), RESTORE_DELAY);
         }
     };
     let turns = Semaphore::new(TURNS);
-    let migrator = Arc::new(Migrator { shared, queue: queue.clone(), turns, late_writes: Mutex::default() });
+    let migrator = Arc::new(Migrator { shared, queue: queue.clone(), turns, tracked: Mutex::default() });
     let sync = move |name: Str| {
         let migrator = migrator.clone();
         async move {
@@ -116,6 +129,16 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     }
 }
 
+/// Clients and servers before 1.35 do not know that field of a condition, and drop it when they write a CRD.
+fn lacks_observed_generation(definition: &[u8]) -> bool {
+    let status = scan::field(definition, &["status"]).and_then(|status| json::decode(status).ok());
+    status.as_ref().and_then(condition_in).is_some_and(|condition| condition.get("observedGeneration").is_none())
+}
+
+fn condition_in(status: &Value) -> Option<&Value> {
+    items(status, &["conditions"]).iter().find(|found| found.str_at(&["type"]) == Some(CONDITION))
+}
+
 /// The migration of one CRD.
 struct Migration<'a> {
     shared: &'a ControllerContext,
@@ -130,19 +153,22 @@ struct Migration<'a> {
 }
 
 async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
-    let Migrator { shared, queue, turns, late_writes } = migrator;
+    let Migrator { shared, queue, turns, tracked } = migrator;
     // A decoded CRD is large, and most need no migration.
     let turn = turns.acquire().await;
     let Some(object) = shared.definitions.find("", name).await? else {
-        lock(late_writes).remove(name);
+        lock(tracked).remove(name);
         return Ok(Outcome::Done);
     };
     let definition = offload::once(object.json_len(), || shared.definitions.decode(&object.json()))?;
     let Some(storage) = definition::storage_version(&definition).map(Str::from) else { return Ok(Outcome::Done) };
-    let (late, versions_without_webhook) = {
-        let mut all = lock(late_writes);
-        let own = all.entry(name.clone()).or_default();
-        (own.take(), own.versions_without_webhook(&definition))
+    let unserved = unserved_versions(&definition, &storage);
+    let (late, versions_without_webhook, is_retiring) = {
+        let mut all = lock(tracked);
+        let Tracked { late_writes, retired } = all.entry(name.clone()).or_default();
+        // Clients of an old version record managers in it for as long as it is served.
+        retired.retain(|version| unserved.contains(version));
+        (late_writes.take(), late_writes.versions_without_webhook(&definition), *retired != unserved)
     };
     if Meta::of(&definition).is_terminating() {
         return Ok(Outcome::Done);
@@ -150,7 +176,7 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
     drop(turn);
     let client = shared.client().acting_as(User::loopback(), NAME);
     let mut migration = Migration { shared, turns, client, definition, storage, late, versions_without_webhook };
-    if migration.is_due() {
+    if migration.is_due() || is_retiring && migration.is_changed() {
         if let Some(pause) = migration.run().await? {
             return Ok(Outcome::After(pause));
         }
@@ -158,12 +184,15 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
         // `kubectl wait` ignores a condition of an earlier generation.
         migration.succeed().await?;
     }
-    if migration.condition().is_some()
-        && let Some(kind) = migration.kind().await?
-        && let Some(own) = lock(late_writes).get_mut(name)
+    if migration.condition().is_none() {
+        return Ok(Outcome::Done);
+    }
+    lock(tracked).entry(name.clone()).or_default().retired = unserved;
+    if let Some(kind) = migration.kind().await?
+        && let Some(own) = lock(tracked).get_mut(name)
     {
         let (queue, name) = (queue.clone(), name.clone());
-        own.watch(kind.lister.clone(), move || queue.add(name));
+        own.late_writes.watch(kind.lister.clone(), move || queue.add(name));
     }
     Ok(Outcome::Done)
 }
@@ -171,21 +200,17 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
 impl Migration<'_> {
     fn is_due(&self) -> bool {
         let stored = items(&self.definition, &["status", "storedVersions"]);
-        self.is_begun()
-            || self.late.is_some()
-            || stored.iter().any(|name| name.as_str() != Some(&self.storage))
-            // Clients of an old version record managers in it for as long as it is served.
-            || self.is_changed() && self.other_versions().any(|version| !is_served(version))
+        self.is_begun() || self.late.is_some() || stored.iter().any(|name| name.as_str() != Some(&self.storage))
     }
 
     fn is_begun(&self) -> bool {
         self.reason().is_some_and(|reason| reason != SUCCEEDED)
     }
 
-    /// Returns whether the CRD has a condition of an earlier generation.
+    /// Returns whether the CRD has a condition of an earlier or unknown generation.
     fn is_changed(&self) -> bool {
-        let observed = self.condition().and_then(|condition| condition.get("observedGeneration")?.as_i64());
-        observed.is_some_and(|observed| observed != Meta::of(&self.definition).generation())
+        let current = Some(Meta::of(&self.definition).generation());
+        self.condition().is_some_and(|found| found.get("observedGeneration").and_then(Value::as_i64) != current)
     }
 
     fn other_versions(&self) -> impl Iterator<Item = &Value> {
@@ -281,9 +306,7 @@ impl Migration<'_> {
     }
 
     fn condition(&self) -> Option<&Value> {
-        items(&self.definition, &["status", "conditions"])
-            .iter()
-            .find(|found| found.str_at(&["type"]) == Some(CONDITION))
+        condition_in(self.definition.get("status")?)
     }
 
     /// Sets the condition. The same write trims the stored versions on success, or adds that of a late write.
@@ -316,6 +339,11 @@ impl Migration<'_> {
         self.definition = self.client.merge(&path, &patch).await?;
         Ok(())
     }
+}
+
+fn unserved_versions(definition: &Value, storage: &str) -> HashSet<Str> {
+    let unserved = items(definition, &["spec", "versions"]).iter().filter(|version| !is_served(version));
+    unserved.filter_map(|version| version.str_at(&["name"])).filter(|name| *name != storage).map(Str::from).collect()
 }
 
 fn is_served(version: &Value) -> bool {

@@ -79,7 +79,7 @@ pub trait Versions {
         false
     }
 
-    /// Returns whether clients may still write in a version, so that [`MovedManagers`] must not disturb them.
+    /// Returns whether clients may still write in a version, so that [`MovedManagers`] leaves its entries there.
     fn has_clients(&self, _version: &str) -> bool {
         false
     }

@@ -3,8 +3,6 @@
 //! An entry in another version is dropped with that version, and fails applies once the object has a field that the
 //! version lacks. Differs: upstream leaves each entry in the version in which its manager last wrote.
 
-mod early;
-
 use std::collections::{BTreeMap, HashMap};
 
 use super::{
@@ -31,13 +29,21 @@ pub struct MovedManagers {
 impl MovedManagers {
     /// Finds the fields, which takes a few conversions for each that has another path or value in the two versions.
     /// `original` is the state that `object` was converted from, or the object itself. The entries of a version that
-    /// [has clients](Versions::has_clients) stay in it if those could notice the move.
+    /// [has clients](Versions::has_clients) stay in it, and so do all of an object that did not fit its type before.
     ///
     /// # Errors
-    /// The object does not convert or does not fit its type, or too many of its fields differ.
+    /// The object does not convert or no longer fits its type, or too many of its fields differ.
     pub fn find(object: &Value, original: &Value, versions: &dyn Versions) -> Result<Self, ConvertError> {
         let (version, bare) = (version_of(object), without_managers(object));
         let to = (version, versions.schema(version).ok_or_else(|| failure(format!("no version {version}")))?);
+        let original = without_managers(original);
+        let fit = validate(&bare, Type::root(to.1), true);
+        if let Err(why) = &fit
+            && let Some(own) = versions.schema(version_of(&original))
+            && validate(&original, Type::root(own), true).is_ok()
+        {
+            return Err(failure(format!("it does not fit the schema of {version}: {why}")));
+        }
         let mut by_version: BTreeMap<Str, Vec<Entry>> = BTreeMap::new();
         for entry in managers_of(object).0.into_iter().filter(|entry| entry.version != version) {
             by_version.entry(entry.version.clone()).or_default().push(entry);
@@ -45,11 +51,11 @@ impl MovedManagers {
         let mut moves = HashMap::new();
         for (from, entries) in by_version {
             let moved = match versions.schema(&from) {
-                Some(schema) => {
+                Some(schema) if fit.is_ok() => {
                     let between = Between { versions, object: &bare, from: (from.as_str(), schema), to };
-                    between.moved(&entries, &without_managers(original))?
+                    between.moved(&entries, &original)?
                 }
-                None => entries.clone(),
+                _ => entries.clone(),
             };
             moves.extend(entries.into_iter().zip(moved).map(|(entry, moved)| (entry.identity(), (entry, moved))));
         }
@@ -92,27 +98,28 @@ impl Between<'_> {
     /// Returns what becomes of each entry.
     fn moved(&self, entries: &[Entry], original: &Value) -> Result<Vec<Entry>, ConvertError> {
         let from = Type::root(self.from.1);
-        validate(self.object, Type::root(self.to.1), true)
-            .map_err(|why| failure(format!("it does not fit the schema of {}: {why}", self.to.0)))?;
+        let stays = self.versions.has_clients(self.from.0);
+        let is_rewritten = version_of(original) == self.from.0;
+        let mut sets: Vec<FieldSet> = entries.iter().map(|entry| reconcile(&entry.set, from, None)).collect();
+        let shared = overlap(&sets).shared;
+        if stays && (!is_rewritten || shared.is_empty()) {
+            return Ok(entries.to_vec());
+        }
         let source = self.versions.convert(self.object, self.to.0, self.from.0)?;
 
         // Managers share a field by sending the same value. Once the conversion has respelled or omitted it, each
         // one's apply would conflict with the others. So they give it up, and get it back with their next apply.
-        let mut sets: Vec<FieldSet> = entries.iter().map(|entry| reconcile(&entry.set, from, None)).collect();
         let mut unchanged = all_fields(&source, from)?;
-        if version_of(original) == self.from.0 {
+        if is_rewritten {
             unchanged = unchanged.difference(&compare(original, &source, from).map_err(failure)?.modified);
         }
-        let given_up = overlap(&sets).shared.difference(&unchanged);
+        let given_up = shared.difference(&unchanged);
         for set in &mut sets {
             *set = set.difference(&given_up);
         }
 
-        let (version, sets) = match self.corresponding(&sets, &source) {
-            moved if !self.versions.has_clients(self.from.0) => (self.to.0, moved?),
-            Ok(moved) if self.is_unnoticeable(&sets, &moved, &source) => (self.to.0, moved),
-            _ => (self.from.0, sets),
-        };
+        let (version, sets) =
+            if stays { (self.from.0, sets) } else { (self.to.0, self.corresponding(&sets, &source)?) };
         Ok(entries
             .iter()
             .zip(sets)

@@ -381,7 +381,7 @@ impl<'a> Updater<'a> {
                 let (managers, last) = self.translated(live, managers, last);
                 self.prune(&merged, &managers, &last)
             }
-            Some(last) if self.versions.is_migrated() => self.prune_migrated(live, &merged, config, managers, last),
+            Some(last) if self.versions.is_migrated() => self.prune_migrated(&merged, config, managers, last),
             Some(last) => self.prune(&merged, managers, last),
             None => Ok(merged),
         };

@@ -36,10 +36,9 @@ pub(super) async fn find(kind: &StoredKind, object: &Value, original: &Value) ->
     let lister = &kind.lister;
     // A webhook that has not just converted the object may hang, and must hold no thread then.
     if original.get("apiVersion") == object.get("apiVersion") {
-        let other_row = |entry: &Value| {
-            row_of(lister, entry.str_at(&["apiVersion"])?).ok().filter(|row| row.version != lister.row.version)
-        };
-        let other = items(object, &["metadata", "managedFields"]).iter().find_map(other_row);
+        let entries = items(object, &["metadata", "managedFields"]).iter();
+        let mut rows = entries.filter_map(|entry| row_of(lister, entry.str_at(&["apiVersion"])?).ok());
+        let other = rows.find(|row| row.version != lister.row.version && !kind.versions.contains(&row.version));
         lister.value_as(other.unwrap_or(&lister.row), object.clone()).await?;
     }
     let (requests, mut received) = mpsc::channel(1);

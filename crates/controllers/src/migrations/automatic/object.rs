@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use apiextensions::impact::{RoundTrip, decode_stored, lost_fields, round_trip};
+use apiextensions::impact::{RoundTrip, decode_stored, lost_fields, new_error, round_trip};
 use apimachinery::{
     Str, Value,
     meta::{GvrRef, Meta, kind_of, status::Status},
@@ -26,7 +26,7 @@ const UNMOVABLE: &str = "it does not fit the new types, or its managedFields can
 
 /// What has become of an object.
 pub(super) enum Migrated {
-    /// It was in the storage version already, and now its managers are too. Or it is gone.
+    /// It was in the storage version already, and now has no managers in unserved versions. Or it is gone.
     Current,
     /// It was in another version.
     Rewritten,
@@ -148,7 +148,17 @@ async fn convert(
 ) -> Result<(Value, BTreeSet<String>), Failure> {
     let storage = &kind.lister.row;
     let Some(Converter::Remote(webhook)) = &own.conversion else {
-        return offload::once(size, || renamed(storage, stored, read));
+        let (converted, lost) = offload::once(size, || renamed(storage, stored, read))?;
+        // An operator may add its webhook only once it runs, and that would never see a rewritten object.
+        // CEL rules can make the smallest object slow.
+        let features = &kind.lister.settings().features;
+        if lost.is_empty()
+            && let Some(error) = offload::once(usize::MAX, || new_error((own, read), (storage, &converted), features))
+        {
+            let summary = format!("without a conversion webhook, it would be invalid in {}", storage.version);
+            return Err(Failure { summary, detail: error.to_string() });
+        }
+        return Ok((converted, lost));
     };
     let trips = round_trip(&**webhook, &[(stored.clone(), read.clone())], own, storage, size).await;
     let mut trips = trips.map_err(because("conversion webhook failed"))?;

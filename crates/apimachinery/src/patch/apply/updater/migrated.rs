@@ -9,7 +9,6 @@ use crate::{Map, Value};
 impl Updater<'_> {
     pub(super) fn prune_migrated(
         &self,
-        live: &Value,
         merged: &Value,
         config: &Value,
         managers: &Managers,
@@ -19,21 +18,12 @@ impl Updater<'_> {
         if last.version == self.version && !self.versions.is_storage_version(self.version) {
             let here = managers.0.iter().filter(|entry| entry.version == self.version).cloned().collect();
             let pruned = self.prune(merged, &Managers(here), last)?;
-            if self.spares_other_versions(merged, &pruned, managers) {
+            if self.spares_other_versions(merged, &pruned, managers)? {
                 return Ok(pruned);
             }
         }
-        match self.prune(merged, managers, last) {
-            Ok(pruned) => Ok(merge(&pruned, &without_emptied(config, merged), self.ty())?),
-            Err(failure @ Failure::Other(_)) => {
-                // The translation takes a failed conversion for an invalid object, so the webhook itself must work.
-                self.convert(&self.here(merged), &last.version)?;
-                let (here, last) = self.translated(live, managers, last);
-                let pruned = self.prune(merged, &here, &last)?;
-                if self.spares_other_versions(merged, &pruned, managers) { Ok(pruned) } else { Err(failure) }
-            }
-            Err(failure) => Err(failure),
-        }
+        let pruned = self.prune(merged, managers, last)?;
+        Ok(merge(&pruned, &without_emptied(config, merged), self.ty())?)
     }
 
     /// Returns the new fields that are zeros. If one has an owner, a webhook has omitted that same zero, so it is no conflict.
@@ -44,14 +34,19 @@ impl Updater<'_> {
         Ok(added.intersection(&zeros))
     }
 
-    /// Returns whether pruning is known to have changed no field of the managers in other versions.
-    fn spares_other_versions(&self, merged: &Value, pruned: &Value, managers: &Managers) -> bool {
-        pruned == merged
-            || self.other_versions(managers).iter().all(|version| {
-                let Ok(Some(changes)) = self.compare_in(merged, pruned, version) else { return false };
-                let touched = changes.set.union(&changes.removed);
-                managers.0.iter().all(|entry| entry.version != *version || entry.set.intersection(&touched).is_empty())
-            })
+    /// Returns whether pruning has changed no field of the managers in other versions.
+    fn spares_other_versions(&self, merged: &Value, pruned: &Value, managers: &Managers) -> Result<bool, Failure> {
+        if pruned == merged {
+            return Ok(true);
+        }
+        for version in self.other_versions(managers) {
+            let Some(changes) = self.compare_in(merged, pruned, &version)? else { return Ok(false) };
+            let touched = changes.set.union(&changes.removed);
+            if managers.0.iter().any(|entry| entry.version == version && !entry.set.intersection(&touched).is_empty()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 
