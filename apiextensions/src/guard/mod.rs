@@ -20,6 +20,7 @@ use async_trait::async_trait;
 use auth::Authorizer;
 use generic_server::offload;
 use registry::{
+    Lister,
     admission::{Admission, Attributes, Operation, Steps},
     fields::items,
 };
@@ -27,7 +28,7 @@ use registry::{
 use self::scan::{judge, scan};
 use crate::{
     definition::{Definition, PROTECT, UNPROTECT},
-    impact::{CrdChange, Webhooks, is_additive},
+    impact::{CrdChange, Impact, Webhooks, is_additive},
     serving::{Dependencies, idle_lister, is_migrated, unserved_webhook},
 };
 
@@ -35,6 +36,8 @@ use crate::{
 const MAX_WARNING_TIME: Duration = Duration::from_secs(10);
 /// The longest time that it reads protected objects. It is refused afterwards.
 const MAX_PROTECTION_TIME: Duration = Duration::from_secs(30);
+/// How long an additive change waits for the conversion webhook, before it is checked without it.
+const ADDITIVE_WAIT: Duration = Duration::from_secs(3);
 /// The size that an object's annotations may have together, in bytes.
 const ANNOTATIONS_SIZE: usize = 256 << 10;
 /// A write through another version would erase the fields which that version lacks, and a patch may erase managers.
@@ -138,15 +141,12 @@ impl Guard {
             }
             return Ok(());
         }
-        // A warning is not worth making every update of the CRD wait for its webhook, which an installer may have stopped.
-        let webhooks = if is_protected && !offload::once(usize::MAX, || is_additive(Definition(old), Definition(new))) {
-            let of = |crd| offload::once(usize::MAX, || unserved_webhook(Definition(crd), &self.dependencies));
-            of(new).map(|new| Webhooks { old: of(old), new })
+        let impact = if is_protected {
+            self.protected_impact(&lister, &a.user.name, &change, Definition(old), Definition(new)).await
         } else {
-            None
+            // A warning is not worth making every update of the CRD wait for its webhook.
+            judge(&lister, &a.user.name, MAX_WARNING_TIME, &change, None).await
         };
-        let limit = if is_protected { MAX_PROTECTION_TIME } else { MAX_WARNING_TIME };
-        let impact = judge(&lister, &a.user.name, limit, &change, webhooks.as_ref()).await;
         if is_protected && (impact.loses_data() || !impact.is_complete()) {
             let harm = if impact.loses_data() { "the change loses data" } else { "not all of them could be checked" };
             let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };
@@ -156,6 +156,29 @@ impl Guard {
             warnings.extend(impact.sentences(&format!("{}: ", a.name)));
         }
         Ok(())
+    }
+
+    async fn protected_impact(
+        &self,
+        lister: &Lister,
+        user: &str,
+        change: &CrdChange,
+        old: Definition<'_>,
+        new: Definition<'_>,
+    ) -> Impact {
+        let webhooks = offload::once(usize::MAX, || {
+            let new = unserved_webhook(new, &self.dependencies)?;
+            Some(Webhooks { old: unserved_webhook(old, &self.dependencies), new })
+        });
+        if webhooks.is_none() || !offload::once(usize::MAX, || is_additive(old, new)) {
+            return judge(lister, user, MAX_PROTECTION_TIME, change, webhooks.as_ref()).await;
+        }
+        let impact = judge(lister, user, ADDITIVE_WAIT, change, webhooks.as_ref()).await;
+        if impact.is_complete() || impact.loses_data() {
+            return impact;
+        }
+        // Installers such as clusterctl stop the webhook while they upgrade its CRDs.
+        judge(lister, user, MAX_PROTECTION_TIME, change, None).await
     }
 
     async fn delete(&self, a: &Attributes<'_>, old: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {

@@ -483,24 +483,81 @@ fn new_webhook_does_not_excuse_its_own_loss() {
 #[test]
 fn additive_change_needs_no_webhook() {
     let text = json!({"type": "string"});
-    let fields = json!({"size": text});
+    let mut open = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
+    let fields = json!({"size": text, "replicas": {"type": "integer", "default": 1}, "extra": open});
     let server = start_with(&fields, &["--protect-custom-resources", "--migrate-custom-resources=false"]);
     let webhook = Webhook::start(&["127.0.0.1"], |_| Answer::Raw(503, "stopped".to_owned()));
     store_in_v2(&server, &fields, &fields, Some(&webhook));
     assert_eq!(apply(&server, "v2", "a", "git", json!({"size": "big"})).status, 201);
     let defaulted = json!({"type": "string", "default": "x"});
-    let more = json!({"size": {"type": "string", "description": "How large it is."}, "zone": defaulted});
+    open["properties"] = json!({"note": text});
+    let size = json!({"type": "string", "description": "How large it is.", "default": ""});
+    let more = json!({"size": size, "replicas": {"type": "integer"}, "extra": open, "zone": defaulted});
+    let mut overriding = more.clone();
+    overriding["size"] = defaulted;
     let v2 = version("v2", true, &more);
     for (versions, status) in [
         (json!([version("v1", false, &more), v2]), 200),
         (json!([version("v1", false, &json!({"zone": text})), v2]), 403),
-        (json!([version("v1", false, &json!({"size": defaulted})), v2]), 403),
+        (json!([version("v1", false, &overriding), v2]), 403),
         (json!([version("v1", false, &more), v2, version("v3", false, &more)]), 403),
         (json!([version("v1", true, &more), version("v2", false, &more)]), 403),
     ] {
-        let spec = json!({"versions": versions, "conversion": {"webhook": {"clientConfig": {"caBundle": null}}}});
+        let config = json!({"caBundle": null, "url": format!("https://127.0.0.1:{}/moved", webhook.port())});
+        let spec = json!({"versions": versions, "conversion": {"webhook": {"clientConfig": config}}});
         let reply = server.request("PATCH", &format!("{CRD}?dryRun=All"), Some(&json!({"spec": spec})));
         assert_eq!(reply.status, status, "{versions}: {}", reply.text());
+    }
+}
+
+#[test]
+fn additive_change_asks_running_webhook() {
+    let fields = json!({"size": {"type": "string"}});
+    let server = start_with(&fields, &["--protect-custom-resources", "--migrate-custom-resources=false"]);
+    let webhook = converting(|spec, _| json!({"size": spec.get("class").unwrap_or(&spec["size"])}));
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
+    assert_eq!(apply(&server, "v2", "a", "git", json!({"size": "big"})).status, 201);
+    let more = json!({"size": {"type": "string"}, "class": {"type": "string", "default": "small"}});
+    let change = json!({"spec": {"versions": [version("v1", false, &more), version("v2", true, &fields)]}});
+    server.in_the_end("the loss is refused", || {
+        let reply = server.request("PATCH", &format!("{CRD}?dryRun=All"), Some(&change));
+        reply.status == 403 && reply.text().contains("lose spec.size")
+    });
+}
+
+#[test]
+fn old_errors_excuse_only_themselves() {
+    let (text, short) = (json!({"type": "string"}), json!({"type": "string", "maxLength": 1}));
+    let item = |a: &Value, rules: &[&str]| {
+        let rules = Vec::from_iter(rules.iter().map(|rule| json!({"rule": rule})));
+        json!({"type": "object", "properties": {"a": a, "b": text}, "x-kubernetes-validations": rules})
+    };
+    let (plain, rule, other) = (item(&text, &[]), "has(self.b)", "self.a == 'new'");
+    let list = json!({"type": "array", "items": plain});
+    let mut keyed = list.clone();
+    keyed["items"]["required"] = json!(["b"]);
+    keyed["x-kubernetes-list-type"] = "map".into();
+    keyed["x-kubernetes-list-map-keys"] = json!(["b"]);
+    let cases = [
+        ("hidden", item(&short, &[]), item(&short, &[rule]), true),
+        ("second", item(&text, &[rule]), item(&text, &[rule, other]), true),
+        ("revealed", item(&short, &[rule]), item(&text, &[rule]), false),
+        ("reworded", item(&text, &[rule]), item(&text, &["true == has(self.b)"]), false),
+        ("keyless", keyed, list.clone(), false),
+    ];
+    let server =
+        start(&json!({"hidden": plain, "second": plain, "revealed": plain, "reworded": plain, "keyless": list}));
+    let (mut old, mut new) = (json!({}), json!({}));
+    for (name, before, after, _) in cases.clone() {
+        let value = if after == list { json!([{"a": "old"}]) } else { json!({"a": "old"}) };
+        let statuses = ["git", "helm"].map(|manager| apply(&server, "v1", name, manager, json!({name: value})).status);
+        assert_eq!(statuses, [201, 200]);
+        (old[name], new[name]) = (before, after);
+    }
+    store_in_v2(&server, &old, &new, None);
+    let message = wait_for(&server, "MigrationFailed");
+    for (name, _, _, is_left) in cases {
+        assert_eq!(message.contains(name), is_left, "{name}: {message}");
     }
 }
 
@@ -602,6 +659,10 @@ fn only_unserving_moves_managers() {
 
     store_in_v2(&server, &fields, &fields, Some(&webhook));
     assert_eq!(succeeded_at(), before);
+    // The objects decide whether a pass is due, since a leader may not have seen the CRD's earlier states.
+    retire_v1(&server, "a");
+    assert_eq!(succeeded_at(), before);
+    store_in_v2(&server, &fields, &fields, Some(&webhook));
     assert_eq!(apply(&server, "v1", "b", "git", json!({"size": "big"})).status, 201);
     retire_v1(&server, "b");
 }

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use apiextensions::impact::StoredPages;
+use apiextensions::impact::{StoredPages, decode_stored};
 use apimachinery::{
     Str, Value,
     json::{self, scan},
@@ -84,15 +84,7 @@ struct Migrator {
     shared: Arc<ControllerContext>,
     queue: Queue<Str>,
     turns: Semaphore,
-    tracked: Mutex<HashMap<Str, Tracked>>,
-}
-
-/// What is remembered of one CRD during a term.
-#[derive(Default)]
-struct Tracked {
-    late_writes: LateWrites,
-    /// The unserved versions whose managers are known to have moved. Forgetting them costs one pass.
-    retired: HashSet<Str>,
+    late_writes: Mutex<HashMap<Str, LateWrites>>,
 }
 
 /// Runs migrations.
@@ -112,7 +104,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         }
     };
     let turns = Semaphore::new(TURNS);
-    let migrator = Arc::new(Migrator { shared, queue: queue.clone(), turns, tracked: Mutex::default() });
+    let migrator = Arc::new(Migrator { shared, queue: queue.clone(), turns, late_writes: Mutex::default() });
     let sync = move |name: Str| {
         let migrator = migrator.clone();
         async move {
@@ -153,22 +145,19 @@ struct Migration<'a> {
 }
 
 async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
-    let Migrator { shared, queue, turns, tracked } = migrator;
+    let Migrator { shared, queue, turns, late_writes } = migrator;
     // A decoded CRD is large, and most need no migration.
     let turn = turns.acquire().await;
     let Some(object) = shared.definitions.find("", name).await? else {
-        lock(tracked).remove(name);
+        lock(late_writes).remove(name);
         return Ok(Outcome::Done);
     };
     let definition = offload::once(object.json_len(), || shared.definitions.decode(&object.json()))?;
     let Some(storage) = definition::storage_version(&definition).map(Str::from) else { return Ok(Outcome::Done) };
-    let unserved = unserved_versions(&definition, &storage);
-    let (late, versions_without_webhook, is_retiring) = {
-        let mut all = lock(tracked);
-        let Tracked { late_writes, retired } = all.entry(name.clone()).or_default();
-        // Clients of an old version record managers in it for as long as it is served.
-        retired.retain(|version| unserved.contains(version));
-        (late_writes.take(), late_writes.versions_without_webhook(&definition), *retired != unserved)
+    let (late, versions_without_webhook) = {
+        let mut all = lock(late_writes);
+        let own = all.entry(name.clone()).or_default();
+        (own.take(), own.versions_without_webhook(&definition))
     };
     if Meta::of(&definition).is_terminating() {
         return Ok(Outcome::Done);
@@ -176,7 +165,7 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
     drop(turn);
     let client = shared.client().acting_as(User::loopback(), NAME);
     let mut migration = Migration { shared, turns, client, definition, storage, late, versions_without_webhook };
-    if migration.is_due() || is_retiring && migration.is_changed() {
+    if migration.is_due() || migration.is_changed() && migration.has_unserved_managers().await? {
         if let Some(pause) = migration.run().await? {
             return Ok(Outcome::After(pause));
         }
@@ -184,15 +173,12 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
         // `kubectl wait` ignores a condition of an earlier generation.
         migration.succeed().await?;
     }
-    if migration.condition().is_none() {
-        return Ok(Outcome::Done);
-    }
-    lock(tracked).entry(name.clone()).or_default().retired = unserved;
-    if let Some(kind) = migration.kind().await?
-        && let Some(own) = lock(tracked).get_mut(name)
+    if migration.condition().is_some()
+        && let Some(kind) = migration.kind().await?
+        && let Some(own) = lock(late_writes).get_mut(name)
     {
         let (queue, name) = (queue.clone(), name.clone());
-        own.late_writes.watch(kind.lister.clone(), move || queue.add(name));
+        own.watch(kind.lister.clone(), move || queue.add(name));
     }
     Ok(Outcome::Done)
 }
@@ -211,6 +197,30 @@ impl Migration<'_> {
     fn is_changed(&self) -> bool {
         let current = Some(Meta::of(&self.definition).generation());
         self.condition().is_some_and(|found| found.get("observedGeneration").and_then(Value::as_i64) != current)
+    }
+
+    /// Returns whether an object has a manager in a version that is no longer served. It calls no webhook.
+    async fn has_unserved_managers(&self) -> Result<bool, Status> {
+        let unserved: HashSet<&str> =
+            self.other_versions().filter(|it| !is_served(it)).filter_map(|it| it.str_at(&["name"])).collect();
+        if unserved.is_empty() {
+            return Ok(false);
+        }
+        let Some(kind) = self.kind().await? else { return Ok(false) };
+        let _turn = self.turns.acquire().await;
+        let mut pages = StoredPages::new(&kind.lister);
+        while let Some(page) = pages.next_page().await.map_err(Status::internal_error)? {
+            for value in &page {
+                tokio::task::consume_budget().await;
+                let Some(stored) = offload::once(value.value.len(), || decode_stored(&value.value)) else { continue };
+                let entries = items(&stored, &["metadata", "managedFields"]).iter();
+                let mut versions = entries.filter_map(|entry| entry.str_at(&["apiVersion"])?.split_once('/'));
+                if versions.any(|(_, version)| unserved.contains(version)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn other_versions(&self) -> impl Iterator<Item = &Value> {
@@ -339,11 +349,6 @@ impl Migration<'_> {
         self.definition = self.client.merge(&path, &patch).await?;
         Ok(())
     }
-}
-
-fn unserved_versions(definition: &Value, storage: &str) -> HashSet<Str> {
-    let unserved = items(definition, &["spec", "versions"]).iter().filter(|version| !is_served(version));
-    unserved.filter_map(|version| version.str_at(&["name"])).filter(|name| *name != storage).map(Str::from).collect()
 }
 
 fn is_served(version: &Value) -> bool {

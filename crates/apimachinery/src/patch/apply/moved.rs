@@ -106,10 +106,11 @@ impl Between<'_> {
             return Ok(entries.to_vec());
         }
         let source = self.versions.convert(self.object, self.to.0, self.from.0)?;
+        // This fails if the object is invalid in the old version, as when an item lacks its list's key.
+        let Ok(mut unchanged) = all_fields(&source, from) else { return Ok(entries.to_vec()) };
 
         // Managers share a field by sending the same value. Once the conversion has respelled or omitted it, each
         // one's apply would conflict with the others. So they give it up, and get it back with their next apply.
-        let mut unchanged = all_fields(&source, from)?;
         if is_rewritten {
             unchanged = unchanged.difference(&compare(original, &source, from).map_err(failure)?.modified);
         }
