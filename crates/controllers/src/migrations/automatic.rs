@@ -3,7 +3,7 @@
 //! The CRD's status is the only state, so a migration resumes after a restart. It needs no StorageVersionMigration,
 //! whose API and role are off by default before 1.37.
 //!
-//! It is a storage operation: admission and validation do not run, since they could change or refuse what was checked.
+//! It is a storage operation: admission does not run, since it could change or refuse what was checked.
 
 mod late_writes;
 mod managers;
@@ -12,16 +12,16 @@ mod pass;
 mod redact;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use apiextensions::impact::StoredPages;
+use apiextensions::impact::{StoredPages, decode_stored};
 use apimachinery::{
     Str, Value,
-    json::scan,
+    json::{self, scan},
     meta::{GrRef, Meta, status::Status},
     object,
 };
@@ -64,6 +64,8 @@ const FAILED: &str = "MigrationFailed";
 const SUCCEEDED: &str = "MigrationSucceeded";
 /// The time in which writes in the old version usually end. Waiting for it makes [`late_writes`] rare.
 const SETTLE: Duration = Duration::from_secs(5);
+/// The time after which the condition gets back an `observedGeneration` that a writer has dropped.
+const RESTORE_DELAY: Duration = Duration::from_secs(2);
 /// A stopped migration pauses for this many times the duration of its last pass, between 5 and 105 seconds.
 const PAUSE_FACTOR: u32 = 20;
 /// A pass that has lasted this long reports its first obstacle without waiting for its end.
@@ -96,6 +98,9 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         let paths: [&[&str]; 3] = [&["spec"], &["metadata", "generation"], &["status", "storedVersions"]];
         if paths.iter().any(|path| scan::field(&before, path) != scan::field(&after, path)) {
             added.add(new.name().into());
+        } else if lacks_observed_generation(&after) {
+            // Whoever has dropped it may write the CRD again after each change.
+            added.add_after(new.name().into(), RESTORE_DELAY);
         }
     };
     let turns = Semaphore::new(TURNS);
@@ -114,6 +119,16 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         () = follow(&definitions, changed, || ready.synced()) => {}
         () = queue.work(WORKERS, sync) => {}
     }
+}
+
+/// Clients and servers before 1.35 do not know that field of a condition, and drop it when they write a CRD.
+fn lacks_observed_generation(definition: &[u8]) -> bool {
+    let status = scan::field(definition, &["status"]).and_then(|status| json::decode(status).ok());
+    status.as_ref().and_then(condition_in).is_some_and(|condition| condition.get("observedGeneration").is_none())
+}
+
+fn condition_in(status: &Value) -> Option<&Value> {
+    items(status, &["conditions"]).iter().find(|found| found.str_at(&["type"]) == Some(CONDITION))
 }
 
 /// The migration of one CRD.
@@ -150,7 +165,7 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
     drop(turn);
     let client = shared.client().acting_as(User::loopback(), NAME);
     let mut migration = Migration { shared, turns, client, definition, storage, late, versions_without_webhook };
-    if migration.is_due() {
+    if migration.is_due() || migration.is_changed() && migration.has_unserved_managers().await? {
         if let Some(pause) = migration.run().await? {
             return Ok(Outcome::After(pause));
         }
@@ -171,21 +186,41 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
 impl Migration<'_> {
     fn is_due(&self) -> bool {
         let stored = items(&self.definition, &["status", "storedVersions"]);
-        self.is_begun()
-            || self.late.is_some()
-            || stored.iter().any(|name| name.as_str() != Some(&self.storage))
-            // Clients of an old version record managers in it for as long as it is served.
-            || self.is_changed() && self.other_versions().any(|version| !is_served(version))
+        self.is_begun() || self.late.is_some() || stored.iter().any(|name| name.as_str() != Some(&self.storage))
     }
 
     fn is_begun(&self) -> bool {
         self.reason().is_some_and(|reason| reason != SUCCEEDED)
     }
 
-    /// Returns whether the CRD has a condition of an earlier generation.
+    /// Returns whether the CRD has a condition of an earlier or unknown generation.
     fn is_changed(&self) -> bool {
-        let observed = self.condition().and_then(|condition| condition.get("observedGeneration")?.as_i64());
-        observed.is_some_and(|observed| observed != Meta::of(&self.definition).generation())
+        let current = Some(Meta::of(&self.definition).generation());
+        self.condition().is_some_and(|found| found.get("observedGeneration").and_then(Value::as_i64) != current)
+    }
+
+    /// Returns whether an object has a manager in a version that is no longer served. It calls no webhook.
+    async fn has_unserved_managers(&self) -> Result<bool, Status> {
+        let unserved: HashSet<&str> =
+            self.other_versions().filter(|it| !is_served(it)).filter_map(|it| it.str_at(&["name"])).collect();
+        if unserved.is_empty() {
+            return Ok(false);
+        }
+        let Some(kind) = self.kind().await? else { return Ok(false) };
+        let _turn = self.turns.acquire().await;
+        let mut pages = StoredPages::new(&kind.lister);
+        while let Some(page) = pages.next_page().await.map_err(Status::internal_error)? {
+            for value in &page {
+                tokio::task::consume_budget().await;
+                let Some(stored) = offload::once(value.value.len(), || decode_stored(&value.value)) else { continue };
+                let entries = items(&stored, &["metadata", "managedFields"]).iter();
+                let mut versions = entries.filter_map(|entry| entry.str_at(&["apiVersion"])?.split_once('/'));
+                if versions.any(|(_, version)| unserved.contains(version)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn other_versions(&self) -> impl Iterator<Item = &Value> {
@@ -281,9 +316,7 @@ impl Migration<'_> {
     }
 
     fn condition(&self) -> Option<&Value> {
-        items(&self.definition, &["status", "conditions"])
-            .iter()
-            .find(|found| found.str_at(&["type"]) == Some(CONDITION))
+        condition_in(self.definition.get("status")?)
     }
 
     /// Sets the condition. The same write trims the stored versions on success, or adds that of a late write.
