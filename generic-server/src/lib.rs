@@ -78,6 +78,7 @@ pub mod tracer;
 #[doc(hidden)]
 pub mod transport;
 mod unauthenticated;
+mod watch_seat;
 
 pub use ::{apimachinery, audit, auth, authn, flags, outbound, registry, reload, storage, traces, x509};
 pub use async_trait::async_trait;

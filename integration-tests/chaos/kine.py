@@ -1,6 +1,6 @@
 """Checks the histories of two servers on kine, with two Go servers as the control.
 
-kine falls short of etcd's guarantees, so a run fails only for a kind of violation that the Go servers do not show.
+kine falls short of etcd's guarantees, so a run fails only for a kind of violation that the Go servers show less often.
 """
 
 import socket
@@ -118,7 +118,7 @@ def compare(server: Path, kine: Path, seeds: list[int]) -> int:
                     print(f"{directory}: {check}: {text}", flush=True)
                 clean_up(directory, result)
         print(f"{database}: violations here {dict(found['ours'])}, and on Go {dict(found['go'])}", flush=True)
-        has_failed |= "error" in found["go"] or not found["ours"].keys() <= found["go"].keys()
+        has_failed |= "error" in found["go"] or not found["ours"] <= found["go"]
     return int(has_failed)
 
 

@@ -44,6 +44,7 @@ use crate::{
     response::Response,
     table::TableEntry,
     transport::{Lifecycle, OnStall},
+    watch_seat::WatchSeat,
 };
 
 const TOO_SLOW: &str = "the client read them too slowly";
@@ -68,6 +69,10 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let asked = if let Start::After(asked) | Start::Initial(ReadAt::NotOlderThan(asked)) = start { asked } else { 0 };
     if expiry::follow_change(&mut target, asked.max(registry.cache().revision())).await? {
         return serve(target).await;
+    }
+    // In a rolling restart, thousands of watches wait for the same history. With seats, they would hold up their nodes' writes.
+    if matches!(start, Start::After(asked) if asked < registry.cache().listed_at()) {
+        target.request.extensions.get::<WatchSeat>().into_iter().for_each(WatchSeat::release);
     }
     let collection = collection::of(&registry);
     let selected =

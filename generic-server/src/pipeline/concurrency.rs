@@ -2,7 +2,7 @@
 
 use std::{
     pin::pin,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -21,6 +21,7 @@ use crate::{
     request::Request,
     response::{self, Response},
     table::ResourceTable,
+    watch_seat::{Place, WatchSeat},
 };
 
 /// The maximum time a request waits in a queue.
@@ -52,22 +53,6 @@ pub(super) struct Admitted {
     flow: Option<Arc<Flow>>,
     place: Option<Place>,
     watch: bool,
-}
-
-/// A seat or permit held while a request runs, and released on drop.
-type Place = Box<dyn std::any::Any + Send + Sync>;
-
-/// A request extension with which a watch gives up its seat before it responds.
-#[derive(Clone)]
-pub struct WatchSeat(Weak<Mutex<Option<Place>>>);
-
-impl WatchSeat {
-    /// Releases the seat.
-    pub fn release(&self) {
-        if let Some(seat) = self.0.upgrade() {
-            seat.lock().unwrap_or_else(PoisonError::into_inner).take();
-        }
-    }
 }
 
 /// Waits for a seat or permit, which the reply then holds, or rejects the request.

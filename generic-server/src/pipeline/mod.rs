@@ -33,7 +33,7 @@ use apimachinery::meta::status::Status;
 use auth::Authorizer;
 pub use authenticate::{Anonymous, Authentication};
 pub use authentication_metrics::AuthenticationMetrics;
-pub use concurrency::{Concurrency, WatchSeat};
+pub use concurrency::Concurrency;
 pub use cors::{Cors, OriginError};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 pub use impersonate::Impersonation;
@@ -42,6 +42,7 @@ use traces::Tracer;
 use tracing::Instrument;
 
 use self::{recorder::StepRecorder, reply::Reply, trace::Trace, tracked::TrackedAuthorizer, upload::Upload};
+pub use crate::watch_seat::WatchSeat;
 use crate::{
     body::Body,
     delegation::GenericServer,

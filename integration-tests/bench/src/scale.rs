@@ -244,7 +244,9 @@ fn draw_memory(name: &str, samples: Vec<(f64, f64)>, server: &'static str, repor
 fn print_latencies(load: &Load<'_>, results: &mut Results) {
     let mut outcomes = load.outcomes.take();
     let all: Vec<_> = outcomes.values().flatten().copied().collect();
-    let millis = |outcomes: &[(f64, bool)]| percentiles(outcomes.iter().map(|(millis, _)| *millis).collect());
+    let millis = |outcomes: &[(f64, bool)]| {
+        percentiles(outcomes.iter().filter(|(_, has_failed)| !has_failed).map(|(millis, _)| *millis).collect())
+    };
     let [_, p50, p99, _] = millis(&all);
     results.add("All requests of the table above", format!("p50 {p50} ms, p99 {p99} ms"));
     outcomes.insert("All", all);
@@ -252,5 +254,5 @@ fn print_latencies(load: &Load<'_>, results: &mut Results) {
         let failed = count(outcomes.iter().filter(|(_, has_failed)| *has_failed).count());
         [kind.to_owned()].into_iter().chain(millis(&outcomes)).chain([failed]).collect()
     });
-    table(&["Request", "Count", "p50 ms", "p99 ms", "Maximum ms", "Failed"], rows);
+    table(&["Request", "Succeeded", "p50 ms", "p99 ms", "Maximum ms", "Failed"], rows);
 }

@@ -98,3 +98,25 @@ fn drain_writes_grow_linearly() {
     let writes = etcd.calls("Txn") - before;
     assert!(writes <= 5 * ALLOWED, "{writes}");
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn watch_holds_no_seat_while_it_waits_for_history() {
+    let etcd = Etcd::start();
+    let (mut server, pods) = with_pods(&etcd, 2);
+    server.terminate();
+    server.run();
+    let version = pods[0]["metadata"]["resourceVersion"].as_str().unwrap();
+    let path = format!("{PODS}?fieldSelector=spec.nodeName=busy&watch=1&timeoutSeconds=5&resourceVersion={version}");
+    let count = |name: &str| {
+        server.metric(&format!(r#"apiserver_flowcontrol_{name}{{flow_schema="system-nodes",priority_level="system"}}"#))
+    };
+    etcd.freeze(true);
+    thread::scope(|scope| {
+        let watch = scope.spawn(|| server.ask("kubelet", "GET", &path, None).text());
+        let is_free = || count("dispatched_requests_total") == 1.0 && count("current_executing_seats") == 0.0;
+        server.in_the_end("the seat is free", is_free);
+        etcd.freeze(false);
+        assert!(watch.join().unwrap().contains("web-1"));
+    });
+}

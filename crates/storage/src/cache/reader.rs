@@ -17,7 +17,7 @@ use super::{
     comparison::Listed,
     encodings::FormId,
     history::History,
-    listing::Listing,
+    listing::{Listing, READING_BYTES},
     object::{CacheEntry, Decode, Object},
     progress_requests::{Asked, ProgressRequests},
     reflector,
@@ -28,8 +28,6 @@ use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
 /// The number of changes above which they are undone on a blocking thread.
 const MANY_CHANGES: usize = 1000;
-/// The number of lists of one resource that read a part from the store at a time.
-const PART_READS: usize = 2;
 /// How often a waiting read requests progress from the store (same as upstream).
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -115,7 +113,7 @@ impl Cache {
             history: History::new(),
             keeper,
             whole_reads: Semaphore::new(1),
-            part_reads: Semaphore::new(PART_READS),
+            part_reads: Semaphore::new(READING_BYTES),
         })
     }
 

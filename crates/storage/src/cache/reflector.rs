@@ -190,11 +190,9 @@ async fn list(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot, Error
 async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot, Error> {
     let prefix = &shared.prefix;
     let page = |start, limit, at| Range { prefix: prefix.clone(), start, limit, at };
-    // For each page, etcd visits all remaining keys, and writes wait meanwhile. Its pages are therefore larger.
-    let most = shared.options.page.saturating_mul(if store.guarantees().separate_copies { 2 } else { 1 });
     let mut tree = Tree::new(&shared.options.indexed, shared.options.labels_from);
     let mut found = store.range(page(None, shared.options.page, None)).await?;
-    let at = found.revision;
+    let (at, most) = (found.revision, keys_per_page(store, shared.options.page, found.items.len() + found.remaining));
     loop {
         shared.counters.store_objects.add(found.items.len());
         let next = match found.items.last() {
@@ -232,6 +230,16 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
             Some(more) => found = more,
             None => return Ok(Snapshot::new(at, Arc::new(tree))),
         }
+    }
+}
+
+/// Returns the most keys in a later page of a list that has `all`. etcd holds a whole page in memory, so its pages are
+/// small. But for each one it visits all remaining keys while writes wait, so a large resource gets larger ones.
+fn keys_per_page(store: &dyn Store, usual: usize, all: usize) -> usize {
+    if store.delivered_revision().is_some() {
+        usual
+    } else {
+        (all / 16).clamp(usual.div_ceil(2), usual.saturating_mul(2))
     }
 }
 

@@ -64,9 +64,8 @@ use crate::{
     Watch, limits,
 };
 
-/// The number of keys in a range's first request, and the most in later ones (as upstream). All are read at a single
-/// revision.
-const PAGE: (usize, usize) = (500, 10_000);
+/// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
+const PAGE: (usize, usize) = (500, 2500);
 /// The size that later pages aim for, in bytes. gRPC cannot carry more than 2 GiB.
 const PAGE_BYTES: usize = 64 << 20;
 /// The default time between two comparisons of a watch cache with etcd (same as upstream).
@@ -209,7 +208,7 @@ impl Etcd {
             found.revision = self.revision().await?;
             return Ok(found);
         }
-        let mut page = if max_bytes.is_some() { PAGE.1 } else { PAGE.0 };
+        let mut page = if max_bytes.is_some() { PAGE.1.max(limit) } else { PAGE.0 };
         let epoch = self.epoch();
         loop {
             if limit > 0 {

@@ -80,7 +80,7 @@ impl Informers {
         self.watches.spawn(Informer { client, collection, counts, state, first, start, is_established: false }.run());
     }
 
-    /// Returns how many informers still differ from a list some time after the last write, and how many were compared.
+    /// Returns how many informers still differ from a list some time after the last write, and how many have objects.
     pub(super) async fn verify(&self, admin: &Client) -> Result<(usize, usize)> {
         let deadline = Instant::now() + TIMEOUT / 2;
         let compare = async |(collection, states): (&String, &Vec<Arc<Mutex<Versions>>>)| loop {
@@ -93,7 +93,7 @@ impl Informers {
         };
         let wrong: Vec<usize> =
             stream::iter(&self.states).map(|each| compare(each)).buffer_unordered(64).try_collect().await?;
-        Ok((wrong.into_iter().sum(), self.states.values().map(Vec::len).sum()))
+        Ok((wrong.into_iter().sum(), self.states.values().flatten().filter(|state| !lock(state).is_empty()).count()))
     }
 }
 

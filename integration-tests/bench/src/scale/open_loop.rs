@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::time::sleep_until;
@@ -57,13 +57,15 @@ impl<'a> Load<'a> {
         action: impl Fn(usize, Instant) -> F,
     ) {
         let times = (0..).map(|i: usize| (i, self.start + Duration::from_secs_f64(i as f64 / rate)));
-        let due = stream::iter(times.take_while(|(_, at)| *at < self.end)).then(|(i, at)| async move {
+        let times = times.take_while(|(_, at)| *at < self.end);
+        let due = stream::iter(times.clone()).then(|(i, at)| async move {
             sleep_until(at.into()).await;
             (i, at)
         });
         // A server that is far behind does not get to work off its backlog.
         let due = due.take_until(sleep_until((self.end + Duration::from_secs(5)).into()));
-        due.map(|(i, at)| action(i, at)).buffer_unordered(MAX_PENDING).count().await;
+        let started = due.map(|(i, at)| action(i, at)).buffer_unordered(MAX_PENDING).count().await;
+        times.skip(started).for_each(|_| self.errors.record("backlog", &anyhow!("a request was never sent")));
     }
 
     /// Makes a request no earlier than `at`, and records its latency from then.

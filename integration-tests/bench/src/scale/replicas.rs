@@ -50,7 +50,7 @@ pub(super) async fn run(options: &Options, report: &Report, webhook: &Webhook) -
     let (all, counts) = (count(informers.watches.len()), &informers.watches.counts);
     results.add("All nodes connecting at once", format!("{all} watches in {:.1?}; {}", start.elapsed(), take(counts)));
 
-    load(&cluster, &add_ons, options, report, &mut results).await?;
+    load(&cluster, &add_ons, &informers.watches, options, report, &mut results).await?;
     if let Some((wrong, all)) = report.check("watchers", informers.verify(&cluster.admin).await) {
         results.add("Watchers with a wrong state", format!("{} of {}", count(wrong), count(all)));
         report.check("watchers", if wrong == 0 { Ok(()) } else { Err(anyhow!("{wrong} have a wrong state")) });
@@ -87,13 +87,14 @@ fn take(counts: &Counts) -> String {
 async fn load(
     cluster: &Cluster,
     add_ons: &AddOns<'_>,
+    watches: &Watches,
     options: &Options,
     report: &Report,
     results: &mut Results,
 ) -> Result<()> {
     let (server, templates) = (&cluster.server, &Template::resident(false, cluster.variety)?);
     let etcd = server.etcd().context("no etcd")?;
-    let (before, machine_before, relisting) = (server.usage().await?, machine_cpu()?, Watches::default());
+    let (before, machine_before) = (server.usage().await?, machine_cpu()?);
     let load = &Load::new(cluster, options.time);
     let after_eighths = |eighths| sleep_until((load.start + options.time * eighths / 8).into());
     let maintenance = async {
@@ -122,20 +123,26 @@ async fn load(
         })
     });
     let pod_rate = f64::from(options.pod_rate) / f64::from(WRITES_PER_POD);
-    let (.., lists, rss, maintained) = tokio::join!(
+    let usage = async {
+        sleep_until(load.end.into()).await;
+        anyhow::Ok((server.usage().await?, machine_cpu()?))
+    };
+    let (.., lists, rss, maintained, usage) = tokio::join!(
         load.heartbeats(options.lease_rate),
         load.schedule(pod_rate, |i, at| load.replace_pod(templates, i, at, STEP)),
         load.schedule(DRAINS_PER_SECOND, |i, _| drain(load, add_ons, templates, i)),
         load.schedule(BUNDLES_PER_SECOND, |i, at| load.timed("ConfigMap patch", at, add_ons.change_bundle(i))),
         join_all(requests),
         load.churn(options.churn),
-        load.relist(options.relist, &relisting),
+        load.relist(options.relist, watches),
         load.observe(|| 0),
         maintenance,
+        usage,
     );
 
-    let (after, took) = (server.usage().await?, load.start.elapsed());
-    results.add("Errors", count(load.errors.count()));
+    let ((after, machine_after), errors) = (usage?, load.errors.count());
+    results.add("Errors", count(errors));
+    report.check("load", if errors == 0 { Ok(()) } else { Err(anyhow!("{errors} errors")) });
     let gap = load.longest_lease_gap();
     results.add("Longest time without a node's lease renewal", format!("{gap:.1?}"));
     report.check("leases", if gap < LEASE_DURATION { Ok(()) } else { Err(anyhow!("a node has lost its lease")) });
@@ -146,8 +153,8 @@ async fn load(
         results.add("Restart to ready", format!("{} s{late}", restarts.join(", ")));
     }
     let [replicas, members, machine] =
-        [after.cpu - before.cpu, after.etcd_cpu - before.etcd_cpu, machine_cpu()? - machine_before];
-    results.add("CPU", format!("replicas {replicas:.1?}, etcd {members:.1?}, machine {machine:.1?}, in {took:.0?}"));
+        [after.cpu - before.cpu, after.etcd_cpu - before.etcd_cpu, machine_after - machine_before];
+    results.add("CPU", format!("replicas {replicas:.1?}, etcd {members:.1?}, machine {machine:.1?}"));
     results.add("Requests to etcd", figure(after.etcd_requests - before.etcd_requests));
     results
         .add("Highest RSS of a replica", format!("{} MiB", figure(rss.iter().map(|(_, rss)| *rss).reduce(f64::max))));

@@ -98,3 +98,13 @@ async fn snapshot_in_use_is_freed_behind_window() {
     }
     assert_eq!(replaced.strong_count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn small_lists_do_not_wait_for_large_parts() {
+    let (store, _) = filled().await;
+    let cache = cache_with(store, options()).await;
+    let all_but_a_mebibyte = (cache.part_reads.available_permits() - (1 << 20)) as u32;
+    let _reading = cache.part_reads.acquire_many(all_but_a_mebibyte).await.unwrap();
+    let read = tokio::time::timeout(Duration::from_secs(60), cache.read_from_store(None, None));
+    assert!(!read.await.expect("no wait").unwrap().part().is_empty());
+}
