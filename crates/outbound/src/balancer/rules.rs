@@ -3,12 +3,14 @@
 //! 1. **Least requests.** A request goes to the endpoint with the lowest load. A failed request stays in the load until
 //!    its timeout, so that failing fast attracts no more requests than hanging does.
 //! 2. **Ejection,** as in Envoy's outlier detection. An endpoint that does not answer is avoided for a fixed time. It
-//!    then gets one request at a time, as in linkerd's probation. Any success ends both.
+//!    then gets one request at a time, as in linkerd's probation. Any success ends both. It also gets a trial whenever
+//!    the others have failed more requests than it has. Only that tells a broken replica from a client's bad requests.
 //! 3. **Panic,** as in Envoy. If every endpoint is ejected or overloaded, none is avoided. Envoy's condition, that over
 //!    half are ejected, would give up on one good replica of three, and would not relieve an overloaded one of two.
 
 use std::{
     collections::VecDeque,
+    mem::take,
     time::{Duration, Instant},
 };
 
@@ -39,6 +41,12 @@ pub(super) struct Health {
     failed: VecDeque<Instant>,
     /// When it last failed to answer, unless a request has succeeded since.
     ejected_at: Option<Instant>,
+    /// The ejections since its last success. Requests that were unanswered together count as one.
+    ejections: usize,
+    /// The requests that have failed since it last got one, without ejecting their endpoints.
+    failures_elsewhere: usize,
+    /// Its own failures that the others have yet to count.
+    new_failures: usize,
     /// The start of the newest request that has succeeded.
     proven_at: Option<Instant>,
     /// The least time of the consecutive successes that took over a sixth of their timeout.
@@ -54,17 +62,22 @@ pub(super) fn choose(
     now: Instant,
 ) -> Option<usize> {
     let is_panic = !endpoints.iter_mut().any(|endpoint| endpoint.as_mut().copes());
+    let failures: usize = endpoints.iter_mut().map(|endpoint| take(&mut endpoint.as_mut().new_failures)).sum();
+    for endpoint in endpoints.iter_mut() {
+        endpoint.as_mut().failures_elsewhere += failures;
+    }
     candidates.min_by_key(|at| {
         let health = endpoints[*at].as_mut();
         let load = health.load(now);
         let is_avoided = health.ejected_at.is_some_and(|at| now < at + AVOIDANCE || load > 0);
-        (is_avoided && !is_panic, load, is_avoided)
+        (!health.is_due_for_trial(), is_avoided && !is_panic, load, is_avoided)
     })
 }
 
 impl Health {
     pub(super) fn begin(&mut self) {
         self.pending += 1;
+        self.failures_elsewhere = 0;
     }
 
     /// Notes the end of a request that began at `begun`, and had `timeout` to finish.
@@ -83,7 +96,10 @@ impl Health {
                 }
                 // If a later request has succeeded, the fault lies with this one.
                 if outcome == Outcome::Unanswered && self.proven_at <= Some(begun) {
+                    self.ejections += usize::from(self.ejected_at <= Some(begun));
                     self.eject(now);
+                } else {
+                    self.new_failures += 1;
                 }
             }
         }
@@ -95,6 +111,7 @@ impl Health {
 
     pub(super) fn restore(&mut self) {
         self.ejected_at = None;
+        self.ejections = 0;
     }
 
     pub(super) fn is_ejected(&self) -> bool {
@@ -107,6 +124,11 @@ impl Health {
         let floor = self.slow_floor.map_or(latency, |floor| floor.min(latency));
         self.slow_floor = (latency > timeout / 6).then_some(floor);
         self.strikes = if latency > 2 * floor && self.pending > 1 { self.strikes + 1 } else { 0 };
+    }
+
+    /// An endpoint that only a probe has ejected waits for the next probe.
+    fn is_due_for_trial(&self) -> bool {
+        self.pending == 0 && self.ejections > 0 && self.failures_elsewhere > self.ejections
     }
 
     fn copes(&self) -> bool {

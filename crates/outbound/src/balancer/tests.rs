@@ -81,6 +81,18 @@ async fn one_slow_request_ejects_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn errors_elsewhere_earn_ever_fewer_trials() {
+    let balancer = balancer_of("ab");
+    let mut hosts = String::new();
+    for _ in 0..13 {
+        let [address] = addresses(&balancer);
+        begin(&balancer, &address).end(if address.host() == "a" { Outcome::Unanswered } else { Outcome::Error });
+        hosts.push_str(address.host());
+    }
+    assert_eq!(hosts, "abbabbbabbbba");
+}
+
+#[tokio::test(start_paused = true)]
 async fn panic_spreads_the_load() {
     let balancer = balancer_of("abc");
     for address in addresses::<3>(&balancer) {
