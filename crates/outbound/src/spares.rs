@@ -1,7 +1,11 @@
 //! Finishes the dials whose requests have given up, and keeps their connections for later requests, as Go's transport
 //! does. Otherwise a server whose handshake takes longer than a request's timeout would never be reached.
+//!
+//! A server that takes one connection at a time, as gunicorn does, waits for a request on such a spare. So no request
+//! waits for a dial beside an open spare: it uses that, or closes it.
 
 use std::{
+    collections::HashMap,
     io::{self, Cursor},
     sync::{Arc, Mutex, Weak},
     time::Duration,
@@ -9,6 +13,7 @@ use std::{
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::uri::{Authority, Scheme};
+use server_local::ServerLocal;
 use thread_safe::lock;
 use tokio::{
     io::AsyncReadExt as _,
@@ -18,7 +23,7 @@ use tokio::{
 };
 use traces::Stream;
 
-use crate::connection::Protocol;
+use crate::{connection::Protocol, connector::HTTP2};
 
 /// How long an unused connection is kept.
 const LIFETIME: Duration = Duration::from_secs(90);
@@ -28,11 +33,13 @@ const MAX_SOCKETS: usize = 256;
 /// The bytes that an HTTP/2 server may have sent before its client has said anything.
 const MAX_GREETING: u64 = 4096;
 
+static SHARED: ServerLocal<Mutex<HashMap<Peer, Weak<Spares>>>> = ServerLocal::new(Mutex::default);
+
 pub(crate) type Opened = (Box<dyn Stream>, Protocol);
 type Dialing = BoxFuture<'static, io::Result<Opened>>;
 
 /// What makes two of a client's connections interchangeable.
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub(crate) struct Route {
     pub(crate) scheme: Option<Scheme>,
     pub(crate) server: Option<Authority>,
@@ -40,7 +47,26 @@ pub(crate) struct Route {
     pub(crate) is_proxied: bool,
 }
 
-/// The abandoned dials of one client.
+impl Route {
+    /// Returns whether a connection that was dialed for `other` is what a dial for this route would yield.
+    fn accepts(&self, other: &Route, protocol: Protocol) -> bool {
+        let is_negotiated = self.alpn == other.alpn || (protocol != Protocol::Http2 && !self.alpn.contains(&HTTP2));
+        is_negotiated && self.scheme == other.scheme && self.is_proxied == other.is_proxied
+    }
+}
+
+/// What makes the connections of two clients interchangeable, if they have no certificate or proxy of their own.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) struct Peer {
+    pub(crate) origin: String,
+    pub(crate) server_name: Option<String>,
+    /// The trusted CAs; `None` accepts any certificate.
+    pub(crate) bundle: Option<Vec<u8>>,
+    /// The address of the dialer, which each client keeps alive.
+    pub(crate) dialer: Option<usize>,
+}
+
+/// The abandoned dials of one client, or of all that have the same [`Peer`].
 #[derive(Default)]
 pub(crate) struct Spares {
     all: Mutex<Vec<Spare>>,
@@ -58,6 +84,21 @@ struct Spare {
 }
 
 impl Spares {
+    /// Returns the spares of a peer's clients, such as a mutating and a validating webhook in one program.
+    pub(crate) fn shared(peer: Peer) -> Arc<Self> {
+        let shared = SHARED.get();
+        let mut shared = lock(&shared);
+        if let Some(spares) = shared.get(&peer).and_then(Weak::upgrade) {
+            return spares;
+        }
+        if shared.len() == shared.capacity() {
+            shared.retain(|_, spares| spares.strong_count() > 0);
+        }
+        let spares = Arc::default();
+        shared.insert(peer, Arc::downgrade(&spares));
+        spares
+    }
+
     /// Returns a spare connection or that of `dialing`, whichever comes first. That may use up to `sockets`.
     pub(crate) async fn connect(
         self: &Arc<Self>,
@@ -99,10 +140,11 @@ impl Spares {
     fn take(&self, route: &Route) -> Option<Opened> {
         let next = || {
             let mut all = lock(&self.all);
-            let at = all.iter().rposition(|spare| spare.connection.is_some() && spare.route == *route)?;
-            all.remove(at).connection
+            let at = all.iter().rposition(|spare| spare.connection.is_some() && spare.route.server == route.server)?;
+            Some(all.remove(at))
         };
-        std::iter::from_fn(next).find_map(unless_closed)
+        let fitting = |spare: Spare| spare.connection.filter(|(_, protocol)| route.accepts(&spare.route, *protocol));
+        std::iter::from_fn(next).filter_map(fitting).find_map(unless_closed)
     }
 
     fn adopt(self: &Arc<Self>, route: Route, sockets: usize, dialing: Dialing) {
@@ -182,6 +224,34 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::connector::HTTP1;
+
+    #[tokio::test(start_paused = true)]
+    async fn request_uses_or_closes_spare() {
+        let route = |alpn| Route { scheme: None, server: "server".parse().ok(), alpn, is_proxied: false };
+        let [one, both] = [route(&[HTTP1]), route(&[HTTP2, HTTP1])];
+        for (dialed, protocol, wanted, is_used) in [
+            (&both, Protocol::Http1, &one, true),
+            (&both, Protocol::Http1, &both, true),
+            (&both, Protocol::Http2, &one, false),
+            (&one, Protocol::Http1, &both, false),
+        ] {
+            let spares = Arc::<Spares>::default();
+            let (near, mut far) = tokio::io::duplex(1);
+            spares.adopt(dialed.clone(), 1, async move { Ok((Box::new(near) as Box<dyn Stream>, protocol)) }.boxed());
+            sleep(LIFETIME / 2).await;
+            let used = spares.connect(wanted.clone(), 1, std::future::pending().boxed()).now_or_never();
+            let is_open = far.read_u8().now_or_never().is_none();
+            assert_eq!([used.is_some(), is_open], [is_used; 2]);
+        }
+    }
+
+    #[test]
+    fn only_equal_trust_shares_spares() {
+        let peer = |bundle| Peer { origin: "https://hook".to_owned(), server_name: None, bundle, dialer: None };
+        let [first, others @ ..] = [Some(vec![1]), Some(vec![1]), Some(vec![2]), None].map(peer).map(Spares::shared);
+        assert_eq!(others.map(|other| Arc::ptr_eq(&first, &other)), [true, false, false]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn spares_are_bounded_and_expire() {

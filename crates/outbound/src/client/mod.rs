@@ -33,6 +33,7 @@ use crate::{
     connector::{Connector, HTTP1, expiry::ExpiryTracker},
     environment::Environment,
     rotation::Rotating,
+    spares::Spares,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
 
@@ -195,6 +196,8 @@ pub(crate) struct Kind<'a> {
     pub(crate) certificates: Option<&'a ServerCertificates>,
     /// Replaces the process's proxy and HTTP/2 settings.
     pub(crate) environment: Option<Environment>,
+    /// The spare connections that it shares with other clients.
+    pub(crate) spares: Option<Arc<Spares>>,
 }
 
 pub(crate) fn build(
@@ -202,7 +205,7 @@ pub(crate) fn build(
     trust: Trust<'_>,
     name: Option<String>,
     identity: Option<&Identity>,
-    Kind { plain, certificates, environment }: Kind<'_>,
+    Kind { plain, certificates, environment, spares }: Kind<'_>,
 ) -> Result<HttpsClient, ClientError> {
     let config = tls_config(trust, identity, certificates)?;
     let expiry = match certificates.and_then(|certificates| certificates.host.as_deref()) {
@@ -219,7 +222,7 @@ pub(crate) fn build(
             server_name: name.clone(),
             alpn: &[HTTP1],
             allows_plain: plain,
-            spares: Arc::default(),
+            spares: spares.clone().unwrap_or_default(),
             expiry: expiry.clone(),
         };
         Arc::new(Pools::new(connector, &environment))

@@ -104,7 +104,7 @@ async fn proxy(tls: Option<TlsAcceptor>, reply: &'static str, target: String) ->
 
 fn client_with(variables: &[(&str, &str)]) -> HttpsClient {
     let lookup = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-    let kind = Kind { plain: true, certificates: None, environment: Some(Environment::parse(lookup)) };
+    let kind = Kind { plain: true, environment: Some(Environment::parse(lookup)), ..Kind::default() };
     build(None, Trust::Anybody, None, None, kind).expect("a client")
 }
 

@@ -40,6 +40,7 @@ use crate::{
     forward_proxy::{Proxies, ProxyUrl},
     metrics, redirect,
     service::Services,
+    spares::{Peer, Spares},
     tcp::host_and_port,
     tls::{ClientError, Identity, Trust},
 };
@@ -411,8 +412,16 @@ impl Webhook {
         if let Some(proxy) = &access.proxy {
             environment.proxies = Arc::new(Proxies::always(proxy.clone()));
         }
+        let spares = (identity.is_none() && access.proxy.is_none()).then(|| {
+            Spares::shared(Peer {
+                origin: self.origin.clone(),
+                server_name: access.server_name.clone(),
+                bundle: (!access.insecure).then(|| bundle.to_vec()),
+                dialer: access.dial.as_ref().map(|dial| Arc::as_ptr(dial).addr()),
+            })
+        });
         // A webhook may redirect to a URL without TLS.
-        let kind = Kind { plain: true, certificates: Some(&self.certificates), environment: Some(environment) };
+        let kind = Kind { plain: true, certificates: Some(&self.certificates), environment: Some(environment), spares };
         client::build(access.dial.as_ref(), trust, access.server_name.clone(), identity, kind)
     }
 }
