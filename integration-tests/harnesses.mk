@@ -5,7 +5,7 @@
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
 .PHONY: trial trial-short bench-neighbors safeguards safeguards-short
-.PHONY: swap swap-short harnesses-short
+.PHONY: flag-changes swap swap-short harnesses-short
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
@@ -143,6 +143,11 @@ swap: deps
 swap-short: deps
 	$(BUILD_DEBUG)
 	$(CHAOS) -m swap "$(TARGET)/debug/kube-apiserver" --short
+
+# Adds, changes and drops each flag that shapes state, on a used data directory. The suite runs a part of it.
+flag-changes:
+	$(if $(SERVER),,$(BUILD_DEBUG))
+	$(CHAOS) -m flag_changes "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" $(ARGS)
 
 # Runs the image of `make dist` on a kubeadm cluster, through a comparison, server swaps, an upgrade, restarts and etcd
 # faults. Needs root and Debian.

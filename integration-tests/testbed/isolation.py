@@ -1,4 +1,4 @@
-"""Runs a harness in network and process namespaces of its own."""
+"""Runs a harness in network, host name and process namespaces of its own."""
 
 import os
 import signal
@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable
 
 # Whatever a run starts ends with its process namespace, and can reach nothing but its own loopback interface.
-ISOLATE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
+ISOLATE = ["unshare", "--map-root-user", "--net", "--uts", "--pid", "--fork", "--kill-child"]
 ISOLATE += ["sh", "-c", 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"', "-"]
 
 

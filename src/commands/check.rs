@@ -1,5 +1,6 @@
 //! The `check` subcommand: makes a dry run of a start, reads the store, and reports everything that it finds.
 
+mod change;
 mod compare;
 #[cfg(feature = "continuous-backup")]
 mod continuous;
@@ -100,11 +101,12 @@ fn run(given: &Parsed) -> Result<()> {
         store::check(&config, opened, &mut report).await;
         (config, report)
     });
-    let (config, report) = runtime.block_on(read)?;
+    let (config, mut report) = runtime.block_on(read)?;
     assembly::instance::end_runtime(runtime);
     if let Some(options) = comparison {
         return compare::run(options, config, &report);
     }
+    change::check(&config, &mut report);
 
     let verdict = match (is_etcd, report.errors(), report.objects) {
         (false, ..) | (true, 0, 0) => "",

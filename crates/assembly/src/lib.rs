@@ -8,3 +8,5 @@ mod compat;
 mod idle;
 pub mod instance;
 mod service_address;
+
+pub use service_address::cluster_ips;

@@ -58,8 +58,12 @@ impl ServiceAddress {
     async fn stored(&self) -> Result<Vec<IpAddr>> {
         let found = self.services.find(NAMESPACE, NAME).await;
         let service = found.and_then(|found| found.map(|object| self.services.decode(&object.json())).transpose());
-        let service = service.map_err(|status| anyhow!("{status}"))?.unwrap_or_default();
-        let addresses = service.at(&["spec", "clusterIPs"]).and_then(Value::as_array).unwrap_or_default();
-        Ok(addresses.iter().filter_map(|address| address.as_str()?.parse().ok()).collect())
+        Ok(cluster_ips(&service.map_err(|status| anyhow!("{status}"))?.unwrap_or_default()))
     }
+}
+
+/// Returns the addresses of a Service.
+pub fn cluster_ips(service: &Value) -> Vec<IpAddr> {
+    let addresses = service.at(&["spec", "clusterIPs"]).and_then(Value::as_array).unwrap_or_default();
+    addresses.iter().filter_map(|address| address.as_str()?.parse().ok()).collect()
 }

@@ -2,6 +2,7 @@
 //! reused, and renewed before they expire. With etcd and flags for them all, nothing is written.
 
 mod authority;
+mod change;
 mod compat;
 mod expiry;
 mod issued;
@@ -24,6 +25,7 @@ use std::{
 };
 
 use authority::Authority;
+pub use change::change_warnings;
 pub use expiry::Expiry;
 use generic_server::transport::{CertificateFiles, SniCertificate, TlsOptions};
 pub use issued::{ClientCertificate, ISSUED, Issued};
@@ -160,10 +162,13 @@ impl Pki {
         Ok(given)
     }
 
+    fn needs_ca(&self) -> bool {
+        [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path))
+    }
+
     /// Fills in the empty paths. Each CA is loaded or generated only if something depends on it.
     fn generate_missing(&mut self, options: &Options, pass: Pass) -> Result<(), PkiError> {
-        let needs_ca =
-            [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path));
+        let needs_ca = self.needs_ca();
         let needs_front_proxy = is_unset(&self.front_proxy_ca) || is_unset(&self.proxy_client.certificate);
         self.has_generated = needs_ca || needs_front_proxy;
         if !self.has_generated && options.uses_etcd {
@@ -187,13 +192,17 @@ impl Pki {
     fn generate_with_ca(&mut self, options: &Options, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
         let ca = Authority::ensure(folder, "ca", "kubernetes", pass)?;
         self.own_ca = Some(ca.certificate_path());
+        if !is_unset(&self.server_ca) && is_unset(&self.client_ca) {
+            self.loopback = self.serve_loopback(folder, &ca, pass)?;
+        } else if folder.path("loopback.crt").exists() {
+            // The kubeconfigs of an earlier start still ask for it.
+            self.serve_loopback(folder, &ca, pass)?;
+        }
         if is_unset(&self.server_ca) {
             let elsewhere = options.serving.certificate_dir.as_ref().map(|dir| pass.folder(dir)).transpose()?;
             self.tls.default =
                 serving_leaf(options).ensure(elsewhere.as_ref().unwrap_or(folder), "apiserver", &ca, pass)?;
             self.server_ca = ca.certificate_path();
-        } else if is_unset(&self.client_ca) {
-            self.generate_loopback(folder, &ca, pass)?;
         }
         if is_unset(&self.client_ca) {
             self.admin = Some(Leaf::client("admin", Some("system:masters")).ensure(folder, "admin", &ca, pass)?);
@@ -207,16 +216,21 @@ impl Pki {
         Ok(())
     }
 
-    fn generate_loopback(&mut self, folder: &Folder, ca: &Authority, pass: Pass) -> Result<(), PkiError> {
+    fn serve_loopback(
+        &mut self,
+        folder: &Folder,
+        ca: &Authority,
+        pass: Pass,
+    ) -> Result<Option<CertificateFiles>, PkiError> {
         let leaf = Leaf::server(LOOPBACK_NAME, [San::parse(LOOPBACK_NAME)].into());
-        self.loopback = match leaf.ensure(folder, "loopback", ca, pass) {
+        let loopback = match leaf.ensure(folder, "loopback", ca, pass) {
             // Kubeconfigs can do without it.
             Err(error) if error.is_read_only || error.is_full || ca.issuer().is_none() => None,
             files => Some(files?).filter(|files| !is_unset(&files.certificate)),
         };
         let names = vec![LOOPBACK_NAME.to_owned()];
-        self.tls.sni.extend(self.loopback.clone().map(|files| SniCertificate { files, names }));
-        Ok(())
+        self.tls.sni.extend(loopback.clone().map(|files| SniCertificate { files, names }));
+        Ok(loopback)
     }
 
     fn generate_front_proxy(&mut self, folder: &Folder, pass: Pass) -> Result<(), PkiError> {

@@ -56,6 +56,11 @@ impl Selection {
         named.or(all).unwrap_or(false)
     }
 
+    /// Returns the names of the enabled controllers.
+    pub fn enabled(&self) -> impl Iterator<Item = &'static str> {
+        crate::controllers::names().filter(|name| self.has(name))
+    }
+
     /// Returns whether no controller is enabled.
     pub fn is_empty(&self) -> bool {
         !CONTROLLERS.iter().any(|known| self.has(known.name))

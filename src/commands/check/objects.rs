@@ -140,7 +140,11 @@ impl Scan<'_> {
         if !row.built_in {
             return;
         }
-        self.survey.release.observe(key.strip_prefix(self.backing.root.as_str()).unwrap_or(key), &served);
+        let path = key.strip_prefix(self.backing.root.as_str()).unwrap_or(key);
+        self.survey.release.observe(path, &served);
+        if path == "/services/specs/default/kubernetes" {
+            self.report.service_addresses = assembly::cluster_ips(&json::decode(&served).unwrap_or_default());
+        }
         let lost = unknown_fields(&stored.value);
         if !lost.is_empty() {
             self.error(key, format_args!("has fields that this server would drop: {}", lost.join(", ")));

@@ -1,6 +1,9 @@
 //! The findings of a check.
 
-use std::fmt::{self, Display};
+use std::{
+    fmt::{self, Display},
+    net::IpAddr,
+};
 
 use apimachinery::config::redact_urls;
 use generic_server::logging::escaped;
@@ -20,6 +23,8 @@ pub(super) struct Report {
     pub(super) is_incomplete: bool,
     /// What was read of the store, or why it was not.
     pub(super) coverage: String,
+    /// The addresses of the `kubernetes` Service, if it was read.
+    pub(super) service_addresses: Vec<IpAddr>,
 }
 
 impl Report {
@@ -72,6 +77,7 @@ impl Report {
         self.outages.extend(other.outages);
         self.warnings.extend(other.warnings);
         self.omitted += other.omitted;
+        self.service_addresses = other.service_addresses;
         (self.objects, self.coverage) = (other.objects, other.coverage);
     }
 }

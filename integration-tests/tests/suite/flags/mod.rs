@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod changes;
 mod clients;
 mod lifecycle;
 mod output;
