@@ -23,7 +23,7 @@ use tokio::{
 };
 use traces::Stream;
 
-use crate::{connection::Protocol, connector::HTTP2};
+use crate::connection::Protocol;
 
 /// How long an unused connection is kept.
 const LIFETIME: Duration = Duration::from_secs(90);
@@ -43,14 +43,14 @@ type Dialing = BoxFuture<'static, io::Result<Opened>>;
 pub(crate) struct Route {
     pub(crate) scheme: Option<Scheme>,
     pub(crate) server: Option<Authority>,
-    pub(crate) alpn: &'static [&'static [u8]],
+    pub(crate) offers_http2: bool,
     pub(crate) is_proxied: bool,
 }
 
 impl Route {
     /// Returns whether a connection that was dialed for `other` is what a dial for this route would yield.
     fn accepts(&self, other: &Route, protocol: Protocol) -> bool {
-        let is_negotiated = self.alpn == other.alpn || (protocol != Protocol::Http2 && !self.alpn.contains(&HTTP2));
+        let is_negotiated = if self.offers_http2 { other.offers_http2 } else { protocol != Protocol::Http2 };
         is_negotiated && self.scheme == other.scheme && self.is_proxied == other.is_proxied
     }
 }
@@ -224,12 +224,12 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::connector::HTTP1;
 
     #[tokio::test(start_paused = true)]
     async fn request_uses_or_closes_spare() {
-        let route = |alpn| Route { scheme: None, server: "server".parse().ok(), alpn, is_proxied: false };
-        let [one, both] = [route(&[HTTP1]), route(&[HTTP2, HTTP1])];
+        let route =
+            |offers_http2| Route { scheme: None, server: "server".parse().ok(), offers_http2, is_proxied: false };
+        let [one, both] = [route(false), route(true)];
         for (dialed, protocol, wanted, is_used) in [
             (&both, Protocol::Http1, &one, true),
             (&both, Protocol::Http1, &both, true),
@@ -259,7 +259,7 @@ mod tests {
         for (servers, expect) in [(1, MAX_SERVER_SOCKETS), (100, MAX_SOCKETS)] {
             for number in 0..1000 {
                 let server = format!("server{}", number % servers).parse().ok();
-                let route = Route { scheme: None, server, alpn: &[], is_proxied: false };
+                let route = Route { scheme: None, server, offers_http2: false, is_proxied: false };
                 let dialing = sleep(LIFETIME / 2).map(move |()| match number % 2 {
                     0 => Ok((Box::new(tokio::io::empty()) as Box<dyn Stream>, Protocol::Http1)),
                     _ => Err(io::ErrorKind::TimedOut.into()),

@@ -21,11 +21,7 @@ use tokio::{
 use traces::Stream;
 
 use super::{tests::acceptor, *};
-use crate::{
-    balancer::tests::balancer_of,
-    body::full,
-    webhook::{Access, Call, Webhook, WebhookTarget},
-};
+use crate::{balancer::tests::balancer_of, body::full};
 
 const SECOND: Duration = Duration::from_secs(1);
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
@@ -225,43 +221,6 @@ async fn abandoned_dial_serves_next_request() {
         let (http1, http2) = tokio::join!(call(&client, &balancer, "https"), succeeds(&client));
         assert_eq!([http1, http2], [expect; 2]);
         sleep(20 * SECOND).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn spare_blocks_no_webhook_of_serial_server() {
-    let worker = Arc::new(tokio::sync::Mutex::new(()));
-    let stall = worker.clone().lock_owned().await;
-    let (client, _) = client_of(move |stream, _, _| {
-        let worker = worker.clone();
-        async move {
-            let _busy = worker.lock().await;
-            let Ok(stream) = acceptor().accept(stream).await else { return };
-            let service = service_fn(|_| async { io::Result::Ok(Response::new("{}".to_owned())) });
-            let mut server = hyper::server::conn::http1::Builder::new();
-            let _ = server.keep_alive(false).serve_connection(TokioIo::new(stream), service).await;
-        }
-    });
-    let [mutating, validating] = ["mutate", "validate"].map(|path| {
-        let access = Access {
-            bundle: reload::Watched::fixed(Vec::new()),
-            insecure: true,
-            server_name: None,
-            dial: client.pools().connector.dial.clone(),
-            proxy: None,
-            allows_http2: false,
-            accepts_gzip: false,
-        };
-        Webhook::with_access(WebhookTarget::Url(format!("https://localhost/{path}").into()), access)
-    });
-    let call = Call { timeout: SECOND, limit: 100 };
-    for _ in 0..3 {
-        assert!(validating.call("", call).await.is_err());
-    }
-    drop(stall);
-    for webhook in [&mutating, &validating].repeat(3) {
-        sleep(SECOND).await;
-        webhook.call("", call).await.expect("an answer");
     }
 }
 

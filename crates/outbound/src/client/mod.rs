@@ -236,4 +236,4 @@ pub(crate) fn build(
 #[cfg(test)]
 mod fault_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

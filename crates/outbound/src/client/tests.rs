@@ -25,7 +25,7 @@ use traces::Stream;
 use super::*;
 use crate::{body::full, failure::transport};
 
-pub(super) fn acceptor() -> TlsAcceptor {
+pub(crate) fn acceptor() -> TlsAcceptor {
     let own = rcgen::generate_simple_self_signed(["server".to_owned()]).expect("a certificate");
     let key = rustls::pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

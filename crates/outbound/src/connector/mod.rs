@@ -88,7 +88,8 @@ impl Connector {
 
     fn route_to(&self, uri: &Uri) -> Route {
         let is_proxied = self.proxies.select(uri).is_some();
-        Route { scheme: uri.scheme().cloned(), server: uri.authority().cloned(), alpn: self.alpn, is_proxied }
+        let offers_http2 = self.alpn.contains(&HTTP2);
+        Route { scheme: uri.scheme().cloned(), server: uri.authority().cloned(), offers_http2, is_proxied }
     }
 
     /// Opens a byte stream to whoever reads a URL's requests: its server, or a forward proxy.

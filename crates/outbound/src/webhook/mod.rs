@@ -509,3 +509,6 @@ fn request(hop: &Hop, user_agent: &str, document: Bytes) -> Result<Request<Bytes
         .header(header::USER_AGENT, user_agent)
         .body(document)
 }
+
+#[cfg(test)]
+mod spare_tests;
