@@ -13,11 +13,8 @@ use http::uri::Authority;
 use thread_safe::lock;
 use tokio::time::Instant;
 
-pub(crate) use self::rules::Outcome;
+pub(crate) use self::rules::{Outcome, SUSPICIOUS_WAIT};
 use self::{report::Report, rules::Health};
-
-/// A request that ends unanswered after this time counts as a timeout. A webhook's shortest timeout is a second.
-pub(crate) const SUSPICIOUS_WAIT: Duration = Duration::from_millis(800);
 
 /// The addresses of one Service's port. Without endpoint routing, there is only one.
 pub struct Balancer {

@@ -5,6 +5,7 @@
 //! 2. **Ejection,** as in Envoy's outlier detection. An endpoint that does not answer is avoided for a fixed time. It
 //!    then gets one request at a time, as in linkerd's probation. Any success ends both. It also gets a trial whenever
 //!    the others have failed more requests than it has. Only that tells a broken replica from a client's bad requests.
+//!    One that has refused gets a trial each second while the others are busy, since a refused request is resent.
 //! 3. **Panic,** as in Envoy. If every endpoint is ejected or overloaded, none is avoided. Envoy's condition, that over
 //!    half are ejected, would give up on one good replica of three, and would not relieve an overloaded one of two.
 
@@ -16,6 +17,10 @@ use std::{
 
 /// How long an endpoint that has not answered is avoided.
 pub(super) const AVOIDANCE: Duration = Duration::from_secs(25);
+/// A request that ends unanswered after this time counts as a timeout. A webhook's shortest timeout is a second.
+pub(crate) const SUSPICIOUS_WAIT: Duration = Duration::from_millis(800);
+/// The time between the trials of an endpoint that refuses connections.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 /// The strikes at which an endpoint is overloaded. A single one may be its request's fault.
 const MAX_STRIKES: usize = 3;
 /// The failed requests that count towards one endpoint's load.
@@ -41,6 +46,8 @@ pub(super) struct Health {
     failed: VecDeque<Instant>,
     /// When it last failed to answer, unless a request has succeeded since.
     ejected_at: Option<Instant>,
+    /// When it refused a connection, if that was its last request.
+    refused_at: Option<Instant>,
     /// The ejections since its last success. Requests that were unanswered together count as one.
     ejections: usize,
     /// The requests that have failed since it last got one, without ejecting their endpoints.
@@ -58,7 +65,7 @@ pub(super) struct Health {
 /// Returns the best of the `candidates`, which are indexes. The first wins a tie.
 pub(super) fn choose(
     endpoints: &mut [impl AsMut<Health>],
-    candidates: impl Iterator<Item = usize>,
+    candidates: impl Iterator<Item = usize> + Clone,
     now: Instant,
 ) -> Option<usize> {
     let is_panic = !endpoints.iter_mut().any(|endpoint| endpoint.as_mut().copes());
@@ -66,11 +73,15 @@ pub(super) fn choose(
     for endpoint in endpoints.iter_mut() {
         endpoint.as_mut().failures_elsewhere += failures;
     }
+    // A request makes one trial at most, so that dead endpoints cannot use up its attempts or its time.
+    let is_first_attempt = candidates.clone().count() == endpoints.len();
+    let is_busy = endpoints.iter_mut().map(AsMut::as_mut).all(|health| health.is_ejected() || health.pending > 0);
     candidates.min_by_key(|at| {
         let health = endpoints[*at].as_mut();
         let load = health.load(now);
         let is_avoided = health.ejected_at.is_some_and(|at| now < at + AVOIDANCE || load > 0);
-        (!health.is_due_for_trial(), is_avoided && !is_panic, load, is_avoided)
+        let is_trial = is_first_attempt && health.is_due_for_trial(is_busy, now);
+        (!is_trial, is_avoided && !is_panic, load, is_avoided)
     })
 }
 
@@ -78,6 +89,7 @@ impl Health {
     pub(super) fn begin(&mut self) {
         self.pending += 1;
         self.failures_elsewhere = 0;
+        self.refused_at = None;
     }
 
     /// Notes the end of a request that began at `begun`, and had `timeout` to finish.
@@ -97,6 +109,7 @@ impl Health {
                 // If a later request has succeeded, the fault lies with this one.
                 if outcome == Outcome::Unanswered && self.proven_at <= Some(begun) {
                     self.ejections += usize::from(self.ejected_at <= Some(begun));
+                    self.refused_at = (now - begun < SUSPICIOUS_WAIT).then_some(now);
                     self.eject(now);
                 } else {
                     self.new_failures += 1;
@@ -127,8 +140,9 @@ impl Health {
     }
 
     /// An endpoint that only a probe has ejected waits for the next probe.
-    fn is_due_for_trial(&self) -> bool {
-        self.pending == 0 && self.ejections > 0 && self.failures_elsewhere > self.ejections
+    fn is_due_for_trial(&self, are_others_busy: bool, now: Instant) -> bool {
+        let may_be_back = are_others_busy && self.refused_at.is_some_and(|at| now >= at + REFUSAL_PAUSE);
+        self.pending == 0 && self.ejections > 0 && (may_be_back || self.failures_elsewhere > self.ejections)
     }
 
     fn copes(&self) -> bool {

@@ -83,18 +83,14 @@ impl Scenario {
 
     /// One replica has a lasting fault. The others have a brief one, during it or just before. Seeds take each pair of
     /// faults in turn.
-    fn mixed(seed: u64) -> Option<Self> {
+    fn mixed(seed: u64) -> Self {
         let mut random = Random(seed.wrapping_mul(0xbf58_476d_1ce4_e5b9));
         let [lasting, brief] = [seed as usize, seed as usize / FAULTS.len()].map(|at| FAULTS[at % FAULTS.len()]);
-        // Round-robin can win here: until a request times out, nothing speaks for the replica that has refused.
-        if brief == Fault::Refuse && matches!(lasting, Fault::Hang | Fault::Slow) {
-            return None;
-        }
         let replicas = random.one_of(&[2, 2, 3]);
         let start = random.within(5000..25_000);
         let mut faults = vec![(lasting, 10_000..50_000)];
         faults.resize(replicas as usize, (brief, start..start + random.one_of(&[500, 2000, 5000])));
-        Some(Scenario { kind: None, replicas, faults, utilization: random.within(20..41), ..Scenario::new(seed) })
+        Scenario { kind: None, replicas, faults, ..Scenario::new(seed) }
     }
 
     /// Returns whether the replicas without a fault cannot serve the whole load.
@@ -197,7 +193,7 @@ fn run(scenario: &Scenario, policy: Policy) -> Tally {
 fn compare(policy: Policy, seeds: u64) -> (Vec<String>, BTreeMap<String, [u64; 2]>) {
     let mut violations = Vec::new();
     let mut totals = BTreeMap::<_, [u64; 2]>::new();
-    for scenario in (0..seeds).map(Scenario::new).chain((0..seeds).filter_map(Scenario::mixed)) {
+    for scenario in (0..seeds).map(Scenario::new).chain((0..seeds).map(Scenario::mixed)) {
         let [tally, baseline] = [policy, ROUND_ROBIN].map(|policy| run(&scenario, policy));
         let noise = baseline.failed / 10 + tally.sent / 100 + 3;
         if tally.failed > baseline.failed + noise || tally.failed_after_recovery > 0 {

@@ -93,6 +93,18 @@ async fn errors_elsewhere_earn_ever_fewer_trials() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn resent_request_is_no_trial() {
+    let balancer = balancer_of("abc");
+    let [a, b, c] = addresses(&balancer);
+    begin(&balancer, &a).end(Outcome::Unanswered);
+    begin(&balancer, &b).end(Outcome::Unanswered);
+    begin(&balancer, &c).end(Outcome::Error);
+    begin(&balancer, &c).end(Outcome::Error);
+    assert_eq!(balancer.pick().as_ref(), Ok(&a));
+    assert_eq!(balancer.pick_except(&[a]), Ok(c));
+}
+
+#[tokio::test(start_paused = true)]
 async fn panic_spreads_the_load() {
     let balancer = balancer_of("abc");
     for address in addresses::<3>(&balancer) {
