@@ -1,7 +1,7 @@
 //! Compares the flags with those of the last start, and warns of what would stop working. That may be intended, so it
 //! is no error.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use configuration::{
     config::{ServerConfig, collect_warnings},
@@ -15,11 +15,13 @@ use super::report::Report;
 enum Values {
     Text,
     List,
+    /// A path. Earlier releases recorded some as relative ones.
+    File,
     /// They have a default, or depend on other flags.
     Effective(fn(&ServerConfig) -> Vec<String>),
 }
 
-use Values::{Effective, List, Text};
+use Values::{Effective, File, List, Text};
 
 /// The flags whose values others rely on, and what follows if a value goes. `pki` compares certificates and keys.
 #[rustfmt::skip]
@@ -35,12 +37,12 @@ const RELIED_ON: &[(&str, Values, &str)] = &[
     ("api-audiences", Effective(|it| it.authentication.service_accounts.audiences.clone()),
         "service account tokens for that audience would be refused"),
     ("service-account-signing-endpoint", Text, "its service account tokens may be refused"),
-    ("token-auth-file", Text, "static tokens that only that file has would be refused"),
+    ("token-auth-file", File, "static tokens that only that file has would be refused"),
     ("enable-bootstrap-token-auth", Effective(bootstrap), "bootstrap tokens would be refused"),
     ("oidc-issuer-url", Text, "its tokens may be refused"),
     ("oidc-client-id", Text, "tokens for that client may be refused"),
-    ("authentication-config", Text, "the tokens of its issuers may be refused"),
-    ("authentication-token-webhook-config-file", Text, "the tokens of its webhook may be refused"),
+    ("authentication-config", File, "the tokens of its issuers may be refused"),
+    ("authentication-token-webhook-config-file", File, "the tokens of its webhook may be refused"),
     ("authorization-mode", Effective(authorizers), "requests that no other authorizer allows would be forbidden"),
     ("requestheader-username-headers", Effective(|it| it.authentication.request_header.username_headers.clone()),
         "front proxies that send that header would be refused"),
@@ -52,7 +54,7 @@ const RELIED_ON: &[(&str, Values, &str)] = &[
         "that work would stop; with --service-account-issuer or --etcd-servers, no controller runs by default"),
     ("cluster-signing-cert-file", Effective(signers),
         "CertificateSigningRequests would stay unsigned, or be signed by a CA that may not be trusted"),
-    ("backup-dir", Text, "that directory would get no further backups"),
+    ("backup-dir", File, "that directory would get no further backups"),
     ("backup-url", Text, "that destination would get no further backups"),
     ("backup-dir-recipient", List, "further backups would not be encrypted to that key"),
     ("backup-recipient", List, "further backups would not be encrypted to that key"),
@@ -117,6 +119,10 @@ impl Start {
         match source {
             Text => vec![self.flags.text(flag)],
             List => self.flags.list(flag),
+            File => {
+                let path = std::path::absolute(self.flags.text(flag)).unwrap_or_default();
+                vec![path.components().collect::<PathBuf>().display().to_string()]
+            }
             Effective(read) => read(&self.config),
         }
     }

@@ -12,3 +12,14 @@ fn check_names_each_client_that_stops() {
     let output = command.output().expect("python3 runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }
+
+#[test]
+fn check_compares_paths_of_older_record() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let record = r#"{"flags": {"backup-dir": "backups"}, "files": {}}"#;
+    std::fs::write(dir.path().join("flags.json"), record).expect("written");
+    for (path, warns) in [("backups", false), ("./backups/", false), ("other", true)] {
+        let output = crate::check::check(dir.path(), &["--data-dir=.", "--backup-dir", path]);
+        assert_eq!(output.contains("no further backups"), warns, "{output}");
+    }
+}
