@@ -1,11 +1,11 @@
 //! Finishes the dials whose requests have given up, and keeps their connections for later requests, as Go's transport
 //! does. Otherwise a server whose handshake takes longer than a request's timeout would never be reached.
 //!
-//! A server that takes one connection at a time, as gunicorn does, waits for a request on such a spare. So no request
-//! waits for a dial beside an open spare: it uses that, or closes it.
+//! A server that takes one connection at a time, as gunicorn does, waits for a request on such a spare. So an
+//! unused HTTP/1.1 spare is soon closed and dialed anew, and kept only if that is slow too. And no request waits for a
+//! dial beside an open spare: it uses that, or closes it.
 
 use std::{
-    collections::HashMap,
     io::{self, Cursor},
     sync::{Arc, Mutex, Weak},
     time::Duration,
@@ -13,13 +13,13 @@ use std::{
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::uri::{Authority, Scheme};
-use server_local::ServerLocal;
 use thread_safe::lock;
 use tokio::{
     io::AsyncReadExt as _,
     runtime::Handle,
     sync::Notify,
     task::{JoinSet, unconstrained},
+    time::{Instant, sleep},
 };
 use traces::Stream;
 
@@ -27,16 +27,19 @@ use crate::connection::Protocol;
 
 /// How long an unused connection is kept.
 const LIFETIME: Duration = Duration::from_secs(90);
+/// How long one is kept that may block its server. A request that has failed over must have time to notice it.
+const GRACE: Duration = Duration::from_millis(400);
+/// A quicker dial needs no spare. A webhook's shortest timeout is a second.
+const QUICK_DIAL: Duration = Duration::from_millis(900);
 /// The sockets that spares may take, for one server and for all of a client's. Further dials end with their requests.
 const MAX_SERVER_SOCKETS: usize = 48;
 const MAX_SOCKETS: usize = 256;
 /// The bytes that an HTTP/2 server may have sent before its client has said anything.
 const MAX_GREETING: u64 = 4096;
 
-static SHARED: ServerLocal<Mutex<HashMap<Peer, Weak<Spares>>>> = ServerLocal::new(Mutex::default);
-
 pub(crate) type Opened = (Box<dyn Stream>, Protocol);
 type Dialing = BoxFuture<'static, io::Result<Opened>>;
+type Dialer = Box<dyn Fn() -> Dialing + Send>;
 
 /// What makes two of a client's connections interchangeable.
 #[derive(Clone)]
@@ -55,18 +58,7 @@ impl Route {
     }
 }
 
-/// What makes the connections of two clients interchangeable, if they have no certificate or proxy of their own.
-#[derive(PartialEq, Eq, Hash)]
-pub(crate) struct Peer {
-    pub(crate) origin: String,
-    pub(crate) server_name: Option<String>,
-    /// The trusted CAs; `None` accepts any certificate.
-    pub(crate) bundle: Option<Vec<u8>>,
-    /// The address of the dialer, which each client keeps alive.
-    pub(crate) dialer: Option<usize>,
-}
-
-/// The abandoned dials of one client, or of all that have the same [`Peer`].
+/// The abandoned dials of one client.
 #[derive(Default)]
 pub(crate) struct Spares {
     all: Mutex<Vec<Spare>>,
@@ -78,44 +70,31 @@ struct Spare {
     sockets: usize,
     /// `None` while it is being dialed.
     connection: Option<Opened>,
+    is_redialed: bool,
     id: tokio::task::Id,
     /// Dropping it ends the dial.
     _task: JoinSet<()>,
 }
 
 impl Spares {
-    /// Returns the spares of a peer's clients, such as a mutating and a validating webhook in one program.
-    pub(crate) fn shared(peer: Peer) -> Arc<Self> {
-        let shared = SHARED.get();
-        let mut shared = lock(&shared);
-        if let Some(spares) = shared.get(&peer).and_then(Weak::upgrade) {
-            return spares;
-        }
-        if shared.len() == shared.capacity() {
-            shared.retain(|_, spares| spares.strong_count() > 0);
-        }
-        let spares = Arc::default();
-        shared.insert(peer, Arc::downgrade(&spares));
-        spares
-    }
-
-    /// Returns a spare connection or that of `dialing`, whichever comes first. That may use up to `sockets`.
+    /// Returns a spare connection or that of `dial`, whichever comes first. That may use up to `sockets`.
     pub(crate) async fn connect(
         self: &Arc<Self>,
         route: Route,
         sockets: usize,
-        dialing: Dialing,
+        dial: impl Fn() -> Dialing + Send + 'static,
     ) -> io::Result<Opened> {
         let mut opened = self.opened.notified();
         if let Some(spare) = self.take(&route) {
             return Ok(spare);
         }
-        let mut own = OwnDial { spares: self, route, sockets, dialing: Some(dialing) };
+        let dial = Dial { dialing: dial(), again: Box::new(dial), begun: Instant::now(), sockets };
+        let mut own = OwnDial { spares: self, route, dial: Some(dial) };
         loop {
             tokio::select! {
                 biased;
-                outcome = own.dialing.as_mut().expect("it has not finished") => {
-                    own.dialing = None;
+                outcome = &mut own.dial.as_mut().expect("it has not finished").dialing => {
+                    own.dial = None;
                     return outcome;
                 }
                 () = opened => {}
@@ -147,16 +126,42 @@ impl Spares {
         std::iter::from_fn(next).filter_map(fitting).find_map(unless_closed)
     }
 
-    fn adopt(self: &Arc<Self>, route: Route, sockets: usize, dialing: Dialing) {
+    fn adopt(self: &Arc<Self>, route: Route, dial: Dial) {
+        let sockets = dial.sockets;
         let Ok(runtime) = Handle::try_current() else { return };
         let mut all = lock(&self.all);
         let total: usize = all.iter().map(|spare| spare.sockets).sum();
         let of_server: usize = all.iter().filter(|it| it.route.server == route.server).map(|it| it.sockets).sum();
         if total + sockets <= MAX_SOCKETS && of_server + sockets <= MAX_SERVER_SOCKETS {
             let mut task = JoinSet::new();
-            let id = task.spawn_on(finish(Arc::downgrade(self), dialing), &runtime).id();
-            all.push(Spare { route, sockets, connection: None, id, _task: task });
+            let id = task.spawn_on(finish(Arc::downgrade(self), dial), &runtime).id();
+            all.push(Spare { route, sockets, connection: None, is_redialed: false, id, _task: task });
         }
+    }
+
+    /// Gives the current task's spare its connection.
+    fn offer(&self, connection: Opened) {
+        if let Some(spare) = lock(&self.all).iter_mut().find(|spare| spare.id == tokio::task::id()) {
+            spare.connection = Some(connection);
+            spare.sockets = 1;
+            self.opened.notify_waiters();
+        }
+    }
+
+    /// Closes the current task's spare, and ends its server's other first dials, which would each block it in turn.
+    /// Returns `None` if the spare was taken, another one has been redialed, or there is no room.
+    fn begin_redial(&self, sockets: usize) -> Option<()> {
+        let mut all = lock(&self.all);
+        let at = all.iter().position(|spare| spare.id == tokio::task::id())?;
+        let own = all.remove(at);
+        all.retain(|spare| spare.is_redialed || spare.route.server != own.route.server);
+        let is_only = all.iter().all(|spare| spare.route.server != own.route.server);
+        let total: usize = all.iter().map(|spare| spare.sockets).sum();
+        if !is_only || total + sockets > MAX_SOCKETS {
+            return None;
+        }
+        all.push(Spare { sockets, connection: None, is_redialed: true, ..own });
+        Some(())
     }
 }
 
@@ -167,21 +172,29 @@ impl Spare {
 }
 
 /// The task of a spare: it offers the connection for a while, and then removes the spare.
-async fn finish(spares: Weak<Spares>, dialing: Dialing) {
-    let id = tokio::task::id();
-    if let Ok(connection) = dialing.await {
-        if let Some(spares) = spares.upgrade()
-            && let Some(spare) = lock(&spares.all).iter_mut().find(|spare| spare.id == id)
-        {
-            spare.connection = Some(connection);
-            spare.sockets = 1;
-            spares.opened.notify_waiters();
-        }
-        tokio::time::sleep(LIFETIME).await;
+async fn finish(spares: Weak<Spares>, dial: Dial) {
+    if open(&spares, dial).await.is_some() {
+        sleep(LIFETIME).await;
     }
     if let Some(spares) = spares.upgrade() {
-        lock(&spares.all).retain(|spare| spare.id != id);
+        lock(&spares.all).retain(|spare| spare.id != tokio::task::id());
     }
+}
+
+/// Offers a dial's connection. Returns `None` unless the spare is worth keeping.
+async fn open(spares: &Weak<Spares>, Dial { dialing, again, begun, sockets }: Dial) -> Option<()> {
+    let too_slow = begun.elapsed().max(QUICK_DIAL);
+    let (stream, protocol) = dialing.await.ok()?;
+    let was_slow = begun.elapsed() >= too_slow;
+    spares.upgrade()?.offer((stream, protocol));
+    if protocol == Protocol::Http2 {
+        return Some(());
+    }
+    sleep(GRACE).await;
+    spares.upgrade()?.begin_redial(sockets).filter(|()| was_slow)?;
+    let (begun, dialing) = (Instant::now(), again());
+    let connection = dialing.await.ok().filter(|_| begun.elapsed() >= too_slow)?;
+    spares.upgrade().map(|spares| spares.offer(connection))
 }
 
 /// Returns a connection unless its server has given up on it. An HTTP/1.1 server may announce that with a 408.
@@ -200,29 +213,34 @@ fn unless_closed((mut stream, protocol): Opened) -> Option<Opened> {
     }
 }
 
+/// A dial in progress.
+struct Dial {
+    dialing: Dialing,
+    again: Dialer,
+    begun: Instant,
+    sockets: usize,
+}
+
 /// A request's dial, which becomes a spare if it is dropped unfinished.
 struct OwnDial<'a> {
     spares: &'a Arc<Spares>,
     route: Route,
-    sockets: usize,
-    dialing: Option<Dialing>,
+    dial: Option<Dial>,
 }
 
 impl Drop for OwnDial<'_> {
     fn drop(&mut self) {
         // A dial that has panicked must not be polled again.
-        if let Some(dialing) = self.dialing.take()
+        if let Some(dial) = self.dial.take()
             && !std::thread::panicking()
         {
-            self.spares.adopt(self.route.clone(), self.sockets, dialing);
+            self.spares.adopt(self.route.clone(), dial);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::sleep;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -238,19 +256,14 @@ mod tests {
         ] {
             let spares = Arc::<Spares>::default();
             let (near, mut far) = tokio::io::duplex(1);
-            spares.adopt(dialed.clone(), 1, async move { Ok((Box::new(near) as Box<dyn Stream>, protocol)) }.boxed());
-            sleep(LIFETIME / 2).await;
-            let used = spares.connect(wanted.clone(), 1, std::future::pending().boxed()).now_or_never();
+            let dialing = async move { Ok((Box::new(near) as Box<dyn Stream>, protocol)) }.boxed();
+            let hang = || std::future::pending().boxed();
+            spares.adopt(dialed.clone(), Dial { dialing, again: Box::new(hang), begun: Instant::now(), sockets: 1 });
+            sleep(GRACE / 2).await;
+            let used = spares.connect(wanted.clone(), 1, hang).now_or_never();
             let is_open = far.read_u8().now_or_never().is_none();
             assert_eq!([used.is_some(), is_open], [is_used; 2]);
         }
-    }
-
-    #[test]
-    fn only_equal_trust_shares_spares() {
-        let peer = |bundle| Peer { origin: "https://hook".to_owned(), server_name: None, bundle, dialer: None };
-        let [first, others @ ..] = [Some(vec![1]), Some(vec![1]), Some(vec![2]), None].map(peer).map(Spares::shared);
-        assert_eq!(others.map(|other| Arc::ptr_eq(&first, &other)), [true, false, false]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -260,11 +273,13 @@ mod tests {
             for number in 0..1000 {
                 let server = format!("server{}", number % servers).parse().ok();
                 let route = Route { scheme: None, server, offers_http2: false, is_proxied: false };
-                let dialing = sleep(LIFETIME / 2).map(move |()| match number % 2 {
-                    0 => Ok((Box::new(tokio::io::empty()) as Box<dyn Stream>, Protocol::Http1)),
-                    _ => Err(io::ErrorKind::TimedOut.into()),
-                });
-                assert!(spares.connect(route, 1, dialing.boxed()).now_or_never().is_none());
+                let dial = move || {
+                    sleep(LIFETIME / 2).map(move |()| match number % 2 {
+                        0 => Ok((Box::new(tokio::io::empty()) as Box<dyn Stream>, Protocol::Http2)),
+                        _ => Err(io::ErrorKind::TimedOut.into()),
+                    })
+                };
+                assert!(spares.connect(route, 1, move || dial().boxed()).now_or_never().is_none());
             }
             for left in [expect, expect / 2, 0] {
                 assert_eq!(lock(&spares.all).len(), left);

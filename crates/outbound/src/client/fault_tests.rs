@@ -225,6 +225,44 @@ async fn abandoned_dial_serves_next_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spares_leave_serial_server_to_others() {
+    let worker = Arc::new(tokio::sync::Mutex::new(()));
+    let stall = worker.lock().await;
+    let [first, second, other] = [(); 3].map(|()| {
+        let worker = worker.clone();
+        let (client, _) = client_of(move |stream, _, _| {
+            let worker = worker.clone();
+            async move {
+                let _busy = worker.lock().await;
+                answer(stream).await;
+            }
+        });
+        client
+    });
+    let balancer = balancer_of("a");
+    let calls = [&first, &second].repeat(10).into_iter().map(|client| call(client, &balancer, "https"));
+    assert_eq!(join_all(calls).await, [false; 20]);
+    drop(stall);
+    sleep(SECOND).await;
+    assert_eq!(timeout(SECOND, call(&other, &balancer, "https")).await, Ok(true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_server_is_reached_at_any_rate() {
+    for pause in 0..20 {
+        let (client, _) = client_of(|stream, _, _| async {
+            sleep(9 * SECOND).await;
+            answer(stream).await;
+        });
+        let balancer = balancer_of("a");
+        for number in 0..4 {
+            assert!(call(&client, &balancer, "https").await || number < 2, "call {number}, pauses of {pause} s");
+            sleep(pause * SECOND).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn spare_keeps_greeting_of_http2() {
     let (client, _) = client_of(|stream, _, _| async {
         sleep(7 * SECOND).await;
@@ -244,7 +282,7 @@ async fn spare_keeps_greeting_of_http2() {
 async fn closed_spare_is_not_used() {
     for (last_words, lingers) in [("", 0), ("HTTP/1.1 408 Timeout\r\ncontent-length: 0\r\n\r\n", 100)] {
         let (client, _) = client_of(move |stream, number, _| async move {
-            if number > 0 {
+            if number > 1 {
                 return answer(stream).await;
             }
             sleep(7 * SECOND).await;

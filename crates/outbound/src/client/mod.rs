@@ -33,7 +33,6 @@ use crate::{
     connector::{Connector, HTTP1, expiry::ExpiryTracker},
     environment::Environment,
     rotation::Rotating,
-    spares::Spares,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
 
@@ -196,8 +195,6 @@ pub(crate) struct Kind<'a> {
     pub(crate) certificates: Option<&'a ServerCertificates>,
     /// Replaces the process's proxy and HTTP/2 settings.
     pub(crate) environment: Option<Environment>,
-    /// The spare connections that it shares with other clients.
-    pub(crate) spares: Option<Arc<Spares>>,
 }
 
 pub(crate) fn build(
@@ -205,7 +202,7 @@ pub(crate) fn build(
     trust: Trust<'_>,
     name: Option<String>,
     identity: Option<&Identity>,
-    Kind { plain, certificates, environment, spares }: Kind<'_>,
+    Kind { plain, certificates, environment }: Kind<'_>,
 ) -> Result<HttpsClient, ClientError> {
     let config = tls_config(trust, identity, certificates)?;
     let expiry = match certificates.and_then(|certificates| certificates.host.as_deref()) {
@@ -222,7 +219,7 @@ pub(crate) fn build(
             server_name: name.clone(),
             alpn: &[HTTP1],
             allows_plain: plain,
-            spares: spares.clone().unwrap_or_default(),
+            spares: Arc::default(),
             expiry: expiry.clone(),
         };
         Arc::new(Pools::new(connector, &environment))
@@ -236,4 +233,4 @@ pub(crate) fn build(
 #[cfg(test)]
 mod fault_tests;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -25,7 +25,7 @@ use traces::Stream;
 use super::*;
 use crate::{body::full, failure::transport};
 
-pub(crate) fn acceptor() -> TlsAcceptor {
+pub(super) fn acceptor() -> TlsAcceptor {
     let own = rcgen::generate_simple_self_signed(["server".to_owned()]).expect("a certificate");
     let key = rustls::pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -104,7 +104,7 @@ async fn proxy(tls: Option<TlsAcceptor>, reply: &'static str, target: String) ->
 
 fn client_with(variables: &[(&str, &str)]) -> HttpsClient {
     let lookup = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-    let kind = Kind { plain: true, environment: Some(Environment::parse(lookup)), ..Kind::default() };
+    let kind = Kind { plain: true, certificates: None, environment: Some(Environment::parse(lookup)) };
     build(None, Trust::Anybody, None, None, kind).expect("a client")
 }
 

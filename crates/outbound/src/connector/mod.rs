@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
@@ -73,17 +73,24 @@ impl Connector {
     /// Opens a connection for one request. A slow handshake is not repeated, which would multiply a burst's load.
     pub(crate) async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
         let (this, target) = (self.clone(), uri.clone());
-        let dialing = async move { this.handshake(&target, hedged(MAX_DIALS, || this.route(&target)).await?).await };
-        self.spares.connect(self.route_to(uri), MAX_DIALS, Box::pin(dialing)).await
+        let dial = move || {
+            let (this, target) = (this.clone(), target.clone());
+            async move { this.handshake(&target, hedged(MAX_DIALS, || this.route(&target)).await?).await }.boxed()
+        };
+        self.spares.connect(self.route_to(uri), MAX_DIALS, dial).await
     }
 
     /// Opens a connection that many requests may wait for, and dials again if any step is slow.
     pub(crate) async fn connect_shared(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
         let (this, target) = (self.clone(), uri.clone());
-        let dialing = async move {
-            hedged(MAX_SHARED_DIALS, || async { this.handshake(&target, this.route(&target).await?).await }).await
+        let dial = move || {
+            let (this, target) = (this.clone(), target.clone());
+            async move {
+                hedged(MAX_SHARED_DIALS, || async { this.handshake(&target, this.route(&target).await?).await }).await
+            }
+            .boxed()
         };
-        self.spares.connect(self.route_to(uri), MAX_SHARED_DIALS, Box::pin(dialing)).await
+        self.spares.connect(self.route_to(uri), MAX_SHARED_DIALS, dial).await
     }
 
     fn route_to(&self, uri: &Uri) -> Route {

@@ -40,7 +40,6 @@ use crate::{
     forward_proxy::{Proxies, ProxyUrl},
     metrics, redirect,
     service::Services,
-    spares::{Peer, Spares},
     tcp::host_and_port,
     tls::{ClientError, Identity, Trust},
 };
@@ -412,16 +411,8 @@ impl Webhook {
         if let Some(proxy) = &access.proxy {
             environment.proxies = Arc::new(Proxies::always(proxy.clone()));
         }
-        let spares = (identity.is_none() && access.proxy.is_none()).then(|| {
-            Spares::shared(Peer {
-                origin: self.origin.clone(),
-                server_name: access.server_name.clone(),
-                bundle: (!access.insecure).then(|| bundle.to_vec()),
-                dialer: access.dial.as_ref().map(|dial| Arc::as_ptr(dial).addr()),
-            })
-        });
         // A webhook may redirect to a URL without TLS.
-        let kind = Kind { plain: true, certificates: Some(&self.certificates), environment: Some(environment), spares };
+        let kind = Kind { plain: true, certificates: Some(&self.certificates), environment: Some(environment) };
         client::build(access.dial.as_ref(), trust, access.server_name.clone(), identity, kind)
     }
 }
@@ -509,6 +500,3 @@ fn request(hop: &Hop, user_agent: &str, document: Bytes) -> Result<Request<Bytes
         .header(header::USER_AGENT, user_agent)
         .body(document)
 }
-
-#[cfg(test)]
-mod spare_tests;
