@@ -62,8 +62,7 @@ impl Backend {
         let number = |key: &str| spec.get(key).and_then(Value::as_i64).unwrap_or(0);
         let port = service.get("port").and_then(Value::as_i64).and_then(|p| u16::try_from(p).ok()).unwrap_or(443);
         let service = ServiceRef { namespace: text(service, "namespace"), name: text(service, "name"), port };
-        let certificates =
-            ServerCertificates::new(Asker::Aggregator).with_expiry(format!("{}:{port}", service.server_name()));
+        let certificates = all.resolver.certificates(Asker::Aggregator, service.clone());
         let unknown = Unavailable { reason: "Unknown", message: "not checked yet".to_owned() };
         Some(Backend {
             group: text(spec, "group"),

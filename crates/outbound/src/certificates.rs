@@ -1,6 +1,6 @@
 //! Reports servers with deprecated kinds of certificates in metrics and the audit log, so that operators can find them.
 
-use std::sync::Arc;
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use prometheus::{IntCounter, Registry};
 use server_local::ServerLocal;
@@ -42,12 +42,23 @@ pub struct ServerCertificates {
     pub(crate) shown: Arc<Flaws>,
     /// The label under which their expiry is reported, if it is.
     pub(crate) host: Option<String>,
+    pub(crate) service: Option<Arc<ServiceLookup>>,
 }
+
+/// The Service that presents the certificates.
+pub(crate) struct ServiceLookup {
+    pub(crate) server_name: String,
+    /// A bare trait object would take `UnwindSafe` from the released types that hold this.
+    pub(crate) endpoints: AssertUnwindSafe<Endpoints>,
+}
+
+/// Returns the hosts and ports that calls may dial, or `None` while the Services are not loaded.
+pub(crate) type Endpoints = Box<dyn Fn() -> Option<Vec<(String, u16)>> + Send + Sync>;
 
 impl ServerCertificates {
     /// Creates an instance that has seen no certificates.
     pub fn new(asker: Asker) -> Self {
-        ServerCertificates { asker, shown: Arc::default(), host: None }
+        ServerCertificates { asker, shown: Arc::default(), host: None, service: None }
     }
 
     /// Also reports when the certificates expire, in metrics with this `host` label.

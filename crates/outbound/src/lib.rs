@@ -73,6 +73,7 @@ pub use client_span::ClientSpan;
 pub use cluster_client::{ClusterClient, WatchLines};
 #[allow(deprecated, reason = "released")]
 pub use compat::{MemberType, check_members, check_response, read_review, read_review_by};
+pub use connector::expiry::expiry_notice_seconds;
 pub use environment::read_environment;
 pub use failure::{CallError, explanation, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};

@@ -1,6 +1,6 @@
 //! Resolves a service to an endpoint, its cluster IP or its external name.
 
-use std::sync::Arc;
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use apimachinery::{Str, Value, codec::json};
 use futures_util::future::BoxFuture;
@@ -9,6 +9,7 @@ use tower::BoxError;
 
 use crate::{
     balancer::{AddressSource, Balancer},
+    certificates::{Asker, Endpoints, ServerCertificates, ServiceLookup},
     egress::Egress,
     service::{ServiceRef, Services},
 };
@@ -130,10 +131,30 @@ impl Resolver {
         router(&found, service_port(&found, *port).ok_or_else(no_port)?, &self.slices_of(service))
     }
 
+    fn routes(&self, service: &ServiceRef) -> Result<Vec<(String, u16)>, String> {
+        if self.egress.router.is_some() {
+            return Ok(vec![self.route(service)?]);
+        }
+        self.addresses(service).map_err(|why| why.to_string())
+    }
+
     /// Returns a balancer over the addresses that [`route`](Self::route) chooses from.
     pub fn balancer(self: &Arc<Self>, service: ServiceRef) -> Balancer {
         let name = format!("{}/{}", service.namespace, service.name);
         Balancer::of(name, ServiceAddresses { resolver: self.clone(), service })
+    }
+
+    /// Returns the certificates of a Service, whose expiry is reported for its current endpoints.
+    pub fn certificates(self: &Arc<Self>, asker: Asker, service: ServiceRef) -> ServerCertificates {
+        let server_name = service.server_name();
+        let mut certificates = ServerCertificates::new(asker).with_expiry(format!("{server_name}:{}", service.port));
+        let resolver = self.clone();
+        let endpoints: Endpoints = Box::new(move || {
+            resolver.services.synced().and(resolver.slices.synced()).ok()?;
+            Some(resolver.routes(&service).unwrap_or_default())
+        });
+        certificates.service = Some(Arc::new(ServiceLookup { server_name, endpoints: AssertUnwindSafe(endpoints) }));
+        certificates
     }
 
     /// Checks that the service exists and, if it has a cluster IP, has endpoints.
@@ -236,10 +257,7 @@ impl AddressSource for ServiceAddresses {
     }
 
     fn addresses(&self) -> Result<Vec<(String, u16)>, String> {
-        if self.resolver.egress.router.is_some() {
-            return Ok(vec![self.resolver.route(&self.service)?]);
-        }
-        self.resolver.addresses(&self.service).map_err(|why| why.to_string())
+        self.resolver.routes(&self.service)
     }
 }
 

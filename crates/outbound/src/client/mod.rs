@@ -206,7 +206,7 @@ pub(crate) fn build(
 ) -> Result<HttpsClient, ClientError> {
     let config = tls_config(trust, identity, certificates)?;
     let expiry = match certificates.and_then(|certificates| certificates.host.as_deref()) {
-        Some(host) => ExpiryTracker::of(host, name.as_deref(), trust)?,
+        Some(host) => ExpiryTracker::of(host, name.as_deref(), trust, certificates.and_then(|it| it.service.clone()))?,
         None => None,
     };
     let name = name.as_deref().map(server_name).transpose()?;

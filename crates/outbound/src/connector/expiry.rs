@@ -1,8 +1,8 @@
 //! The metrics of when the certificates of webhooks and aggregated servers expire.
 //!
-//! The handshakes of calls tell which addresses a server has. They cannot tell of a renewal: a busy connection outlasts
-//! it, a resumed session shows no certificate, and an idle webhook gets no handshake. So a task shakes hands with those
-//! addresses again, without sending a request.
+//! The handshakes of calls cannot tell of a renewal: a busy connection outlasts it, a resumed session shows no
+//! certificate, and an idle webhook gets no handshake. So once a server has been called, a task shakes hands with it
+//! again, without sending a request: with a Service's current endpoints, or else with the addresses that calls have used.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -34,7 +34,8 @@ use x509::{Certificate, ServerVerifier};
 
 use super::Connector;
 use crate::{
-    tcp::host_and_port,
+    certificates::ServiceLookup,
+    tcp::{host_and_port, unbracketed},
     tls::{ClientError, Trust, verifier},
 };
 
@@ -47,6 +48,12 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_ADDRESSES: usize = 64;
 /// The handshakes of one check, and the chains that are kept for one address, behind which may be several replicas.
 const MAX_SAMPLES: usize = 16;
+
+/// Returns how many seconds before its end a certificate of this lifetime counts as expiring soon: 14 days, or a quarter
+/// of its lifetime if that is less.
+pub fn expiry_notice_seconds(lifetime_seconds: i64) -> i64 {
+    (lifetime_seconds / 4).clamp(0, 14 * 86_400)
+}
 
 /// The trackers, by host and by the hash of what is trusted. Hundreds of CRDs may share one webhook.
 type Trackers = Arc<Mutex<HashMap<(String, u64), Weak<ExpiryTracker>>>>;
@@ -61,6 +68,9 @@ pub(crate) struct ExpiryTracker {
 
 struct State {
     verifier: ServerVerifier,
+    service: Option<Arc<ServiceLookup>>,
+    /// The way of the latest call to the Service. It is `None` while a forward proxy picks the endpoints.
+    to_endpoints: Mutex<Option<Connector>>,
     addresses: Mutex<HashMap<Uri, Address>>,
     /// Notified when a call meets a new chain, which may have replaced the others.
     changed: Notify,
@@ -85,11 +95,15 @@ struct Chain {
 }
 
 impl Chain {
+    fn is_due(&self) -> bool {
+        self.warns_at() < Timestamp::now().seconds() + 60
+    }
+
     /// Returns when its renewal is overdue, so that `status` fails and the alert fires.
     fn warns_at(&self) -> i64 {
         let lifetime = self.end - self.start;
         if self.is_renewed_by_hand {
-            return self.end - (lifetime / 4).min(14 * 86_400);
+            return self.end - expiry_notice_seconds(lifetime);
         }
         // Half of what healthy programs leave: Linkerd renews in the last of 24 hours, and OLM on the last of 730 days.
         self.end - (lifetime / 48).min(12 * 3600)
@@ -98,7 +112,12 @@ impl Chain {
 
 impl ExpiryTracker {
     /// Returns a host's tracker, or `None` if its certificate is not verified, and so may expire without harm.
-    pub(crate) fn of(host: &str, name: Option<&str>, trust: Trust<'_>) -> Result<Option<Arc<Self>>, ClientError> {
+    pub(crate) fn of(
+        host: &str,
+        name: Option<&str>,
+        trust: Trust<'_>,
+        service: Option<Arc<ServiceLookup>>,
+    ) -> Result<Option<Arc<Self>>, ClientError> {
         let Some(key) = key(host, name, trust) else { return Ok(None) };
         let verifier = verifier(trust, &x509::provider())?;
         let trackers = TRACKERS.get();
@@ -106,7 +125,13 @@ impl ExpiryTracker {
         if let Some(tracker) = trackers.get(&key).and_then(Weak::upgrade) {
             return Ok(Some(tracker));
         }
-        let state = Arc::new(State { verifier, addresses: Mutex::default(), changed: Notify::new() });
+        let state = Arc::new(State {
+            verifier,
+            service,
+            to_endpoints: Mutex::default(),
+            addresses: Mutex::default(),
+            changed: Notify::new(),
+        });
         let tracker = Arc::new(ExpiryTracker { state, task: OnceLock::new() });
         trackers.retain(|_, tracker| tracker.strong_count() > 0);
         trackers.insert(key, Arc::downgrade(&tracker));
@@ -121,7 +146,7 @@ impl ExpiryTracker {
     /// Records the handshake of a call.
     pub(crate) fn record(&self, connector: &Connector, uri: &Uri, name: &ServerName<'_>, tls: &ClientConnection) {
         let (host, port) = host_and_port(uri);
-        let Ok(uri) = format!("https://{host}:{port}").parse::<Uri>() else { return };
+        let Some(uri) = origin(host, port) else { return };
         let known: Vec<Chain> = lock(&self.state.addresses).values().flat_map(|it| &it.chains).copied().collect();
         let chain = self.state.chain(name, tls, &known);
         let mut addresses = lock(&self.state.addresses);
@@ -139,17 +164,15 @@ impl ExpiryTracker {
         }
         // It must keep neither this tracker nor the client's spare connections alive.
         let connector = Connector { expiry: None, spares: Arc::default(), ..connector.clone() };
-        addresses.insert(uri, Address { connector, chains, answered_at: Instant::now(), is_failing: false });
+        addresses.insert(uri, Address::new(connector.clone(), chains));
         drop(addresses);
+        if let Some(lookup) = &self.state.service {
+            *lock(&self.state.to_endpoints) = (host != lookup.server_name).then_some(connector);
+        }
         self.task.get_or_init(|| {
             let state = self.state.clone();
             tokio::spawn(supervisor::supervise("certificate-expiry", move || state.clone().run()))
         });
-    }
-
-    fn most_urgent(&self) -> Option<Chain> {
-        let addresses = lock(&self.state.addresses);
-        addresses.values().filter(|it| !it.is_failing).flat_map(|it| &it.chains).copied().min_by_key(Chain::warns_at)
     }
 }
 
@@ -162,13 +185,40 @@ impl Drop for ExpiryTracker {
 }
 
 impl Address {
+    fn new(connector: Connector, chains: Vec<Chain>) -> Self {
+        Address { connector, chains, answered_at: Instant::now(), is_failing: false }
+    }
+
     fn is_due(&self) -> bool {
-        let soon = Timestamp::now().seconds() + 60;
-        self.is_failing || self.chains.iter().map(Chain::warns_at).min().is_none_or(|time| time < soon)
+        self.is_failing || self.chains.is_empty() || self.chains.iter().any(Chain::is_due)
     }
 }
 
 impl State {
+    fn most_urgent(&self) -> Option<Chain> {
+        let addresses = lock(&self.addresses);
+        addresses.values().filter(|it| !it.is_failing).flat_map(|it| &it.chains).copied().min_by_key(Chain::warns_at)
+    }
+
+    /// Replaces the addresses with the Service's endpoints. A new one inherits the chain that is due until it presents a
+    /// trusted one, so that a rollout alone ends no warning. Without a Service, forgets those that have long been silent.
+    fn update_addresses(&self, due: Option<Chain>) {
+        let connector = lock(&self.to_endpoints).clone();
+        let Some((lookup, connector)) = self.service.as_ref().zip(connector) else {
+            lock(&self.addresses).retain(|_, it| !it.is_failing || it.answered_at.elapsed() < 2 * INTERVAL);
+            return;
+        };
+        let Some(endpoints) = (lookup.endpoints.0)() else { return };
+        let current: Vec<Uri> = endpoints.iter().filter_map(|(host, port)| origin(host, *port)).collect();
+        let mut addresses = lock(&self.addresses);
+        addresses.retain(|uri, _| current.contains(uri));
+        for uri in current {
+            if addresses.len() < MAX_ADDRESSES {
+                addresses.entry(uri).or_insert_with(|| Address::new(connector.clone(), Vec::from_iter(due)));
+            }
+        }
+    }
+
     /// Returns the chain of a full handshake. Only an unknown one is verified a second time.
     fn chain(&self, name: &ServerName<'_>, tls: &ClientConnection, known: &[Chain]) -> Option<Chain> {
         if tls.handshake_kind() == Some(HandshakeKind::Resumed) {
@@ -185,8 +235,12 @@ impl State {
 
     async fn run(self: Arc<Self>) {
         let mut all_checked_at = Instant::now();
+        let mut most_urgent = None;
         loop {
             let has_changed = timeout(SHORT_INTERVAL, self.changed.notified()).await.is_ok();
+            // It outlasts a time without endpoints.
+            most_urgent = self.most_urgent().or(most_urgent);
+            self.update_addresses(most_urgent.filter(Chain::is_due));
             let checks_all = has_changed || all_checked_at.elapsed() >= INTERVAL;
             if checks_all {
                 all_checked_at = Instant::now();
@@ -208,10 +262,10 @@ impl State {
         let outcome = timeout(CHECK_TIMEOUT, self.sample(&uri, &connector, &known, &mut found)).await;
         if let Ok(Err(error)) = &outcome {
             let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-            // An expired certificate fails the handshake, which must not end its warning. Nor does a failure among
-            // successes show that a chain is gone.
+            // A certificate that has expired, or is from another CA, is no renewal. Nor does a failure among successes
+            // show that a chain is gone.
             let is_refused = matches!(cause, Some(rustls::Error::InvalidCertificate(_)));
-            if !found.is_empty() || (is_refused && known.iter().any(|it| it.end <= Timestamp::now().seconds())) {
+            if !found.is_empty() || is_refused {
                 found.retain(|chain| !known.contains(chain));
                 found.extend(&known);
             }
@@ -226,8 +280,6 @@ impl State {
             address.chains.sort_by_key(Chain::warns_at);
             address.chains.truncate(MAX_SAMPLES);
             address.answered_at = Instant::now();
-        } else if address.answered_at.elapsed() >= 2 * INTERVAL {
-            addresses.remove(&uri);
         }
     }
 
@@ -248,6 +300,12 @@ impl State {
         }
         Ok(())
     }
+}
+
+fn origin(host: &str, port: u16) -> Option<Uri> {
+    let host = unbracketed(host);
+    let text = if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") };
+    text.parse().ok()
 }
 
 fn key(host: &str, name: Option<&str>, trust: Trust<'_>) -> Option<(String, u64)> {
@@ -301,7 +359,7 @@ impl Collector for Gauges {
     fn collect(&self) -> Vec<MetricFamily> {
         let mut by_host: BTreeMap<String, Chain> = BTreeMap::new();
         for ((host, _), tracker) in lock(&self.trackers).iter() {
-            if let Some(chain) = tracker.upgrade().and_then(|tracker| tracker.most_urgent()) {
+            if let Some(chain) = tracker.upgrade().and_then(|tracker| tracker.state.most_urgent()) {
                 let kept = by_host.entry(host.clone()).or_insert(chain);
                 *kept = std::cmp::min_by_key(*kept, chain, Chain::warns_at);
             }

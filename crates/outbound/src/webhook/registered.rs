@@ -6,7 +6,7 @@ use apimachinery::{Value, object};
 use reload::Watched;
 
 use super::{Access, Webhook, WebhookTarget};
-use crate::{egress::Network, resolve::Resolver, webhook_users::WebhookUsers};
+use crate::{certificates::Asker, egress::Network, resolve::Resolver, webhook_users::WebhookUsers};
 
 impl Webhook {
     /// Creates a webhook. `bundle` holds the CAs for its certificate.
@@ -24,11 +24,12 @@ impl Webhook {
             allows_http2: target.is_on_localhost(),
             accepts_gzip: true,
         };
-        let balancer = match &target {
-            WebhookTarget::Service { service, .. } => Some(services.balancer(service.clone())),
-            WebhookTarget::Url(_) => None,
-        };
-        Webhook { is_traced: true, balancer, services: Some(services), ..Webhook::with_access(target, access) }
+        let mut webhook = Webhook::with_access(target, access);
+        if let WebhookTarget::Service { service, .. } = &webhook.target {
+            webhook.balancer = Some(services.balancer(service.clone()));
+            webhook.certificates = services.certificates(Asker::Webhooks, service.clone());
+        }
+        Webhook { is_traced: true, services: Some(services), ..webhook }
     }
 
     /// Creates a webhook from the `clientConfig` of a webhook configuration or custom resource definition.

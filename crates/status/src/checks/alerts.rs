@@ -30,7 +30,7 @@ mod tests {
         let share = |kind| Check(kind, format!("> {FAILING_SHARE}"));
         let slow = |kind, limit: Duration| Check(kind, format!("> {}", limit.as_secs_f64()));
         let plain = |kind, comparison: &str| Check(kind, comparison.to_owned());
-        let expiring = |kind| Check(kind, format!("< {} * 86400", gauges::EXPIRING_SECONDS / 86_400));
+        let expiring = |kind| Check(kind, format!("< {} * 86400", outbound::expiry_notice_seconds(i64::MAX) / 86_400));
         let space =
             format!(r#"< 2 * apiserver_storage_size_bytes{{job="apiserver"}} + {} * 1024^2"#, stores::RESERVE >> 20);
         BTreeMap::from([

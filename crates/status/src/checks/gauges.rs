@@ -9,8 +9,6 @@ use crate::{
     units::duration,
 };
 
-/// The remaining time below which a certificate expires soon, if it is also in the last quarter of its lifetime.
-pub(super) const EXPIRING_SECONDS: i64 = 14 * 86_400;
 /// How far a backup may be behind.
 pub(super) const LAG_SECONDS: i64 = 90;
 /// The share of the allowed file descriptors that may be in use.
@@ -26,7 +24,8 @@ const CERTIFICATES: [(&str, &str, &str); 2] = [
     (
         "apiserver_outbound_certificate",
         "ExtensionCertificate",
-        "Renew the certificate on each replica of this webhook or aggregated server, or its CA if that expires first.",
+        "Renew the certificate on each replica of this webhook or aggregated server, or its CA if that expires first. \
+         A renewal counts only if the caBundle trusts it.",
     ),
 ];
 
@@ -46,7 +45,7 @@ pub(crate) fn check(families: &[MetricFamily], now: i64, report: &mut Report) {
             let name = first_label(metric);
             let seconds_left = value(metric) - now;
             let lifetime = lifetimes.get(name).copied().unwrap_or(i64::MAX);
-            let expires_soon = seconds_left < (lifetime / 4).clamp(0, EXPIRING_SECONDS);
+            let expires_soon = seconds_left < outbound::expiry_notice_seconds(lifetime);
             let is_overdue = overdue.get(name).map_or(expires_soon, |time| *time < now);
             if is_overdue {
                 let time = duration(seconds_left.abs());

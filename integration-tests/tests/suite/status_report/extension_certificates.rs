@@ -1,7 +1,10 @@
 //! The expiry of the certificates of webhooks and aggregated servers.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, SystemTime},
 };
 
@@ -17,7 +20,7 @@ use rustls::{
 };
 use serde_json::{Value, json};
 
-use super::{CRDS, HOOKS, MAPS, change, definition, report};
+use super::{CRDS, HOOKS, MAPS, change, definition, report, started};
 use crate::kube_rs;
 
 const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -42,13 +45,14 @@ fn key() -> KeyPair {
     KeyPair::generate().expect("a key")
 }
 
-/// The chains that are presented in turn, as by replicas behind one address.
+/// The chains that are presented in turn, as by replicas behind one address, and the number of handshakes.
 #[derive(Debug, Default)]
-struct Replicas(Mutex<Vec<Arc<CertifiedKey>>>);
+struct Replicas(Mutex<Vec<Arc<CertifiedKey>>>, AtomicUsize);
 
 impl ResolvesServerCert for Replicas {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let mut chains = self.0.lock().expect("not poisoned");
+        self.1.fetch_add(1, Relaxed);
         chains.rotate_left(1);
         chains.last().cloned()
     }
@@ -94,6 +98,18 @@ impl Extension {
             Arc::new(CertifiedKey::from_der(chain, key, &default_provider()).expect("a pair"))
         });
         *self.replicas.0.lock().expect("not poisoned") = chains.collect();
+    }
+
+    fn handshakes(&self) -> usize {
+        self.replicas.1.load(Relaxed)
+    }
+
+    /// Waits until a whole check has run. One that is refused makes one handshake.
+    fn await_refusal(&self, server: &Server) {
+        for _ in 0..2 {
+            let before = self.handshakes();
+            server.in_the_end("a check", || self.handshakes() > before);
+        }
     }
 
     fn host(&self) -> String {
@@ -215,6 +231,45 @@ fn warning_ends_with_last_renewal() {
     extension.present(&[FRESH], FRESH);
     server.in_the_end("no warning", || verdict(&server, &extension.host()) == Some((300, false)));
     assert_eq!(extension.webhook.calls(), calls);
+}
+
+#[test]
+#[ignore = "slow"]
+fn untrusted_renewal_keeps_warning() {
+    let server = Server::start();
+    let mut extension = Extension::start([(300, 3), FRESH, FRESH]);
+    extension.admit(&server, &extension.client_config());
+    extension.root = CertifiedIssuer::self_signed(params("other", FRESH), key()).expect("a CA");
+    extension.present(&[FRESH], FRESH);
+    extension.await_refusal(&server);
+    assert_eq!(verdict(&server, &extension.host()), Some((3, true)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn warning_follows_endpoints() {
+    const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
+    const HOST: &str = "hook.default.svc:443";
+    let server = started(&["--enable-aggregator-routing"]);
+    let [old, untrusted, renewed] = [(300, 3), FRESH, FRESH].map(|leaf| Extension::start([leaf, FRESH, FRESH]));
+    let ports = |pod: &Extension| json!([{"name": "", "port": pod.webhook.port()}]);
+    let roll_out = |pod| change(&server, "PATCH", &format!("{SLICES}/hook"), Some(json!({"ports": ports(pod)})));
+    let service = json!({"metadata": {"name": "hook"}, "spec": {"ports": [{"port": 443}]}});
+    server.made("/api/v1/namespaces/default/services", service);
+    // A slice of the type IPv4 may not have a loopback address.
+    let slice = json!({"metadata": {"name": "hook", "labels": {"kubernetes.io/service-name": "hook"}},
+        "addressType": "FQDN", "endpoints": [{"addresses": ["127.0.0.1"]}], "ports": ports(&old)});
+    server.made(SLICES, slice);
+    let bundle = STANDARD.encode([old.root.pem(), renewed.root.pem()].concat());
+    old.admit(&server, &json!({"service": {"namespace": "default", "name": "hook"}, "caBundle": bundle}));
+
+    roll_out(&untrusted);
+    untrusted.await_refusal(&server);
+    assert_eq!(verdict(&server, HOST), Some((3, true)));
+    let handshakes = old.handshakes();
+    roll_out(&renewed);
+    server.in_the_end("no warning", || verdict(&server, HOST) == Some((300, false)));
+    assert_eq!((old.handshakes(), renewed.webhook.calls()), (handshakes, 0));
 }
 
 #[test]
