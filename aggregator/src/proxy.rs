@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use auth::User;
 use generic_server::{
     Body,
+    audit::Party,
     endpoint::Endpoint,
     metrics::Terminated,
     pipeline::WatchSeat,
@@ -22,8 +23,10 @@ use crate::{backends::Backend, download::TIMED_OUT, remote_discovery};
 impl Endpoint for Backend {
     async fn serve(&self, mut request: Request) -> Result<Response, Status> {
         if self.state.load().is_err() {
+            request.audit.blame(Party::Monitored);
             return Ok(unavailable());
         }
+        request.audit.blame(Party::Aggregated);
         let client = match &self.client {
             Ok(client) => client,
             Err(why) => return Ok(terminated(StatusCode::INTERNAL_SERVER_ERROR, why)),

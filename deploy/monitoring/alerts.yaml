@@ -15,17 +15,16 @@ groups:
         annotations:
           summary: Prometheus has no API server to scrape.
       - alert: APIServerErrors
+        # Status codes would also count clients' mistakes, and the failures of the servers behind proxies.
         expr: |
-          sum by (instance) (
-            rate(apiserver_request_total{job="apiserver", code=~"5.."}[5m])
-              or rate(apiserver_other_request_total{job="apiserver", code=~"5.."}[5m]))
+          sum by (instance) (rate(apiserver_request_failures_total{job="apiserver"}[5m]))
           / sum by (instance) (
             rate(apiserver_request_total{job="apiserver"}[5m])
               or rate(apiserver_other_request_total{job="apiserver"}[5m])) > 0.05
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of requests with a 5xx status."
+          summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of requests."
       - alert: APIServerThrottling
         # Evictions get 429 from disruption budgets, not from overload.
         expr: |
@@ -103,9 +102,15 @@ groups:
   - name: apiserver-extensions
     rules:
       - alert: WebhookFailing
+        # A webhook that has crashed may still answer, and deny every write with code 500.
         expr: |
           sum by (instance, name) (rate(apiserver_admission_webhook_rejection_count{
             job="apiserver", error_type="calling_webhook_error"}[5m])) > 0
+          or sum by (instance, name) (
+            sum by (instance, name, operation) (increase(apiserver_admission_webhook_request_total{
+              job="apiserver", code=~"5..", rejected="true"}[5m])) > 5
+            unless sum by (instance, name, operation) (increase(apiserver_admission_webhook_request_total{
+              job="apiserver", code!~"5.."}[5m])) > 0)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -139,8 +144,9 @@ groups:
         annotations:
           summary: The APIService {{ $labels.name }} is unavailable.
       - alert: APIServiceErrors
+        # With 401, the aggregated server refuses this server's credentials.
         expr: |
-          sum by (instance, group, version) (rate(aggregator_request_total{job="apiserver", code=~"5.."}[5m]))
+          sum by (instance, group, version) (rate(aggregator_request_total{job="apiserver", code=~"5..|401"}[5m]))
             / sum by (instance, group, version) (rate(aggregator_request_total{job="apiserver"}[5m])) > 0.05
         for: 10m
         labels: {severity: warning}

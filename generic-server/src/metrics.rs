@@ -225,6 +225,7 @@ impl Metrics {
             traffic: Traffic::default(),
             registry,
         };
+        register(&metrics.registry, Ok(metrics.traffic.failures.clone()));
         // Upstream has these families from its start, through its own requests.
         let ready = SeriesKey { labels: Labels::bare("GET", "", "/readyz"), code: StatusCode::OK, dry_run: "" };
         metrics.count(&ready, |series| {

@@ -15,6 +15,7 @@
 //! ```
 
 mod ack;
+mod attribution;
 mod auditor;
 pub mod backend;
 mod event;
@@ -25,6 +26,7 @@ pub mod policy;
 mod recorder;
 
 pub use ack::Ack;
+pub use attribution::Party;
 pub use auditor::Auditor;
 pub use event::{Document, Event, Failure, ObjectReference, Stage, User};
 pub use latency::Layer;

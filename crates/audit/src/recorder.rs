@@ -17,6 +17,7 @@ use thread_safe::lock;
 
 use crate::{
     ack::Ack,
+    attribution::{Attribution, Party},
     auditor::Auditor,
     event::{Document, Event, ObjectReference, Stage, User},
     latency::{Latencies, Layer, THRESHOLD},
@@ -30,16 +31,23 @@ const INLINE: usize = 64 << 10;
 const MAX_USER_AGENT: usize = 1024;
 
 /// A collector for the audit events and latencies of one request. Without a policy or a backend, it tracks only
-/// latencies. Clones share the same state.
+/// latencies and who is responsible for a failure. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Recorder {
     record: Option<Arc<Record>>,
-    latencies: Option<Arc<Latencies>>,
+    tracked: Option<Arc<Tracked>>,
     deadline: Option<Instant>,
 }
 
 /// A no-op recorder for the server's internal operations.
-pub static OFF: &Recorder = &Recorder { record: None, latencies: None, deadline: None };
+pub static OFF: &Recorder = &Recorder { record: None, tracked: None, deadline: None };
+
+/// What is kept even without auditing, in one allocation.
+#[derive(Default)]
+struct Tracked {
+    latencies: Latencies,
+    attribution: Attribution,
+}
 
 struct Record {
     auditor: Arc<Auditor>,
@@ -82,7 +90,7 @@ impl Recorder {
                 is_measured: OnceLock::new(),
             })
         });
-        Recorder { record, latencies: Some(Arc::default()), deadline: None }
+        Recorder { record, tracked: Some(Arc::default()), deadline: None }
     }
 
     /// Returns the record if the request is audited or the policy has not been evaluated yet.
@@ -223,7 +231,7 @@ impl Recorder {
 
     /// Adds to a layer's latency.
     pub fn took(&self, layer: Layer, time: Duration) {
-        if let Some(latencies) = &self.latencies {
+        if let Some(latencies) = self.latencies() {
             latencies.add(layer, time);
         }
     }
@@ -250,7 +258,7 @@ impl Recorder {
 
     /// Records one of a layer's concurrent operations; the longest counts.
     pub fn took_at_once(&self, layer: Layer, time: Duration) {
-        if let Some(latencies) = &self.latencies {
+        if let Some(latencies) = self.latencies() {
             latencies.longest(layer, time);
         }
     }
@@ -267,7 +275,48 @@ impl Recorder {
 
     /// Returns the time the request spent waiting for webhooks and in the queue.
     pub fn waited(&self) -> Duration {
-        self.latencies.as_deref().map_or(Duration::ZERO, Latencies::waited)
+        self.latencies().map_or(Duration::ZERO, Latencies::waited)
+    }
+
+    fn latencies(&self) -> Option<&Latencies> {
+        self.tracked.as_ref().map(|tracked| &tracked.latencies)
+    }
+
+    /// Names who is responsible if the request fails. The last call counts.
+    pub fn blame(&self, party: Party) {
+        if let Some(tracked) = &self.tracked {
+            tracked.attribution.blame(party);
+        }
+    }
+
+    /// Records that an error is the client's mistake, whatever its code, and returns it.
+    pub fn client_error(&self, error: Status) -> Status {
+        self.blame(Party::Client);
+        error
+    }
+
+    /// Returns who is responsible if the request fails now.
+    pub fn blamed(&self) -> Party {
+        self.tracked.as_ref().map_or(Party::Server, |tracked| tracked.attribution.party())
+    }
+
+    /// Records that the request's body does not arrive. Until it resumes, the client is responsible.
+    pub fn upload_stalled(&self) {
+        if let Some(tracked) = &self.tracked {
+            tracked.attribution.upload_stalled();
+        }
+    }
+
+    /// Records that more of the body has arrived after this wait.
+    pub fn upload_resumed(&self, waited: Duration) {
+        if let Some(tracked) = &self.tracked {
+            tracked.attribution.upload_resumed(waited);
+        }
+    }
+
+    /// Returns the time that the request has waited for its body.
+    pub fn upload_time(&self) -> Duration {
+        self.tracked.as_ref().map_or(Duration::ZERO, |tracked| tracked.attribution.upload_time())
     }
 
     /// Sends a stage's event to the backends.
@@ -284,7 +333,7 @@ impl Recorder {
             _ => Some(SystemTime::now().into()),
         };
         if stage == Stage::ResponseComplete {
-            record.conclude(&mut event, self.latencies.as_deref());
+            record.conclude(&mut event, self.latencies());
         }
         if event.size_of_bodies() <= INLINE {
             return record.auditor.hand_out(&event);

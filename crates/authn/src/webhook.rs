@@ -79,7 +79,11 @@ impl TokenAuthenticator for WebhookTokens {
         let document = json::encode(&self.review(token, wanted));
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_ANSWER };
         let attempt = || self.webhook.call(document.clone(), call);
+        let guard = outbound::UnansweredGuard::new(|| {
+            tracing::error!("authentication webhook did not respond in time; check the webhook");
+        });
         let answer = self.backoff.retry(attempt, CallError::is_transient).await;
+        guard.disarm();
         let answer = answer.inspect_err(|error| {
             tracing::error!(
                 %error,
@@ -93,7 +97,11 @@ impl TokenAuthenticator for WebhookTokens {
                 TokenError::Unavailable(AuthError::Failed(&error.to_string()).encode())
             }
         })?;
-        let review = read(&answer, self.version).map_err(TokenError::Unavailable)?;
+        let review = read(&answer, self.version).map_err(|why| {
+            // The error may quote the token.
+            tracing::error!("authentication webhook sent no valid TokenReview; check the webhook and its kubeconfig");
+            TokenError::Unavailable(why)
+        })?;
         owner(&review, wanted, &self.audiences)
     }
 }

@@ -79,7 +79,11 @@ impl WebhookAuthorizer {
     async fn ask(&self, spec: Value) -> Result<Answer, CallError> {
         let document = json::encode(&review(self.settings.version, spec));
         let backoff = Backoff::for_webhooks(RETRY_AFTER);
+        let guard = outbound::UnansweredGuard::new(|| {
+            tracing::error!(name = %self.settings.name, "authorization webhook did not respond in time; check the webhook");
+        });
         let answer = backoff.retry(|| self.attempt(&document), CallError::is_transient).await;
+        guard.disarm();
         if let Err(error) = &answer {
             tracing::error!(
                 name = %self.settings.name,

@@ -17,6 +17,8 @@ pub const SLOW_REQUEST: Duration = Duration::from_secs(1);
 pub const SLOW_WRITE: Duration = Duration::from_millis(500);
 /// The latency above which a call to an admission webhook is slow, as in the alert `WebhookSlow`.
 pub const SLOW_WEBHOOK: Duration = Duration::from_secs(1);
+/// How long a caller must have waited for its giving up to count as a failure of what it called.
+pub const UNANSWERED_AFTER: Duration = Duration::from_millis(500);
 /// The time within which outcomes are counted together.
 const STEP: Duration = Duration::from_secs(1);
 /// The time over which causes compete for their places.

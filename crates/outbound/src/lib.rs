@@ -58,6 +58,7 @@ mod small_frames;
 mod spares;
 mod tcp;
 mod tls;
+mod unanswered;
 mod webhook;
 mod webhook_users;
 
@@ -85,5 +86,6 @@ pub use reloading::ReloadingClient;
 pub use resolve::{ResolveError, Resolver, Unavailable};
 pub use service::ServiceRef;
 pub use tls::{ClientError, Identity, Trust};
+pub use unanswered::UnansweredGuard;
 pub use webhook::{Call, Webhook, WebhookHealth, WebhookTarget};
 pub use webhook_users::WebhookUsers;

@@ -100,7 +100,7 @@ impl Exporter {
                     self.losses.not_taken(count);
                     if complained.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
                         complained = Some(Instant::now());
-                        tracing::warn!(
+                        tracing::error!(
                             error,
                             lost = self.losses.total(),
                             "failed to export traces; check the OTLP collector named in --tracing-config-file"

@@ -23,7 +23,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let view = transform::View::of_request(&target.request, &target.entry)?;
     let at = match point_in_time::moment(&target.request)? {
         Some(moment) => ReadAt::Exact(Box::pin(point_in_time::revision(&target.registry, moment)).await?),
-        None => version(&target)?,
+        None => version(&target).map_err(|error| target.request.audit.client_error(error))?,
     };
     let info = &target.request.info;
     traces::event("About to Get from storage", |_| {});
@@ -31,7 +31,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let read = target.registry.get(&info.namespace, &info.name, at);
     let object = target.request.audit.timed(Layer::Storage, span.within(pin!(read))).await;
     drop(span);
-    let object = object.map_err(|status| target.in_own_group(status))?;
+    let object = object.map_err(|status| target.in_own_group(target.read_failed(status)))?;
     let shown = view.object_at(StatusCode::OK, &target.registry, &object, at);
     if object.json_len() <= offload::INLINE {
         return shown.await;

@@ -44,7 +44,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let collection = collection::of(&target.registry);
     let audit = &target.request.audit;
     let span = span::of_cache("cacher.GetList", &target.request, || target.registry.group_resource());
-    let page = audit.timed(Layer::Storage, span.within(pin!(collection.page(&target, &view, &options)))).await?;
+    let page = audit.timed(Layer::Storage, span.within(pin!(collection.page(&target, &view, &options)))).await;
+    let page = page.map_err(|status| target.read_failed(status))?;
     span.event("Filtered items", |a| a.int("count", page.objects.len()));
     drop((span, collection));
     if expiry::follow_change(&mut target, page.meta.revision).await? {

@@ -252,7 +252,8 @@ impl ListOptions {
 fn shard(request: &Request, features: &Features) -> Result<Option<Shard>, Status> {
     let text = request.query.get("shardSelector").filter(|text| !text.is_empty());
     let Some(text) = text.filter(|_| features.enabled(FeatureGate::ShardedListAndWatch)) else { return Ok(None) };
-    let refused = |why: String| Status::unknown_error(format!("invalid shard selector: {why}"));
+    let refused =
+        |why: String| request.audit.client_error(Status::unknown_error(format!("invalid shard selector: {why}")));
     Shard::parse(text).map(Some).map_err(refused)
 }
 

@@ -97,6 +97,16 @@ impl Target {
         status
     }
 
+    /// Returns a read's error, which is the client's if it has asked for a resourceVersion of the future.
+    fn read_failed(&self, status: Status) -> Status {
+        let has_version = self.request.query.get("resourceVersion").is_some_and(|version| !version.is_empty());
+        let causes = status.details.as_ref().map_or(&[][..], |details| &details.causes);
+        if has_version && causes.iter().any(|cause| cause.reason == "ResourceVersionTooLarge") {
+            return self.request.audit.client_error(status);
+        }
+        status
+    }
+
     /// Calls [`Target::after_write`] for a written object.
     async fn after_write_of(&self, dry_run: bool, written: &Written) {
         if self.entry.after_write.is_some() {

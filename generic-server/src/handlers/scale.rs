@@ -153,7 +153,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         let object = target.registry.get(&info.namespace, &info.name, ReadAt::Latest).await?;
         let object = target.registry.decode(&object.json())?;
         let object = target.registry.value_in_version(&target.entry.row, object).await?;
-        let scale = paths.scale_of(&target.entry.row, &object)?;
+        let scale =
+            paths.scale_of(&target.entry.row, &object).map_err(|error| target.request.audit.client_error(error))?;
         return view.answer(&scale);
     }
     let mut warnings = Vec::new();

@@ -64,7 +64,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     if !name.is_empty() && !options.selection.is_of(name) {
         return Err(Status::bad_request("fieldSelector metadata.name doesn't match requested name"));
     }
-    let start = start_of(&options)?;
+    let start = start_of(&options).map_err(|error| target.request.audit.client_error(error))?;
     let asked = if let Start::After(asked) | Start::Initial(ReadAt::NotOlderThan(asked)) = start { asked } else { 0 };
     if expiry::follow_change(&mut target, asked.max(registry.cache().revision())).await? {
         return serve(target).await;

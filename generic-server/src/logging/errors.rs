@@ -21,7 +21,7 @@ use super::{CURRENT, PROTOCOLS};
 /// The fields that name what has failed.
 const NAMES: [&str; 6] = ["issuer", "kind", "location", "name", "plugin", "task"];
 /// The modules whose `error` field comes from the disk, or from a request without credentials.
-const QUOTED: [&str; 2] = ["storage::embedded", "authn::oidc::provider"];
+const QUOTED: [&str; 3] = ["storage::embedded", "authn::oidc::provider", "authn::oidc::keys"];
 /// The modules whose state `status` reads, so that their problems end with the repair.
 const TRACKED: [&str; 2] = ["auth::reload", "backup::schedule"];
 /// The least time between two lines of [`recurring_error`] with one message.

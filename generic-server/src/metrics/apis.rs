@@ -9,11 +9,6 @@ use std::{
 use apimachinery::Str;
 use histograms::recent::{Outcomes, RETENTION};
 
-use crate::{
-    recorded::SentError,
-    response::{Response, sent_status},
-};
-
 /// The number of entries beyond which a name that only the client vouches for counts toward its group version.
 const MAX_ENTRIES: usize = 4096;
 /// The length of a resource and a subresource together, beyond which the same holds.
@@ -42,24 +37,6 @@ pub(super) struct Routed {
     pub(super) operation: ApiOperation,
     /// Whether the resource is known to exist too. An aggregated server is asked for any name.
     pub(super) is_known: bool,
-}
-
-impl Routed {
-    /// Returns whether a 5xx says nothing about the API. It still counts among all requests.
-    pub(super) fn is_excused(&self, response: &Response) -> bool {
-        let ApiOperation { subresource, verb, .. } = &self.operation;
-        match (subresource.as_str(), sent_status(response)) {
-            _ if !self.is_known => false,
-            // A user's own program has answered.
-            ("proxy", None) => response.extensions().get::<SentError>().is_none(),
-            // As upstream, many mistakes in an object get a 500 without a reason, such as a wrong type in an apply. The
-            // faults that get one too have their own checks: conversion, unreadable objects, a full etcd and panics.
-            ("" | "status" | "scale", Some(status)) => {
-                matches!(*verb, "create" | "update" | "patch") && status.code == 500 && status.reason.is_empty()
-            }
-            _ => false,
-        }
-    }
 }
 
 #[derive(Default)]

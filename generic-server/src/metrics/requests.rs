@@ -8,7 +8,7 @@ use std::{
 };
 
 use apimachinery::request::Verb;
-use audit::Recorder;
+use audit::{Party, Recorder};
 use histograms::recent::SLOW_REQUEST;
 use http::{HeaderValue, StatusCode, header::USER_AGENT};
 use prometheus::IntGauge;
@@ -203,9 +203,11 @@ impl RequestGuard {
                 let waited = self.audit.waited().min(elapsed);
                 let own = elapsed.saturating_sub(waited);
                 series.slis(metrics, key).observe(own.as_secs_f64());
-                if key.labels.scope == "resource" && verb != "CONNECT" {
+                if key.labels.scope == "resource" && verb != "CONNECT" && self.audit.blamed() != Party::Client {
                     let text = || format!("{verb} {resource}");
-                    metrics.traffic.latencies().timed(self.received + waited, own, SLOW_REQUEST, text);
+                    let upload = self.audit.upload_time();
+                    let began = self.received + waited + upload;
+                    metrics.traffic.latencies().timed(began, own.saturating_sub(upload), SLOW_REQUEST, text);
                 }
             }
             let is_built_in_stream = self.handler == Handler::BuiltIn && (verb == "WATCH" || subresource == "log");

@@ -7,10 +7,12 @@ use std::{
 };
 
 use apimachinery::Str;
+use audit::{Party, Recorder};
 use auth::User;
 use authn::Refusal;
-use histograms::recent::Outcomes;
+use histograms::recent::{Outcomes, UNANSWERED_AFTER};
 use http::{HeaderValue, StatusCode, header::USER_AGENT};
+use prometheus::IntCounter;
 
 use super::{
     Handler, RequestGuard,
@@ -26,8 +28,6 @@ use crate::{
 };
 
 const STEPS: u64 = MINUTES as u64 * 60 / Traffic::STEP_SECONDS;
-/// How long a client must have waited for its giving up to count as a failure.
-const UNANSWERED_AFTER: Duration = Duration::from_millis(500);
 
 /// One server's requests of the last five minutes.
 pub struct Traffic {
@@ -36,6 +36,8 @@ pub struct Traffic {
     steps: Mutex<Vec<(u64, Counts)>>,
     clients: Clients,
     outcomes: Outcomes,
+    /// The failures among `outcomes`, for alerts.
+    pub(super) failures: IntCounter,
     apis: Apis,
     latencies: Outcomes,
     refusals: Outcomes,
@@ -49,6 +51,11 @@ impl Default for Traffic {
             steps,
             clients: Clients::default(),
             outcomes: Outcomes::default(),
+            failures: IntCounter::new(
+                "apiserver_request_failures_total",
+                "Requests that have failed through this server's fault.",
+            )
+            .expect("a constant name is valid"),
             apis: Apis::default(),
             latencies: Outcomes::default(),
             refusals: Outcomes::default(),
@@ -76,7 +83,7 @@ impl Traffic {
         self.clients.list(self.started.elapsed().as_secs() / 60)
     }
 
-    /// Returns the outcomes, without those of health checks. A failure is a 5xx, or a client that gave up waiting.
+    /// Returns the outcomes, without those of health checks. Only what this server is responsible for is a failure.
     pub fn outcomes(&self) -> &Outcomes {
         &self.outcomes
     }
@@ -86,7 +93,7 @@ impl Traffic {
         self.apis.list()
     }
 
-    /// Returns the requests for single objects. A failure is one that was slow, apart from its queue and its webhooks.
+    /// Returns the requests for single objects. A failure is one that was slow, apart from its upload, queue and webhooks.
     pub fn latencies(&self) -> &Outcomes {
         &self.latencies
     }
@@ -106,6 +113,7 @@ impl Traffic {
         TrafficGuard {
             traffic: self,
             received,
+            recorder: request.audit.clone(),
             agent: request.headers.get(USER_AGENT).cloned(),
             verb: if info.is_resource { info.verb.name() } else { "" },
             target: if info.is_resource { info.resource.clone() } else { info.path.clone() },
@@ -123,6 +131,7 @@ impl Traffic {
 pub(crate) struct TrafficGuard<'a> {
     traffic: &'a Traffic,
     received: Instant,
+    recorder: Recorder,
     agent: Option<HeaderValue>,
     verb: &'static str,
     target: Str,
@@ -157,10 +166,16 @@ impl TrafficGuard<'_> {
     pub(crate) fn answered(&mut self, response: &Response, elapsed: Duration) {
         let code = response.status();
         self.response = Some((code, elapsed));
-        if !code.is_server_error() {
+        let has_failed = match code {
+            // This server has accepted the client, so the backend refuses this server's own credentials.
+            StatusCode::UNAUTHORIZED => matches!(self.recorder.blamed(), Party::Aggregated | Party::Kubelet),
+            // An aggregated server authorizes the client, but a kubelet authorizes this server.
+            StatusCode::FORBIDDEN => self.recorder.blamed() == Party::Kubelet,
+            _ => code.is_server_error(),
+        };
+        if !has_failed {
             return self.record(elapsed, None);
         }
-        self.routed.take_if(|routed| routed.is_excused(response));
         let message = match (sent_status(response), response.extensions().get::<SentError>()) {
             _ if self.is_confidential => "the message is not shown, because it may quote credentials".into(),
             (Some(status), _) => status.message.as_str().into(),
@@ -176,12 +191,17 @@ impl TrafficGuard<'_> {
             return;
         }
         let (outcomes, now) = (&self.traffic.outcomes, self.received + elapsed);
+        let party = self.recorder.blamed();
         if let Some(routed) = &self.routed {
+            let error = if matches!(party, Party::Client | Party::Monitored) { None } else { error };
             self.traffic.apis.record(routed, now, error);
         }
         match error {
-            Some(error) => outcomes.failed(now, error, format!("{} {}", self.verb, self.target).trim_start()),
-            None => outcomes.succeeded(now),
+            Some(error) if party == Party::Server => {
+                self.traffic.failures.inc();
+                outcomes.failed(now, error, format!("{} {}", self.verb, self.target).trim_start());
+            }
+            _ => outcomes.succeeded(now),
         }
     }
 }

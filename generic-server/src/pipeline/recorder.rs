@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use ::audit::Layer;
+use ::audit::{Layer, Party};
 use apimachinery::{Str, meta::status::Status};
 use auth::Decision;
+use histograms::recent::UNANSWERED_AFTER;
 
 use super::{Pipeline, Stop, audit, trace::Trace};
 use crate::{
@@ -157,6 +158,9 @@ impl<'a> StepRecorder<'a> {
         is_negotiated: bool,
     ) -> Option<audit::Answered> {
         let is_late = || self.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        if self.deadline.is_some_and(|deadline| deadline < self.received + UNANSWERED_AFTER) && is_late() {
+            self.counted.audit.blame(Party::Client);
+        }
         match outcome {
             Err(Stop::Status(_)) if is_late() => self.counted.terminated(),
             Err(Stop::Status(status)) if is_of_router(status) => self.counted.unrouted(),

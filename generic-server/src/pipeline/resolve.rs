@@ -29,7 +29,7 @@ static ANONYMOUS: LazyLock<Arc<User>> = LazyLock::new(|| Arc::new(User::anonymou
 pub(super) fn request(
     pipeline: &Pipeline,
     mut parts: Parts,
-    body: RequestBody,
+    mut body: RequestBody,
     received: Instant,
 ) -> Result<Request, Response> {
     mend_headers(&mut parts.headers);
@@ -49,6 +49,8 @@ pub(super) fn request(
         info.forget_selectors();
     }
     let audit_id = audit_id(&parts.headers);
+    let audit = Recorder::new(pipeline.auditor.as_ref(), &audit_id, received);
+    body.report_to(&audit);
     let mut request = Request::from(RequestParts {
         method: parts.method,
         uri: parts.uri,
@@ -57,7 +59,7 @@ pub(super) fn request(
         info,
         user: ANONYMOUS.clone(),
         authorizer: pipeline.authorizer.clone(),
-        audit: Recorder::new(pipeline.auditor.as_ref(), &audit_id, received),
+        audit,
         audit_id,
         deadline: None,
         body: Some(body),

@@ -9,9 +9,10 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
+use audit::Recorder;
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use http_body::{Body, Frame, SizeHint};
@@ -41,6 +42,9 @@ pub struct RequestBody {
     read: Option<Arc<AtomicU64>>,
     /// Its place in a budget, which is only ever dropped.
     _reserved: Option<AssertUnwindSafe<Box<dyn Send + Sync>>>,
+    /// Is told while the client keeps the reader waiting.
+    recorder: AssertUnwindSafe<Recorder>,
+    stalled_since: Option<Instant>,
 }
 
 /// The unread remainder of a body.
@@ -60,21 +64,30 @@ impl RequestBody {
     /// Wraps a body. Also returns the slot for its unread remainder, if there can be one.
     pub(crate) fn new(incoming: Incoming) -> (Self, Option<Arc<Rest>>) {
         let rest = (!incoming.is_end_stream()).then(Arc::<Rest>::default);
-        (
-            RequestBody {
-                incoming: Some(incoming),
-                rest: rest.clone(),
-                whole: Bytes::new(),
-                read: None,
-                _reserved: None,
-            },
-            rest,
-        )
+        let mut body = Self::whole(Bytes::new());
+        body.incoming = Some(incoming);
+        body.rest.clone_from(&rest);
+        (body, rest)
     }
 
     /// Wraps an in-memory body.
     pub(crate) fn whole(bytes: Bytes) -> Self {
-        RequestBody { incoming: None, rest: None, whole: bytes, read: None, _reserved: None }
+        RequestBody {
+            incoming: None,
+            rest: None,
+            whole: bytes,
+            read: None,
+            _reserved: None,
+            recorder: AssertUnwindSafe::default(),
+            stalled_since: None,
+        }
+    }
+
+    /// Reports the waits for the client, if anything is yet to arrive.
+    pub(crate) fn report_to(&mut self, recorder: &Recorder) {
+        if self.rest.is_some() {
+            self.recorder.0 = recorder.clone();
+        }
     }
 
     /// Counts the bytes that are read from now on.
@@ -116,6 +129,12 @@ impl Body for RequestBody {
             let polled = Pin::new(incoming).poll_frame(cx);
             if let Poll::Ready(Some(Ok(frame))) = &polled {
                 self.count(frame);
+            }
+            if matches!(polled, Poll::Pending | Poll::Ready(Some(Err(_)))) {
+                self.stalled_since.get_or_insert_with(Instant::now);
+                self.recorder.upload_stalled();
+            } else if let Some(since) = self.stalled_since.take() {
+                self.recorder.upload_resumed(since.elapsed());
             }
             return polled;
         }

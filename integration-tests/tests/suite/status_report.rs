@@ -1,10 +1,12 @@
 //! `kube-apiserver status`, on real servers with real faults.
 
 mod alerts;
+mod client_mistakes;
 mod credentials;
 mod deletions;
 mod extension_certificates;
 mod members;
+mod parties;
 mod symptoms;
 
 use std::{
@@ -147,14 +149,14 @@ fn planted_problems_are_named() {
 
     // The share of failures must stay high however often the report is asked for.
     for _ in 0..200 {
-        server.request("GET", "/apis/gone.example.com/v1/things", None);
+        let toy = json!({"apiVersion": "example.com/v2", "kind": "Toy", "metadata": {"name": "a"}});
+        server.request("POST", "/apis/example.com/v2/toys", Some(&toy));
     }
 
     let planted = [
-        ["ServerErrors", "requests", "list things, got 503"],
-        ["FailingAPI", "things in gone.example.com/v1", "got 503"],
+        ["ServerErrors", "requests", "create toys, got 500"],
+        ["FailingAPI", "toys in example.com/v2", "conversion webhook"],
         ["FailingAPI", "secrets in v1", "not shown"],
-        ["FailingAPI", "selfsubjectreviews", "got 504"],
         ["Backup", "--backup-dir", "No backup has succeeded"],
         ["Certificate", "kubelet-ca", "expired"],
         ["AdmissionWebhook", "closed.example.com", "failed to call webhook: Post"],

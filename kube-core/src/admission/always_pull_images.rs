@@ -35,7 +35,7 @@ impl Admission for AlwaysPullImages {
         }
         let found: Vec<String> = faults(pod).iter().map(|fault| a.forbidden(pod, fault).message).collect();
         // Upstream does not report aggregated errors as Forbidden, even if there is only one.
-        if found.is_empty() { Ok(()) } else { Err(Status::new(500, "", aggregated(found))) }
+        if found.is_empty() { Ok(()) } else { Err(a.audit.client_error(Status::new(500, "", aggregated(found)))) }
     }
 }
 

@@ -141,8 +141,15 @@ impl ImagePolicy {
         let document = json::encode(&review);
         let call = Call { timeout: TIMEOUT, limit: MAX_ANSWER };
         let attempt = || self.settings.webhook.call(document.clone(), call);
-        let body = Backoff::for_webhooks(self.settings.backoff).retry(attempt, CallError::is_transient).await?;
-        read(&body).map_err(CallError::of_answer)
+        let guard = outbound::UnansweredGuard::new(|| {
+            tracing::error!("image policy webhook did not respond in time; check the webhook");
+        });
+        let body = Backoff::for_webhooks(self.settings.backoff).retry(attempt, CallError::is_transient).await;
+        guard.disarm();
+        body.and_then(|body| read(&body).map_err(CallError::of_answer)).inspect_err(|error| {
+            let fails_open = self.settings.default_allow;
+            tracing::error!(%error, fails_open, "image policy webhook failed; check the webhook and its kubeconfig");
+        })
     }
 }
 
@@ -168,9 +175,8 @@ impl Admission for ImagePolicy {
                     self.answers.insert(key.as_ref(), answer.clone(), ttl);
                     answer
                 }
-                Err(error) if self.settings.default_allow => {
+                Err(_) if self.settings.default_allow => {
                     a.annotate(Level::Metadata, format!("{AUDIT_PREFIX}failed-open"), "true");
-                    tracing::info!(%error, "image policy webhook failed, failing open (defaultAllow)");
                     return Ok(());
                 }
                 Err(error) => return Err(a.forbidden(pod, error)),

@@ -64,7 +64,7 @@ impl RuntimeClass {
     async fn class_of(&self, a: &Attributes<'_>, pod: &Value) -> Result<Option<Value>, Status> {
         let Some(name) = pod.str_at(&["spec", "runtimeClassName"]) else { return Ok(None) };
         if let Some(why) = apimachinery::meta::names::unaskable_name(name) {
-            return Err(Status::unknown_error(why));
+            return Err(a.audit.client_error(Status::unknown_error(why)));
         }
         let Some(class) = self.classes.find("", name).await? else {
             let shown = apimachinery::meta::go_text::quote(name);

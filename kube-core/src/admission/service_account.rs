@@ -89,7 +89,7 @@ impl Admission for ServiceAccount {
         }
         let account = self.account_of(a, pod).await?;
         // Upstream does not report this as Forbidden.
-        mountable_secrets::check_ephemeral(&account, pod).map_err(|why| Status::new(500, "", why))
+        mountable_secrets::check_ephemeral(&account, pod).map_err(|why| a.audit.client_error(Status::new(500, "", why)))
     }
 }
 

@@ -109,7 +109,7 @@ impl Admission for TolerationLimits {
         let why = format!(
             "pod tolerations (possibly merged with namespace default tolerations) conflict with its {whose} whitelist"
         );
-        Err(Status::new(500, "", why))
+        Err(a.audit.client_error(Status::new(500, "", why)))
     }
 }
 

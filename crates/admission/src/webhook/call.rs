@@ -6,9 +6,12 @@ use std::{
 };
 
 use apimachinery::{Str, Value, meta::status::Status};
-use generic_server::{audit, response::deadline_exceeded};
+use generic_server::{
+    audit::{self, Party},
+    response::deadline_exceeded,
+};
 use outbound::Call;
-use registry::resource::Resource;
+use registry::admission::Attributes;
 use traces::Span;
 
 use crate::{
@@ -17,6 +20,7 @@ use crate::{
     webhook::{
         Target, Webhooks, review,
         review::{Answer, Unreadable},
+        source::Hook,
     },
 };
 
@@ -81,6 +85,7 @@ impl Drop for PendingCall<'_> {
             format!("{} {}", a.operation.name(), a.row.plural)
         });
         if !self.has_ended {
+            a.audit.blame(Party::Webhook);
             self.webhooks.metrics.called(&hook.name, self.webhooks.kind, a.operation, hook.fail, 503, took);
         }
     }
@@ -159,12 +164,14 @@ impl Webhooks {
         begun: Instant,
     ) -> bool {
         let (hook, operation) = (target.hook, found.subject.a.operation);
-        record(&hook.client, found.subject.a.row, result.as_ref().err());
+        record(hook, found.subject.a, result.as_ref().err());
         let ignored = matches!(result, Err(Failure::Call(..) | Failure::Unanswered(_))) && !hook.fail;
         let (error, code) = result.as_ref().err().map_or(("", 200), Failure::label);
         let rejected = result.is_err() && !ignored;
         self.metrics.called(&hook.name, self.kind, operation, rejected, code, begun.elapsed());
         if rejected {
+            let is_denial = matches!(result, Err(Failure::Rejected(_)));
+            found.subject.a.audit.blame(if is_denial { Party::Monitored } else { Party::Webhook });
             self.metrics.rejected(&hook.name, self.kind, operation, error, code);
         }
         if let (Err(Failure::Call(why, _) | Failure::Unanswered(why)), true) = (result, ignored) {
@@ -179,20 +186,27 @@ impl Webhooks {
     }
 }
 
-/// Records whether a webhook works, after a call for an object of `row`.
-fn record(webhook: &outbound::Webhook, row: &Resource, failure: Option<&Failure>) {
+/// Records whether a webhook works, after a call.
+fn record(hook: &Hook, a: &Attributes<'_>, failure: Option<&Failure>) {
+    const HIDDEN: &str = "its response was an error or invalid, and is not shown because it may quote credentials";
+    let is_confidential = || a.row.strategy.is_confidential() || is_review(a.row);
     let error = match failure {
-        None | Some(Failure::Rejected(_)) => None,
+        Some(Failure::Rejected(status)) if status.code >= 500 => {
+            hook.crashes.extend(a, if is_confidential() { HIDDEN } else { &status.message });
+            None
+        }
+        None | Some(Failure::Rejected(_)) => {
+            hook.crashes.end(a);
+            None
+        }
         Some(Failure::Unanswered(why)) => Some(why.as_str()),
         // The request was at fault, and no call was made.
         Some(Failure::Broken(status)) if status.code != 500 => return,
-        Some(_) if row.strategy.is_confidential() || is_review(row) => {
-            Some("its response was an error or invalid, and is not shown because it may quote credentials")
-        }
+        Some(_) if is_confidential() => Some(HIDDEN),
         Some(Failure::Call(why, _)) => Some(why.as_str()),
         Some(Failure::Broken(status)) => Some(status.message.as_str()),
     };
-    webhook.record(error);
+    hook.client.record(error);
 }
 
 /// Returns the timeout of a call: the webhook's own or what is left of the request's, rounded up to whole seconds.

@@ -36,6 +36,11 @@ impl std::panic::UnwindSafe for WebhookState {}
 impl std::panic::RefUnwindSafe for WebhookState {}
 
 impl WebhookState {
+    /// Describes the writes that it keeps denying with a 5xx code, if there are any.
+    pub fn crash(&self) -> Option<String> {
+        self.hook.crashes.describe()
+    }
+
     /// Returns the client that calls it.
     pub fn client(&self) -> &outbound::Webhook {
         &self.hook.client

@@ -7,6 +7,7 @@
 
 mod annotations;
 mod call;
+mod crashes;
 mod inventory;
 mod metrics;
 mod mutating;

@@ -52,6 +52,7 @@ pub(super) struct Hook {
     pub(super) client: outbound::Webhook,
     /// Its recent calls. A failure is a slow one.
     pub(super) latencies: histograms::recent::Outcomes,
+    pub(super) crashes: super::crashes::Crashes,
     _series: Owner,
 }
 
@@ -73,6 +74,7 @@ impl Hook {
             timeout: seconds.map_or(TIMEOUT, Duration::from_secs),
             review: versions.iter().filter_map(Value::as_str).find_map(Version::of),
             latencies: histograms::recent::Outcomes::default(),
+            crashes: Default::default(),
             client: outbound::Webhook::of_config_as(
                 webhook.get("clientConfig").unwrap_or(&Value::Null),
                 callers.services.clone(),

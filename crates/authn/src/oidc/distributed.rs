@@ -79,6 +79,11 @@ impl DistributedClaims {
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_DOCUMENT };
         let claim = go_text::quote(&self.claim);
         let found = outbound::get(&self.client.current(), url, token, call).await;
+        // A refusal is about the user's own access token.
+        if !found.as_ref().is_ok_and(|found| found.status < 500) {
+            let issuer = self.verification.issuer.as_str();
+            tracing::error!(issuer, "failed to fetch a distributed OIDC claim; check the endpoint that tokens name");
+        }
         let found = found.map_err(|why| format!("while getting distributed claim {claim}: {why}"))?;
         if !(200..=226).contains(&found.status) {
             let status = found.status_line();

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
+    Str,
     config::{list, named, object, unmarshal},
     schema::{Field, Schema},
 };
@@ -30,6 +31,7 @@ struct KeySet {
 
 /// A key set fetched from a URL.
 pub(super) struct RemoteKeys {
+    issuer: Str,
     url: String,
     client: ReloadingClient,
     metrics: IssuerMetrics,
@@ -39,8 +41,9 @@ pub(super) struct RemoteKeys {
 }
 
 impl RemoteKeys {
-    pub(super) fn new(url: String, client: ReloadingClient, metrics: IssuerMetrics) -> Arc<Self> {
+    pub(super) fn new(issuer: Str, url: String, client: ReloadingClient, metrics: IssuerMetrics) -> Arc<Self> {
         Arc::new(RemoteKeys {
+            issuer,
             url,
             client,
             metrics,
@@ -80,7 +83,18 @@ impl RemoteKeys {
                 return Err("oidc: keys were fetched too often, try again later".to_owned());
             }
             let keys = self.clone();
-            Ok(async move { keys.get().await.inspect(|found| keys.cached.store(found.clone())) })
+            Ok(async move {
+                let fetched = keys.get().await;
+                match &fetched {
+                    Ok(found) => keys.cached.store(found.clone()),
+                    Err(error) => tracing::error!(
+                        issuer = keys.issuer.as_str(),
+                        error,
+                        "failed to fetch the OIDC provider's signing keys (JWKS); check its jwks_uri"
+                    ),
+                }
+                fetched
+            })
         };
         self.flight.join(begin).await?.unwrap_or_else(|| Err("the request was canceled".to_owned()))
     }

@@ -83,7 +83,11 @@ impl Provider {
 
     /// Fetches the discovery document and the keys anew, without using them.
     pub(super) async fn probe(&self) -> Result<(), String> {
-        RemoteKeys::new(self.discover().await?, self.client.clone(), self.metrics.clone()).prefetch().await
+        self.keys_at(self.discover().await?).prefetch().await
+    }
+
+    fn keys_at(&self, url: String) -> Arc<RemoteKeys> {
+        RemoteKeys::new(self.issuer.clone(), url, self.client.clone(), self.metrics.clone())
     }
 
     async fn find(self: Arc<Self>) {
@@ -91,8 +95,8 @@ impl Provider {
         loop {
             match self.discover().await {
                 Ok(url) => {
-                    let keys = RemoteKeys::new(url, self.client.clone(), self.metrics.clone());
-                    return self.refresh(self.keys.get_or_init(|| keys)).await;
+                    let keys = self.keys_at(url);
+                    return Self::refresh(self.keys.get_or_init(|| keys)).await;
                 }
                 Err(error) => {
                     tracing::error!(
@@ -109,16 +113,10 @@ impl Provider {
     }
 
     /// Fetches the keys again and again. After a failure, the previous ones stay in use.
-    async fn refresh(&self, keys: &Arc<RemoteKeys>) {
+    async fn refresh(keys: &Arc<RemoteKeys>) {
         loop {
-            if let Err(error) = keys.prefetch().await {
-                tracing::warn!(
-                    issuer = self.issuer.as_str(),
-                    error,
-                    "failed to fetch the OIDC provider's signing keys (JWKS); check its jwks_uri"
-                );
-            }
-            tokio::time::sleep(REFRESH_INTERVAL).await;
+            let delay = if keys.prefetch().await.is_ok() { REFRESH_INTERVAL } else { RETRY_INTERVAL };
+            tokio::time::sleep(delay).await;
         }
     }
 

@@ -42,6 +42,7 @@ use crate::{
     service::Services,
     tcp::host_and_port,
     tls::{ClientError, Identity, Trust},
+    unanswered::UnansweredGuard,
 };
 
 /// The maximum retries when a webhook asks to retry later (same as client-go).
@@ -180,7 +181,9 @@ impl Webhook {
         annotate: Annotate<'_>,
     ) -> Result<Bytes, CallError> {
         let (document, begun) = (document.into(), Instant::now());
+        let guard = UnansweredGuard::new(|| self.record(Some("no response before the client gave up")));
         let answer = self.call_patiently(document, call, annotate).await;
+        guard.disarm();
         metrics::took(&Method::POST, &self.shown_host, begun.elapsed());
         if let Ok(answer) = &answer {
             metrics::received(&Method::POST, &self.shown_host, answer.len());

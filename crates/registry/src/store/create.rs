@@ -21,7 +21,7 @@ use super::{
     Change, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     consult::Turn,
-    guaranteed_update::{Attempt, is_too_large},
+    guaranteed_update::{Attempt, Failure, is_too_large},
     metadata,
     reserve::HeldReservation,
     validate,
@@ -65,6 +65,7 @@ impl Registry {
     ) -> Result<Written, Status> {
         match self.create_with(write, object, None, notation).await? {
             Attempt::Done(written) => Ok(written),
+            Attempt::Failed(Failure::TooLarge, status) => Err(write.audit.client_error(*status)),
             Attempt::Failed(_, status) => Err(*status),
             Attempt::Conflict(_) => unreachable!("only an update is told of a conflict"),
         }
@@ -103,7 +104,7 @@ impl Registry {
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
         if change.is_some() {
             // The object is created whatever its resourceVersion, but the value must parse.
-            metadata::asked_version(&object).map_err(Status::unknown_error)?;
+            metadata::asked_version(&object).map_err(|why| write.audit.client_error(Status::unknown_error(why)))?;
             // Differs: upstream stores a renamed object under the name in the path.
             check_name(&object, &name)?;
             metadata::wipe_deletion(&mut object);
@@ -212,7 +213,8 @@ impl Registry {
         // Upstream leaves this to the store, which a dry run does not reach, and which ignores an invalid value.
         if !write.options.dry_run {
             if change.is_none() && matches!(metadata::asked_version(&object), Ok(1..)) {
-                return Err(Status::unknown_error("resourceVersion should not be set on objects to be created"));
+                let why = "resourceVersion should not be set on objects to be created";
+                return Err(write.audit.client_error(Status::unknown_error(why)));
             }
             metadata::metadata_mut(&mut object).retain(|key, _| !matches!(key, "resourceVersion" | "selfLink"));
         }

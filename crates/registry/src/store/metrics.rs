@@ -12,7 +12,7 @@ use bytes::Bytes;
 use histograms::{
     Histogram, HistogramVec, LATENCY_BUCKETS,
     owned::{Owner, Owners, Removable},
-    recent::{Outcomes, SLOW_WRITE},
+    recent::{Outcomes, SLOW_WRITE, UNANSWERED_AFTER},
 };
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry as Prometheus};
 use server_local::ServerLocal;
@@ -65,7 +65,7 @@ pub fn register_storage_operations(registry: &Prometheus) {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct RecentOperations {
-    /// All operations. A failure is what `etcd_request_errors_total` counts.
+    /// All operations. A failure is what `etcd_request_errors_total` counts, unless its caller hardly waited.
     pub outcomes: Outcomes,
     /// The writes. A failure is a slow one.
     pub latencies: Outcomes,
@@ -114,6 +114,7 @@ struct Running<'a> {
     operation: Operation,
     resource: &'a str,
     since: Instant,
+    has_ended: bool,
     is_answered: bool,
 }
 
@@ -128,7 +129,9 @@ impl Drop for Running<'_> {
             recent.outcomes.succeeded(self.since + took);
         } else {
             self.series.errors.inc();
-            recent.outcomes.failed(self.since + took, &text(), "");
+            if self.has_ended || took >= UNANSWERED_AFTER {
+                recent.outcomes.failed(self.since + took, &text(), "");
+            }
         }
         if matches!(self.operation, Operation::Create | Operation::Update | Operation::Delete) {
             recent.latencies.timed(self.since, took, SLOW_WRITE, text);
@@ -156,9 +159,16 @@ impl Measured {
                 durations: FAMILIES.get().durations.with_label_values(&labels),
             }
         });
-        let mut running =
-            Running { series, operation, resource: &self.resource, since: Instant::now(), is_answered: false };
+        let mut running = Running {
+            series,
+            operation,
+            resource: &self.resource,
+            since: Instant::now(),
+            has_ended: false,
+            is_answered: false,
+        };
         let result = run.await;
+        running.has_ended = true;
         running.is_answered = !result.as_ref().is_err_and(is_fault);
         drop(running);
         result

@@ -124,7 +124,12 @@ impl Registry {
     ) -> Result<HeldReservation, Status> {
         let reservation = match &self.reserve {
             Some(pools) if write.subresource == pools.subresource() => {
-                Some(pools.reserve(new, old, write.options.dry_run).await?)
+                let reserved = pools.reserve(new, old, write.options.dry_run).await;
+                // A pool gives its own faults a reason. Upstream gives none to a port that an object repeats.
+                if reserved.as_ref().is_err_and(|error| error.reason.is_empty()) {
+                    write.audit.blame(audit::Party::Client);
+                }
+                Some(reserved?)
             }
             _ => None,
         };

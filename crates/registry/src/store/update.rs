@@ -12,7 +12,7 @@ use apimachinery::{
     value::Path,
 };
 use async_trait::async_trait;
-use audit::Layer;
+use audit::{Layer, Party};
 use bytes::Bytes;
 use traces::Span;
 
@@ -109,7 +109,11 @@ impl Registry {
         let warned = write.warnings.len();
         loop {
             write.warnings.truncate(warned); // keep only the last attempt's warnings
+            write.audit.blame(Party::Server); // and its responsible party
             let attempt = self.attempt(write, update, guaranteed.state()).await;
+            if is_too_large(&attempt) {
+                write.audit.blame(Party::Client);
+            }
             let may_forget = !update.forgets_managers && !update.change.tracks_fields();
             if is_too_large(&attempt) && may_forget {
                 update.forgets_managers = true;
@@ -136,7 +140,10 @@ impl Registry {
 
     async fn create_by_update(&self, write: &mut Write<'_>, update: &Update<'_>) -> Result<Attempt<Written>, Status> {
         let Update { name, change, .. } = *update;
-        let Some(object) = change.apply(None, write.warnings).await? else { return Err(self.not_found(name)) };
+        let applied = change.apply(None, write.warnings).await;
+        let Some(object) = applied.map_err(|error| write.audit.client_error(error))? else {
+            return Err(self.not_found(name));
+        };
         if !change.tracks_fields() {
             self.check_uid(write, name, &object, "")?;
         }
@@ -152,7 +159,8 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let Update { name, change, .. } = *update;
         let old_versioned = self.value_in_version(write.row, current.value.clone()).await?;
-        let Some(mut new) = change.apply(Some(&old_versioned), write.warnings).await? else {
+        let applied = change.apply(Some(&old_versioned), write.warnings).await;
+        let Some(mut new) = applied.map_err(|error| write.audit.client_error(error))? else {
             return Err(self.not_found(name));
         };
         self.check_size(&new)?;
@@ -198,7 +206,7 @@ impl Registry {
         }
         metadata::note_repeated_owners(&mut new, metadata::AFTER_ADMISSION, write.warnings);
         change.admitted(&mut new, &old_versioned)?;
-        self.check_version(name, &mut new, current)?;
+        self.check_version(name, &mut new, current).map_err(|error| write.audit.client_error(error))?;
         self.keep_in_place(write, &mut new)?;
         let mut new = self.in_version_of_rules(write.row, new, mutated.as_ref()).await?;
         let old = if self.row.built_in { &current.value } else { &old_versioned };
@@ -256,7 +264,9 @@ impl Registry {
         self.admission.validate(&attributes, &new, write.warnings).await?;
         drop(new); // lets encoding change the final state in place
         traces::event("About to Encode", |_| {});
-        deletion.map_or(Ok(()), |deletion| deletion.check_conversion(write.row))?;
+        deletion
+            .map_or(Ok(()), |deletion| deletion.check_conversion(write.row))
+            .map_err(|error| write.audit.client_error(error))?;
         // What deletes a custom resource is never stored, so the client gets it back with all of its version's fields.
         let unconverted = (metadata::is_deleting(old) && write.row.is_of_crd()).then(|| to_store.clone());
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;

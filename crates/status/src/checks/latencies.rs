@@ -16,7 +16,7 @@ pub(super) const PERCENTILE: u64 = 99;
 
 pub(crate) fn check(traffic: &Traffic, window: Duration, report: &mut Report) {
     if let Some(message) = describe(traffic.latencies(), SLOW_REQUEST, window) {
-        let step = "Check the server's CPU use, its busiest clients and the store's latency. Slow uploads count too.";
+        let step = "Check the server's CPU use, its busiest clients and the store's latency.";
         report.add(Problem::new("SlowRequests", "requests for single objects", message, step));
     }
     if let Some(message) = describe(&registry::recent_operations().latencies, SLOW_WRITE, window) {

@@ -23,6 +23,12 @@ pub(crate) fn check(
     let mut counts = WebhookCounts::default();
     for webhook in admission.iter().flatten() {
         let WebhookState { kind, configuration, name, fails_closed, health, outcomes, .. } = webhook;
+        if let Some(crash) = webhook.crash() {
+            counts.failing += 1;
+            let step = format!("Read the log of its server, or remove it from the {kind} {configuration}.");
+            report.add(Problem::new("AdmissionWebhook", name.as_str(), crash, step));
+            continue;
+        }
         let Some(failure) = count(health, outcomes, window, &mut counts) else {
             if let Some(message) = latencies::describe(&webhook.latencies, SLOW_WEBHOOK, window) {
                 let step = format!("Scale up its server, or narrow its rules in the {kind} {configuration}.");

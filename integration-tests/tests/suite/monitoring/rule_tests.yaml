@@ -20,8 +20,10 @@ tests:
       - {series: 'apiserver_request_total{job="apiserver", instance="bad", code="500"}', values: 0+3x30}
       - {series: 'apiserver_other_request_total{job="apiserver", instance="bad", code="503"}', values: 0+3x30}
       - {series: 'apiserver_request_total{job="apiserver", instance="bad", code="200"}', values: 0+94x30}
-      - {series: 'apiserver_request_total{job="apiserver", instance="good", code="503"}', values: 0+4x30}
-      - {series: 'apiserver_request_total{job="apiserver", instance="good", code="404"}', values: 0+96x30}
+      - {series: 'apiserver_request_total{job="apiserver", instance="good", code="503"}', values: 0+40x30}
+      - {series: 'apiserver_request_failures_total{job="apiserver", instance="bad"}', values: 0+6x30}
+      - {series: 'apiserver_request_failures_total{job="apiserver", instance="good"}', values: 0+4x30}
+      - {series: 'apiserver_request_total{job="apiserver", instance="good", code="404"}', values: 0+60x30}
     promql_expr_test:
       - {expr: *firing, eval_time: 10m}
       - expr: *firing
@@ -192,6 +194,30 @@ tests:
   - interval: 1m
     input_series:
       - *up
+      - series: 'apiserver_admission_webhook_request_total{job="apiserver", instance="bad", code="500",
+          rejected="true"}'
+        values: 0+9x30
+      - series: 'apiserver_admission_webhook_request_total{job="apiserver", instance="bad", code="200",
+          rejected="false"}'
+        values: 50x30
+      - series: 'apiserver_admission_webhook_request_total{job="apiserver", instance="strict", code="500",
+          rejected="true"}'
+        values: 0+9x30
+      - series: 'apiserver_admission_webhook_request_total{job="apiserver", instance="strict", code="200",
+          rejected="false"}'
+        values: 0+1x30
+      - series: 'apiserver_admission_webhook_request_total{job="apiserver", instance="once", code="500",
+          rejected="true"}'
+        values: 0 0 20x28
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m}
+      - expr: *firing
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="WebhookFailing", instance="bad"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - *up
       - {series: 'apiserver_admission_webhook_fail_open_count{job="apiserver", instance="bad"}', values: 0+1x30}
       - {series: 'apiserver_admission_webhook_fail_open_count{job="apiserver", instance="once"}', values: 0 0 1x28}
     promql_expr_test:
@@ -259,7 +285,9 @@ tests:
   - interval: 1m
     input_series:
       - *up
-      - {series: 'aggregator_request_total{job="apiserver", instance="bad", group="a", code="503"}', values: 0+6x30}
+      - {series: 'aggregator_request_total{job="apiserver", instance="bad", group="a", code="503"}', values: 0+3x30}
+      - {series: 'aggregator_request_total{job="apiserver", instance="bad", group="a", code="401"}', values: 0+3x30}
+      - {series: 'aggregator_request_total{job="apiserver", instance="bad", group="a", code="200"}', values: 0+94x30}
       - {series: 'aggregator_request_total{job="apiserver", instance="bad", group="b", code="200"}', values: 0+900x30}
       - {series: 'aggregator_request_total{job="apiserver", instance="good", code="503"}', values: 0+4x30}
       - {series: 'aggregator_request_total{job="apiserver", instance="good", code="404"}', values: 0+96x30}

@@ -2,7 +2,7 @@
 
 use std::{thread::sleep, time::Duration};
 
-use integration_tests::{Answer, Connection, Etcd, Server, Webhook, send, tls_config};
+use integration_tests::{Answer, Connection, Etcd, Server, Webhook, tls_config};
 use serde_json::json;
 
 use super::{
@@ -15,25 +15,6 @@ const SLOW: Duration = Duration::from_millis(1200);
 
 fn create(server: &Server, query: &str) -> u16 {
     server.request("POST", &format!("{MAPS}{query}"), Some(&json!({"metadata": {"generateName": "a"}}))).status
-}
-
-#[test]
-fn subresource_is_judged_alone() {
-    const SERVICES: &str = "/api/v1/namespaces/default/services";
-    let server = Server::start();
-    server.made(SERVICES, json!({"metadata": {"name": "empty"}, "spec": {"ports": [{"port": 80}]}}));
-    server.made("/api/v1/namespaces/default/endpoints", json!({"metadata": {"name": "empty"}}));
-    let mut connection = Connection::open(server.port(), &tls_config());
-    let mut get = |path| connection.ask(&format!("GET {SERVICES}/{path}"), "Authorization: Bearer admintoken\r\n");
-    (0..150).for_each(|_| assert_eq!(get("empty"), 200));
-    (0..3).for_each(|_| assert_eq!(get("empty/proxy/"), 503));
-    let (path, typo) = (format!("{MAPS}/a?fieldManager=a"), "apiVersion: v1\nkind: ConfigMap\ndata: {a: 1}");
-    for _ in 0..3 {
-        let reply = send(server.port(), "PATCH", &path, "application/apply-patch+yaml", typo.as_bytes());
-        assert_eq!(reply.expect("a response").status, 500, "a client's mistake, which is not reported");
-    }
-    expect(&server, &[["FailingAPI", "services/proxy in v1 (3 of 3", "no endpoints"]]);
-    recovers(&server);
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(super) fn file_flag(server: &Server, flag: &str, content: &str) -> String {
     format!("--{flag}={}", path.display())
 }
 
-fn webhook_flag(server: &Server, flag: &str, webhook: &Webhook) -> String {
+pub(super) fn webhook_flag(server: &Server, flag: &str, webhook: &Webhook) -> String {
     let cluster = json!({"server": format!("https://localhost:{}", webhook.port()),
         "certificate-authority-data": webhook.bundle()});
     let config = json!({"current-context": "a", "clusters": [{"name": "a", "cluster": cluster}],
@@ -34,7 +34,7 @@ fn webhook_flag(server: &Server, flag: &str, webhook: &Webhook) -> String {
     file_flag(server, flag, &config.to_string())
 }
 
-fn audit_flag(server: &Server, resource: &str) -> String {
+pub(super) fn audit_flag(server: &Server, resource: &str) -> String {
     let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy",
         "rules": [{"level": "Request", "users": ["admin"], "resources": [{"resources": [resource]}]}]});
     file_flag(server, "audit-policy-file", &policy.to_string())
@@ -84,7 +84,7 @@ time.sleep(1)";
                 .expect("it runs")
                 .success()
         );
-        printed(&server, "text").contains("create configmaps, got no response before the client gave up")
+        printed(&server, "text").contains("request got no response before the client gave up")
     });
 }
 
@@ -152,14 +152,7 @@ fn webhook_is_judged_by_its_rate() {
     assert!(run(&server, &["--window=5m"]).status.success(), "{}", printed(&server, "text"));
     (0..40).for_each(|number| call(number % 2 == 0));
     let rate = ["AdmissionWebhook", "configmaps.example.com", "23 of 120 calls failed"];
-    expect(
-        &server,
-        &[
-            rate,
-            ["FailingAPI", "configmaps in v1 (23 of", "failed calling webhook"],
-            ["ServerErrors", "requests", "failed calling webhook"],
-        ],
-    );
+    expect(&server, &[rate, ["FailingAPI", "configmaps in v1 (23 of", "failed calling webhook"]]);
     recovers(&server);
 }
 
@@ -190,7 +183,6 @@ fn echoed_credentials_are_not_reported() {
     expect(
         &server,
         &[
-            ["ServerErrors", "requests", "create secrets"],
             ["FailingAPI", "secrets in v1", "not shown"],
             ["AdmissionWebhook", "secrets.example.com", "not shown"],
             ["LoggedError", "", "authentication webhook"],

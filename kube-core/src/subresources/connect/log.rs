@@ -10,7 +10,8 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::{
-    Body, endpoint::Endpoint, handlers::transform, negotiate::Offer, request::Request, response, response::Response,
+    Body, audit::Party, endpoint::Endpoint, handlers::transform, negotiate::Offer, request::Request, response,
+    response::Response,
 };
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -66,6 +67,7 @@ impl Endpoint for Logs {
         };
         let target = generic_server::proxy::target_of(&request, &url)?;
         request.body = None;
+        request.audit.blame(Party::Kubelet);
         let headers = generic_server::proxy::with_user_agent(HeaderMap::new());
         let answer = generic_server::proxy::forward(client, &mut request, target, headers).await;
         let answer = answer.map_err(|why| Status::unknown_error(format!("Get {url:?}: {why}")))?;

@@ -5,6 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use apimachinery::{Value, compatibility::Change, go_text::quote, meta::status::Status};
 use async_trait::async_trait;
 use generic_server::{
+    audit::Party,
     endpoint::Endpoint,
     proxy::{ForwardError, forward_at, headers_of, refuse_dry_run, target_of, wants_upgrade},
     request::Request,
@@ -42,6 +43,7 @@ struct Location<'a> {
     scheme: &'a str,
     authority: String,
     client: HttpsClient,
+    party: Party,
 }
 
 #[async_trait]
@@ -63,11 +65,14 @@ impl Proxy {
         };
         let mutated_path = admit(registry, request, kind, warnings).await?.as_ref().map(super::options::path);
         let id = request.info.name.clone();
+        // The client has chosen the target, which may well have no endpoints.
+        request.audit.blame(Party::Client);
         let location = match self.what {
             Proxied::Pod => self.pod(&request.info.namespace, &id).await?,
             Proxied::Service => self.service(&request.info.namespace, &id).await?,
             Proxied::Node => self.node(&id).await?,
         };
+        request.audit.blame(location.party);
         let (base, rest) = split_path(request.uri.path(), self.what != Proxied::Node);
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
         // A slash is added only to a request that lacks one, or a mutation that empties the path would never end.
@@ -199,14 +204,19 @@ impl Proxy {
             return Err(Status::bad_request("address not allowed"));
         }
         if port.is_empty() || port == kubelet.port {
-            return Ok(Location { scheme: "https", authority: kubelet.authority(), client: kubelets.client.current() });
+            return Ok(Location {
+                scheme: "https",
+                authority: kubelet.authority(),
+                client: kubelets.client.current(),
+                party: Party::Kubelet,
+            });
         }
         Ok(self.plain(scheme, authority(&kubelet.host, port)))
     }
 
     fn plain(&self, scheme: &str, authority: String) -> Location<'_> {
         let scheme = if scheme == "https" { "https" } else { "http" };
-        Location { scheme, authority, client: self.outlets.plain.clone() }
+        Location { scheme, authority, client: self.outlets.plain.clone(), party: Party::Client }
     }
 }
 

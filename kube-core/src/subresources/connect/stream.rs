@@ -8,6 +8,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::{
+    audit::Party,
     endpoint::Endpoint,
     proxy::{ForwardError, forward_at, headers_of, refuse_dry_run, wants_upgrade},
     request::Request,
@@ -86,6 +87,7 @@ impl Stream {
         let path = with_query(&path, parameters(self.what, &request.query));
         let url = format!("https://{}{path}", kubelet.authority());
         let target = generic_server::proxy::target_of(request, &url)?;
+        request.audit.blame(Party::Kubelet);
         if self.speaks_websocket(&kubelet) && self.is_asked_for(&request.headers) {
             return self.websocket(request, target).await;
         }

@@ -104,7 +104,14 @@ async fn dial(client: HttpsClient, target: Uri) -> Result<Kubelet<Switched>, Dia
     }
     headers.insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
     let failed = |fault| DialError::Request { url: url.clone(), fault };
-    let answer = ask(&client, Method::POST, target, headers).await.map_err(|error| failed(error.into()))?;
+    let answer = ask(&client, Method::POST, target, headers).await;
+    // The client has its 101 already, so no failed request shows this.
+    if matches!(answer.as_ref().map(|answer| answer.status.as_u16()), Err(_) | Ok(401 | 403)) {
+        generic_server::logging::recurring_error(
+            "exec or attach failed, because a kubelet is unreachable or refuses this server's credentials",
+        );
+    }
+    let answer = answer.map_err(|error| failed(error.into()))?;
     if let Some(url) = redirect(&url, &answer) {
         return Err(DialError::Request { url, fault: DialFault::Redirect });
     }

@@ -62,7 +62,8 @@ impl Binding {
         if below_pod && name != asked {
             return Err(Status::bad_request("name in URL does not match name in Binding object"));
         }
-        plainly(&validate(&posted.document, &self.pods.settings().features))?;
+        plainly(&validate(&posted.document, &self.pods.settings().features))
+            .map_err(|error| posted.request.audit.client_error(error))?;
         posted.validate(&self.pods, &self.row, if asked.is_empty() { &name } else { &asked }).await?;
         check_name(&name)?;
         let binding = Meta::of(&posted.document);

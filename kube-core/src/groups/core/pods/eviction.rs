@@ -13,7 +13,7 @@ use apimachinery::{
     object,
 };
 use async_trait::async_trait;
-use generic_server::{endpoint::Endpoint, request::Request, response::Response};
+use generic_server::{audit::Recorder, endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
 
 use super::{conditions, warnings};
@@ -67,10 +67,10 @@ impl Eviction {
             // The options only matter to the deletion, so what comes before it is reported first.
             Err(invalid) => {
                 let trial = trial_options(&posted.document);
-                return Err(self.evict(namespace, &name, &trial).await.err().unwrap_or(invalid));
+                return Err(self.evict(namespace, &name, &trial, &posted.request.audit).await.err().unwrap_or(invalid));
             }
         };
-        let pod = self.evict(namespace, &name, &options).await?;
+        let pod = self.evict(namespace, &name, &options, &posted.request.audit).await?;
         if !options.dry_run {
             // The condition was a status update.
             posted.warnings.extend(warnings::status_addresses(&pod));
@@ -105,7 +105,7 @@ fn propagate_dry_run(posted: &mut CreateOnlyRequest) -> Result<(), Status> {
     } else if !asked.is_empty() && own != asked {
         let own: Vec<&str> = own.iter().filter_map(Value::as_str).collect();
         let why = format!("Non-matching dry-run options in request and content: [All] and [{}]", own.join(" "));
-        return Err(Status::unknown_error(why));
+        return Err(posted.request.audit.client_error(Status::unknown_error(why)));
     }
     Ok(())
 }
@@ -126,11 +126,17 @@ enum Attempt {
 
 impl Eviction {
     /// Evicts a pod, and returns it as it was.
-    async fn evict(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<Value, Status> {
+    async fn evict(
+        &self,
+        namespace: &str,
+        name: &str,
+        options: &DeleteOptions,
+        audit: &Recorder,
+    ) -> Result<Value, Status> {
         let pinned = options.resource_version.is_some();
         let mut last = None;
         for _ in 0..MAX_ATTEMPTS {
-            match self.evict_once(namespace, name, options).await? {
+            match self.evict_once(namespace, name, options, audit).await? {
                 Attempt::Done(pod) => return Ok(pod),
                 Attempt::Again(status) if pinned => return Err(status),
                 Attempt::Again(status) => last = Some(status),
@@ -140,7 +146,13 @@ impl Eviction {
         Err(last.unwrap_or_else(|| Status::timeout("the pod changes too often to be evicted", 10)))
     }
 
-    async fn evict_once(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<Attempt, Status> {
+    async fn evict_once(
+        &self,
+        namespace: &str,
+        name: &str,
+        options: &DeleteOptions,
+        audit: &Recorder,
+    ) -> Result<Attempt, Status> {
         let pod = self.pods.get_value(namespace, name).await?;
         if is_free(&pod) {
             // A pending pod that starts in the meantime becomes subject to its budget.
@@ -158,7 +170,7 @@ impl Eviction {
             _ => {
                 let why =
                     "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
-                return Err(Status::unknown_error(why));
+                return Err(audit.client_error(Status::unknown_error(why)));
             }
         };
         let Some(budget) = budget else {
