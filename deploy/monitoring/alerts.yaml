@@ -15,9 +15,12 @@ groups:
         annotations:
           summary: Prometheus has no API server to scrape.
       - alert: APIServerErrors
-        # Status codes would also count clients' mistakes, and the failures of the servers behind proxies.
+        # Status codes also count clients' mistakes, so they judge only Go replicas and older releases.
         expr: |
-          sum by (instance) (rate(apiserver_request_failures_total{job="apiserver"}[5m]))
+          (sum by (instance) (rate(apiserver_request_failures_total{job="apiserver"}[5m]))
+            or sum by (instance) (
+              rate(apiserver_request_total{job="apiserver", code=~"5.."}[5m])
+                or rate(apiserver_other_request_total{job="apiserver", code=~"5.."}[5m])))
           / sum by (instance) (
             rate(apiserver_request_total{job="apiserver"}[5m])
               or rate(apiserver_other_request_total{job="apiserver"}[5m])) > 0.05

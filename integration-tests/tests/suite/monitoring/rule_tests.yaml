@@ -24,11 +24,15 @@ tests:
       - {series: 'apiserver_request_failures_total{job="apiserver", instance="bad"}', values: 0+6x30}
       - {series: 'apiserver_request_failures_total{job="apiserver", instance="good"}', values: 0+4x30}
       - {series: 'apiserver_request_total{job="apiserver", instance="good", code="404"}', values: 0+60x30}
+      - {series: 'apiserver_request_total{job="apiserver", instance="go", code="500"}', values: 0+6x30}
+      - {series: 'apiserver_request_total{job="apiserver", instance="go", code="200"}', values: 0+94x30}
     promql_expr_test:
       - {expr: *firing, eval_time: 10m}
       - expr: *firing
         eval_time: 12m
-        exp_samples: [{labels: '{alertname="APIServerErrors", instance="bad"}', value: 1}]
+        exp_samples:
+          - {labels: '{alertname="APIServerErrors", instance="bad"}', value: 1}
+          - {labels: '{alertname="APIServerErrors", instance="go"}', value: 1}
 
   - interval: 1m
     input_series:
