@@ -1,12 +1,12 @@
 //! Proxies requests to a remote server. Sends the user's identity in headers, streams bodies both ways, and passes
 //! upgrades through.
 
-use apimachinery::meta::status::Status;
+use apimachinery::{codec::json, meta::status::Status};
 use async_trait::async_trait;
 use auth::User;
 use generic_server::{
     Body,
-    audit::Party,
+    audit::{Party, Recorder},
     endpoint::Endpoint,
     metrics::Terminated,
     pipeline::WatchSeat,
@@ -14,10 +14,18 @@ use generic_server::{
     request::Request,
     response::{Response, text},
 };
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header::LOCATION, uri::PathAndQuery};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri,
+    header::{CONTENT_LENGTH, LOCATION},
+    uri::PathAndQuery,
+};
+use http_body_util::{BodyExt as _, Limited};
 use outbound::ClientSpan;
 
 use crate::{backends::Backend, download::TIMED_OUT, remote_discovery};
+
+/// The length of the longest error that is read to find its cause.
+const MAX_ERROR: usize = 16 << 10;
 
 #[async_trait]
 impl Endpoint for Backend {
@@ -66,8 +74,11 @@ impl Endpoint for Backend {
             self.recheck.notify_one();
         }
         match forwarded.unwrap_or_else(|_| Err(ForwardError::Unreachable(TIMED_OUT.to_owned()))) {
-            Ok(response) => {
+            Ok(mut response) => {
                 span.answered(response.status());
+                if request.method == Method::PATCH && response.status() == StatusCode::INTERNAL_SERVER_ERROR {
+                    response = Box::pin(attribute_patch_error(response, &audit)).await;
+                }
                 self.certificates.answered(host, annotate);
                 let redirects = self.proxied.rejects_redirects && sends_elsewhere(&response);
                 Ok(if redirects { redirected() } else { response.map(|body| body.holding(Box::new(span))) })
@@ -89,6 +100,23 @@ impl Endpoint for Backend {
     fn is_aggregated(&self) -> bool {
         true
     }
+}
+
+/// Blames the client for a Status without a reason, which is how upstream's library refuses a typo in a patch or an apply.
+async fn attribute_patch_error(response: Response, audit: &Recorder) -> Response {
+    let length = response.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse::<usize>().ok());
+    if length.is_none_or(|length| length > MAX_ERROR) {
+        return response;
+    }
+    let (parts, body) = response.into_parts();
+    let bytes = match Limited::new(body, MAX_ERROR).collect().await {
+        Ok(body) => body.to_bytes(),
+        Err(error) => return unreachable(&error.to_string()),
+    };
+    if json::decode(&bytes).is_ok_and(|it| it.str_at(&["kind"]) == Some("Status") && it.get("reason").is_none()) {
+        audit.blame(Party::Client);
+    }
+    Response::from_parts(parts, Body::full(bytes))
 }
 
 /// Returns whether a response is a redirect.

@@ -439,6 +439,10 @@ impl Change for Patch<'_> {
         Ok(Some(object))
     }
 
+    fn is_client_error(&self) -> bool {
+        true
+    }
+
     fn notation(&self) -> Notation {
         self.notation.lock().map(|notation| notation.clone()).unwrap_or_default()
     }

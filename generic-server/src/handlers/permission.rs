@@ -49,6 +49,10 @@ impl Change for Permitted<'_> {
         self.change.apply(current, warnings).await
     }
 
+    fn is_client_error(&self) -> bool {
+        self.change.is_client_error()
+    }
+
     fn notation(&self) -> apimachinery::schema::Notation {
         self.change.notation()
     }

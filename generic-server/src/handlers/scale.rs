@@ -303,6 +303,10 @@ impl Change for SetReplicas<'_> {
         Ok(Some(object))
     }
 
+    fn is_client_error(&self) -> bool {
+        true
+    }
+
     fn scale(&self) -> Option<Value> {
         self.scale.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

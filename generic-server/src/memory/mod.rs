@@ -158,6 +158,10 @@ impl Change for Covered<'_> {
         Ok(object)
     }
 
+    fn is_client_error(&self) -> bool {
+        self.change.is_client_error()
+    }
+
     fn notation(&self) -> apimachinery::schema::Notation {
         self.change.notation()
     }

@@ -218,6 +218,19 @@ impl ExternalSigner {
 
     /// Signs a token with these claims.
     pub(super) async fn sign(self: &Arc<Self>, claims: &Value) -> Result<String, String> {
+        // The status report hides the errors of token requests, so only this names the signer.
+        let report = || {
+            generic_server::logging::recurring_error(
+                "the external JWT signer did not sign a token; check --service-account-signing-endpoint",
+            );
+        };
+        let guard = outbound::UnansweredGuard::new(report);
+        let token = self.request_signature(claims).await;
+        guard.disarm();
+        token.inspect_err(|_| report())
+    }
+
+    async fn request_signature(self: &Arc<Self>, claims: &Value) -> Result<String, String> {
         let payload = BASE64.encode(json::encode(claims));
         let request = SignRequest { claims: payload.clone() };
         let signed: Result<SignResponse, Status> =

@@ -11,7 +11,6 @@ use generic_server::{
     response::deadline_exceeded,
 };
 use outbound::Call;
-use registry::admission::Attributes;
 use traces::Span;
 
 use crate::{
@@ -164,7 +163,7 @@ impl Webhooks {
         begun: Instant,
     ) -> bool {
         let (hook, operation) = (target.hook, found.subject.a.operation);
-        record(hook, found.subject.a, result.as_ref().err());
+        record(hook, found, result.as_ref().err());
         let ignored = matches!(result, Err(Failure::Call(..) | Failure::Unanswered(_))) && !hook.fail;
         let (error, code) = result.as_ref().err().map_or(("", 200), Failure::label);
         let rejected = result.is_err() && !ignored;
@@ -187,16 +186,17 @@ impl Webhooks {
 }
 
 /// Records whether a webhook works, after a call.
-fn record(hook: &Hook, a: &Attributes<'_>, failure: Option<&Failure>) {
+fn record(hook: &Hook, found: &MatchedWrite<'_>, failure: Option<&Failure>) {
     const HIDDEN: &str = "its response was an error or invalid, and is not shown because it may quote credentials";
+    let a = found.subject.a;
     let is_confidential = || a.row.strategy.is_confidential() || is_review(a.row);
     let error = match failure {
         Some(Failure::Rejected(status)) if status.code >= 500 => {
-            hook.crashes.extend(a, if is_confidential() { HIDDEN } else { &status.message });
+            hook.crashes.extend(a, &found.documents.object, if is_confidential() { HIDDEN } else { &status.message });
             None
         }
         None | Some(Failure::Rejected(_)) => {
-            hook.crashes.end(a);
+            hook.crashes.end(a, failure.is_none());
             None
         }
         Some(Failure::Unanswered(why)) => Some(why.as_str()),

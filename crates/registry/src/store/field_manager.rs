@@ -2,7 +2,10 @@
 
 use std::{
     cell::RefCell,
-    sync::{Mutex, atomic::Ordering::SeqCst},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
 };
 
 use apimachinery::{
@@ -348,6 +351,8 @@ pub struct Apply<'a> {
     config: Configuration,
     /// That of the last result, unless it was a new object.
     notation: Mutex<Option<Notation>>,
+    /// Whether a remote conversion has failed in the last merge.
+    has_failed_conversion: AtomicBool,
 }
 
 impl<'a> Apply<'a> {
@@ -366,7 +371,8 @@ impl<'a> Apply<'a> {
             schema::try_apply_defaults(&row.schema, &mut config.object.clone())
                 .map_err(Status::request_entity_too_large)?;
         }
-        Ok(Apply { row, registry, namespace, name, subresource, options, config, notation: Mutex::default() })
+        let (notation, has_failed_conversion) = Default::default();
+        Ok(Apply { row, registry, namespace, name, subresource, options, config, notation, has_failed_conversion })
     }
 
     async fn merged(
@@ -377,6 +383,7 @@ impl<'a> Apply<'a> {
     ) -> Result<Value, Status> {
         let manager = &self.options.field_manager;
         let merge = |siblings: &Siblings<'_>| {
+            self.has_failed_conversion.store(siblings.answers.iter().any(|(_, answer)| answer.is_err()), SeqCst);
             with_write(self.row, siblings, manager, self.subresource, |write| {
                 let (schema, force, mut warnings) = (&self.row.schema, self.options.force, Vec::new());
                 (apply::apply_with_warnings(current, config, schema, write, force, &mut warnings), warnings)
@@ -450,6 +457,10 @@ impl Change for Apply<'_> {
             warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
         }
         Ok(Some(object))
+    }
+
+    fn is_client_error(&self) -> bool {
+        !self.has_failed_conversion.load(SeqCst)
     }
 
     fn notation(&self) -> Notation {

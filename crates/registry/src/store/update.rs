@@ -33,12 +33,22 @@ use crate::{
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
 
+/// Records who has caused a change's error, and returns it.
+fn attributed(error: Status, change: &dyn Change, write: &Write<'_>) -> Status {
+    if change.is_client_error() { write.audit.client_error(error) } else { error }
+}
+
 /// Computes an object's new state from its current one. Called again for each newer state.
 #[async_trait]
 pub trait Change: Send + Sync {
     /// Returns the new state, decoded and defaulted, in the request version. `current` is `None` if the object does not
     /// exist; a change that cannot create it then returns `None`.
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status>;
+
+    /// Returns whether the last error of [`Change::apply`] is the client's mistake, even if its code is 500.
+    fn is_client_error(&self) -> bool {
+        false
+    }
 
     /// Returns whether the change tracks field managers itself, as server-side apply does.
     fn tracks_fields(&self) -> bool {
@@ -141,7 +151,7 @@ impl Registry {
     async fn create_by_update(&self, write: &mut Write<'_>, update: &Update<'_>) -> Result<Attempt<Written>, Status> {
         let Update { name, change, .. } = *update;
         let applied = change.apply(None, write.warnings).await;
-        let Some(object) = applied.map_err(|error| write.audit.client_error(error))? else {
+        let Some(object) = applied.map_err(|error| attributed(error, change, write))? else {
             return Err(self.not_found(name));
         };
         if !change.tracks_fields() {
@@ -160,7 +170,7 @@ impl Registry {
         let Update { name, change, .. } = *update;
         let old_versioned = self.value_in_version(write.row, current.value.clone()).await?;
         let applied = change.apply(Some(&old_versioned), write.warnings).await;
-        let Some(mut new) = applied.map_err(|error| write.audit.client_error(error))? else {
+        let Some(mut new) = applied.map_err(|error| attributed(error, change, write))? else {
             return Err(self.not_found(name));
         };
         self.check_size(&new)?;

@@ -94,3 +94,19 @@ fn only_own_certificates_are_reported() {
     refuse_all(&own);
     expect(&server, &["has expired", "is revoked"].map(|cause| ["RefusedCredentials", "15 requests", cause]));
 }
+
+#[test]
+fn failing_signer_is_named() {
+    const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+    let mut server = Server::prepare();
+    let socket = server.dir().join("signer");
+    let _signer = Signer::start(&socket, &[TokenKey::new("own")]);
+    server.set_arguments(&[
+        &format!("--service-account-signing-endpoint={}", socket.display()),
+        &format!("--service-account-issuer={ISSUER}"),
+    ]);
+    server.run();
+    server.made(ACCOUNTS, json!({"metadata": {"name": "robot"}}));
+    assert_eq!(server.request("POST", &format!("{ACCOUNTS}/robot/token"), Some(&json!({"spec": {}}))).status, 500);
+    expect(&server, &[["LoggedError", "", "external JWT signer"]]);
+}

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use integration_tests::{Answer, Server, WebSocket, Webhook, tls_config};
+use integration_tests::{Answer, Server, WebSocket, Webhook, send, tls_config};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
@@ -37,6 +37,10 @@ fn faulty(fault: Fault) -> Webhook {
         }
         ("/apis/shop.test/v1", _) => Answer::Json(json!({"kind": "APIResourceList", "apiVersion": "v1"})),
         ("/apis" | "/openapi/v2" | "/openapi/v3", _) => Answer::Raw(404, String::new()),
+        ("/apis/shop.test/v1/carts/typo", _) => Answer::Raw(500, json!({"kind": "Status", "code": 500}).to_string()),
+        ("/apis/shop.test/v1/carts/fault", _) => {
+            Answer::Raw(500, json!({"kind": "Status", "code": 500, "reason": "InternalError"}).to_string())
+        }
         (_, Fault::Down) => Answer::Cut,
         (_, Fault::Hung) => Answer::Hang,
         (_, Fault::Failing) => Answer::Raw(500, String::new()),
@@ -194,12 +198,47 @@ fn late_aggregated_server_leaves_no_problem() {
     expect(&server, &[["FailingAPI", "carts in shop.test/v1 (20 of 20", "got 500"]]);
 }
 
+fn apply(server: &Server, path: &str, object: &Value) -> Value {
+    let body = object.to_string();
+    send(server.port(), "PATCH", path, "application/apply-patch+yaml", body.as_bytes()).expect("a response").json()
+}
+
+#[test]
+fn typo_for_aggregated_server_is_no_problem() {
+    let (server, party) = (Server::start(), faulty(Fault::Failing));
+    add_service(&server);
+    add_api_service(&server, &party);
+    server.in_the_end("the API", || server.request("GET", "/apis/shop.test/v1", None).status == 200);
+    (0..3).for_each(|_| assert_eq!(apply(&server, "/apis/shop.test/v1/carts/typo", &json!({}))["code"], 500));
+    expect(&server, &[]);
+    (0..3).for_each(|_| assert_eq!(apply(&server, "/apis/shop.test/v1/carts/fault", &json!({}))["code"], 500));
+    expect(&server, &[["FailingAPI", "carts in shop.test/v1 (3 of 6", "got 500"]]);
+}
+
+#[test]
+fn conversion_outage_in_apply_is_a_failure() {
+    let (server, party) = (Server::start(), faulty(Fault::Failing));
+    server.made(CRDS, definition("lamps", "v1"));
+    let label = |version: &str| {
+        let lamp = json!({"apiVersion": format!("example.com/{version}"), "kind": "Lamp",
+            "metadata": {"name": "a", "labels": {version: "a"}}});
+        apply(&server, &format!("/apis/example.com/{version}/lamps/a?fieldManager={version}"), &lamp)
+    };
+    assert_eq!(label("v2")["kind"], "Lamp");
+    let conversion = json!({"strategy": "Webhook",
+        "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": client_config(&party)}});
+    change(&server, "PATCH", &format!("{CRDS}/lamps.example.com"), Some(json!({"spec": {"conversion": conversion}})));
+    // Only the other manager's fields need the webhook.
+    server.in_the_end("a failure", || label("v1")["code"] == 500);
+    assert_eq!(server.metric("apiserver_request_failures_total") as u64, 1);
+}
+
 #[test]
 fn crash_is_told_from_denials() {
     let server = Server::start();
     let webhook = Webhook::start(&["localhost"], |review| {
         let mut answer = kube_rs::allow(&review);
-        if review["request"]["name"] == "bad" {
+        if review["request"]["name"] != "good" {
             answer["response"]["allowed"] = false.into();
             answer["response"]["status"] = json!({"code": 500, "reason": "InternalError", "message": "panic"});
         }
@@ -214,10 +253,21 @@ fn crash_is_told_from_denials() {
         let path = format!("/api/v1/namespaces/default/{plural}?dryRun=All");
         server.request("POST", &path, Some(&json!({"metadata": {"name": name}}))).status
     };
+    (0..6).for_each(|_| assert_eq!(create("configmaps", "bad"), 500));
+    expect(&server, &[["AdmissionWebhook", "configmaps.example.com", "panic"]]);
+
+    assert_eq!(create("configmaps", "good"), 201);
+    let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "a", "uid": "a", "controller": true});
+    let owned = json!({"metadata": {"generateName": "a", "ownerReferences": [owner]}});
+    for _ in 0..10 {
+        assert_eq!([create("configmaps", "bad"), server.request("POST", MAPS, Some(&owned)).status], [500, 500]);
+    }
+    expect(&server, &[]);
+
     for (plural, other, message) in [("configmaps", "secrets", "panic"), ("secrets", "configmaps", "not shown")] {
         for _ in 0..2 {
             assert_eq!(create(plural, "good"), 201);
-            (0..5).for_each(|_| assert_eq!(create(plural, "bad"), 500));
+            (0..5).for_each(|number| assert_eq!(create(plural, &format!("bad{number}")), 500));
         }
         expect(&server, &[]);
         assert_eq!([create(plural, "bad"), create(other, "good")], [500, 201]);

@@ -10,6 +10,7 @@ use apimachinery::{
         status::Status,
     },
 };
+use generic_server::audit::Recorder;
 use registry::admission::{Attributes, Operation};
 
 use super::{LimitedResource, Quota, evaluator::Evaluator, scopes::Scope};
@@ -43,6 +44,7 @@ pub(super) struct Ask {
     /// Whether the write reports what is already in use, so that it is counted but never refused for exceeding a quota.
     is_status: bool,
     pub(super) dry_run: bool,
+    audit: Recorder,
 }
 
 impl Ask {
@@ -55,6 +57,7 @@ impl Ask {
             old: a.old.filter(|_| a.operation == Operation::Update).cloned(),
             is_status: a.subresource == "status",
             dry_run: a.dry_run,
+            audit: a.audit.clone(),
         }
     }
 
@@ -164,7 +167,7 @@ impl Ask {
             .collect();
         if !uncovered.is_empty() {
             let why = format!("insufficient quota to match these scopes: [{}]", uncovered.join(" "));
-            return Err(Status::unknown_error(why));
+            return Err(self.audit.client_error(Status::unknown_error(why)));
         }
         Ok(())
     }
@@ -221,7 +224,16 @@ mod tests {
     fn ask(evaluator: Evaluator, object: &str, old: Option<&str>) -> Ask {
         let resource = GroupResource::new("", "pods");
         let (object, old) = (value(object), old.map(value));
-        Ask { evaluator, resource, name: "x".into(), object, old, is_status: false, dry_run: false }
+        Ask {
+            evaluator,
+            resource,
+            name: "x".into(),
+            object,
+            old,
+            is_status: false,
+            dry_run: false,
+            audit: Recorder::default(),
+        }
     }
 
     fn pod(cpu: &str) -> String {

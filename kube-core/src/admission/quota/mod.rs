@@ -153,8 +153,6 @@ impl Admission for ResourceQuota {
         a.rounds.hold(Box::new(InFlight::of_server().begin(a.namespace)));
         let ask = Ask::new(a, evaluator, object);
         match tokio::time::timeout(TIMEOUT, self.queue.decide(a.namespace, ask)).await {
-            // Upstream gives no reason to the denial of a limited scope.
-            Ok(Err(denial)) if denial.reason.is_empty() => Err(a.audit.client_error(denial)),
             Ok(decision) => decision,
             Err(_) => Err(Status::internal_error("resource quota evaluation timed out")),
         }
