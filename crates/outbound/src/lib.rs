@@ -58,6 +58,7 @@ mod small_frames;
 mod spares;
 mod tcp;
 mod tls;
+mod unanswered;
 mod webhook;
 mod webhook_users;
 
@@ -73,6 +74,7 @@ pub use client_span::ClientSpan;
 pub use cluster_client::{ClusterClient, WatchLines};
 #[allow(deprecated, reason = "released")]
 pub use compat::{MemberType, check_members, check_response, read_review, read_review_by};
+pub use connector::expiry::expiry_notice_seconds;
 pub use environment::read_environment;
 pub use failure::{CallError, explanation, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};
@@ -84,5 +86,6 @@ pub use reloading::ReloadingClient;
 pub use resolve::{ResolveError, Resolver, Unavailable};
 pub use service::ServiceRef;
 pub use tls::{ClientError, Identity, Trust};
+pub use unanswered::UnansweredGuard;
 pub use webhook::{Call, Webhook, WebhookHealth, WebhookTarget};
 pub use webhook_users::WebhookUsers;
