@@ -91,8 +91,7 @@ impl Informers {
             }
             sleep(Duration::from_secs(1)).await;
         };
-        let wrong: Vec<usize> =
-            stream::iter(&self.states).map(|each| compare(each)).buffer_unordered(64).try_collect().await?;
+        let wrong: Vec<usize> = stream::iter(&self.states).map(compare).buffer_unordered(64).try_collect().await?;
         Ok((wrong.into_iter().sum(), self.states.values().flatten().filter(|state| !lock(state).is_empty()).count()))
     }
 }
