@@ -11,6 +11,9 @@ use flate2::{Compression, write::GzEncoder};
 use super::{BodyError, Joined};
 
 /// Upstream's compression level, the fastest.
+///
+/// The backend is miniz_oxide. zlib-rs 0.6 is 2.7 times as fast on pods at this level, but leaves 99 % of a Helm Secret
+/// instead of 75 %. Its level 2 shrinks those as well, and takes twice as long for them.
 const LEVEL: Compression = Compression::new(1);
 /// The bytes compressed before yielding to other tasks, a fraction of a millisecond's work.
 const TURN: usize = 128 * 1024;

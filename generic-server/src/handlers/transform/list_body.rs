@@ -38,6 +38,7 @@ use crate::{
 };
 
 /// The maximum total size of a list whose encodings are cached with its objects: a page, not everything.
+/// Copies for larger lists would nearly double the memory.
 const KEPT: usize = 4 << 20;
 
 impl View {
