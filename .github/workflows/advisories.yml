@@ -18,4 +18,5 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - run: rustup toolchain install --no-self-update
       - run: bash .ci/deny advisories
