@@ -110,11 +110,11 @@ manual_block() {
         "$(dirname "${BASH_SOURCE[0]}")/../../docs/guides/install.md"
 }
 
-# from_manual TEXT [ARGUMENT]: runs that block on the control plane node.
+# from_manual TEXT: runs that block on the control plane node.
 from_manual() {
     local commands
     commands=$(manual_block "$1")
-    on cp timeout 240 bash -ec "$commands" - "${@:2}"
+    on cp timeout 240 bash -ec "$commands"
 }
 
 # write_patch VERSION: tags this server's image with a version, and saves the guide's patch for that version.
@@ -136,12 +136,12 @@ has_new_mirror_pod() {
     hash=$(mirror_hash) && [ -n "$hash" ] && [ "$hash" != "$1" ]
 }
 
-# swap go|ours [FILE]: replaces replica 0 by new.yaml or that file in /etc/kubernetes, with the guide's script.
+# swap go|ours [FILE]: replaces replica 0 by new.yaml or that file in /etc/kubernetes, with deploy/kubeadm-swap.
 swap() {
     local previous
     retry mirror_hash
     previous=$(mirror_hash)
-    from_manual 'listeners()' "${@:2}"
+    on cp timeout 240 bash -c "$(<"$(dirname "${BASH_SOURCE[0]}")/../../deploy/kubeadm-swap")" - "${2:-new.yaml}"
     runs 0 "$1" >/dev/null || { echo "the script ended before the new pod was ready" >&2; return 1; }
     retry has_new_mirror_pod "$previous"
 }

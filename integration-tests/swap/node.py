@@ -32,7 +32,7 @@ class Node:
         for phase in ("certs all", "kubeconfig admin", "kubeconfig super-admin", "control-plane apiserver"):
             subprocess.run([kubeadm, "init", "phase", *phase.split(), *options], check=True, stdout=subprocess.DEVNULL)
         first = "    - --allow-privileged"
-        self.original = self._moved(self.manifest.read_text()).replace(first, f"    - --anonymous-auth=false\n{first}")
+        self.original = self.moved(self.manifest.read_text()).replace(first, f"    - --anonymous-auth=false\n{first}")
         assert "--anonymous-auth=false" in self.original
         self.manifest.write_text(self.original)
         (self.files / "patches/kube-apiserver+json.yaml").write_text(self.block("op: replace"))
@@ -46,7 +46,11 @@ class Node:
         """Returns the manual's code block that contains a text, with this node's paths."""
         page = (TESTS.parent / "docs/guides/install.md").read_text()
         (block,) = (block for block in re.findall(r"```\w+\n(.*?)```", page, re.DOTALL) if text in block)
-        return self._moved(block)
+        return self.moved(block)
+
+    def moved(self, text: str) -> str:
+        """Returns a text with this node's paths."""
+        return re.sub("/etc/kubernetes|/usr/local/bin|/var/log", lambda path: f"{self.root}{path[0]}", text)
 
     def prepare(self) -> None:
         """Makes the two manifests."""
@@ -79,9 +83,6 @@ class Node:
         assert not (self.files / "previous.yaml").exists(), "the swap is marked as unfinished"
         assert f"image: {image}" in self.manifest.read_text(), "the manifest has another image"
         self.await_answer()
-
-    def _moved(self, text: str) -> str:
-        return re.sub("/etc/kubernetes|/usr/local/bin|/var/log", lambda path: f"{self.root}{path[0]}", text)
 
     def _kubectl(self, kubeconfig: str, arguments: str) -> bool:
         options = [f"--kubeconfig={self.files / kubeconfig}", f"--cache-dir={self.root}/cache", "--request-timeout=20s"]

@@ -1,4 +1,4 @@
-"""Runs the manual's script, and stops it before one of its lines."""
+"""Runs deploy/kubeadm-swap, and stops it before one of its lines."""
 
 import contextlib
 import os
@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from testbed import TESTS
 from testbed.client import until
 
 from .node import TIMEOUT, Node
@@ -32,12 +33,12 @@ class Script:
 
     def __init__(self, node: Node) -> None:
         self.node = node
-        text = node.block("listeners()")
+        text = node.moved((TESTS.parent / "deploy/kubeadm-swap").read_text())
         for long, short in SHORTENED.items():
             assert text.count(long) == 1, long
             text = text.replace(long, short)
         self.lines = text.splitlines()
-        self.path = node.root / "swap.sh"
+        self.path = node.root / "kubeadm-swap"
         self.path.write_text(text)
         self.hook = node.root / "hook.sh"
         self.hook.write_text(HOOK)
@@ -51,7 +52,7 @@ class Script:
 class Run:
     """One run of the script, in a session of its own, as under sshd."""
 
-    def __init__(self, script: Script, *arguments: str, stop_at: int = 0, expires: bool = False) -> None:
+    def __init__(self, script: Script, manifest: str = "new.yaml", *, stop_at: int = 0, expires: bool = False) -> None:
         self._directory = Path(tempfile.mkdtemp(dir=script.node.root))
         (self._directory / "trace").touch()
         environment = os.environ | {
@@ -62,7 +63,7 @@ class Run:
         }
         with (script.node.logs / "terminal.log").open("ab") as log:
             self._shell = subprocess.Popen(
-                ["bash", script.path, *arguments], env=environment, stdout=log, stderr=log, start_new_session=True
+                ["bash", script.path, manifest], env=environment, stdout=log, stderr=log, start_new_session=True
             )
 
     def status(self) -> int:
