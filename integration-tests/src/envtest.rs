@@ -169,7 +169,7 @@ fn api_server_arguments(certificates: &Path, etcd: &str, port: u16) -> Vec<Strin
 
 /// Returns whether the help output lists a flag at the start of a line.
 fn has_flag(program: &Path, flag: &str) -> bool {
-    let output = Command::new(program).arg("--help").output().expect("the program runs");
+    let output = crate::isolated(program).arg("--help").output().expect("the program runs");
     assert!(output.status.success(), "{} --help", program.display());
     let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     let wanted = format!("--{flag}");

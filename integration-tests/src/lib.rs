@@ -35,7 +35,7 @@ pub use kubelet::Kubelet;
 pub use logs::complete_lines;
 pub use proxy::Proxy;
 pub use server::{
-    Server, binary, built, client_path, etcd_binary, free_port, kubectl_path, own_address, with_each_kubectl,
+    Server, binary, built, client_path, etcd_binary, free_port, isolated, kubectl_path, own_address, with_each_kubectl,
     with_socket,
 };
 pub use tokens::{Issuer, Mood, TokenKey, claims, current};

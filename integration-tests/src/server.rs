@@ -1,6 +1,7 @@
 //! The server under test, as a process.
 
 use std::{
+    ffi::OsStr,
     fs::File,
     net::TcpListener,
     os::fd::OwnedFd,
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// Prepares a command that inherits none of the variables that configure outbound clients or add flags.
-pub(crate) fn isolated(program: &Path) -> Command {
+pub fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_remove("KUBE_APISERVER_TEST_FLAGS");
     // The bounds on memory are then the same on every machine.
@@ -36,7 +37,7 @@ pub(crate) fn isolated(program: &Path) -> Command {
 
 /// Prepares a command that runs a program with a listening socket, as systemd does. Its standard input is in use.
 pub fn with_socket(program: &Path, socket: &TcpListener) -> Command {
-    let mut command = isolated(Path::new("sh"));
+    let mut command = isolated("sh");
     command.args(["-c", r#"export LISTEN_FDS=1 LISTEN_PID=$$; exec "$0" "$@" 3<&0 </dev/null"#]).arg(program);
     command.stdin(OwnedFd::from(socket.try_clone().expect("a descriptor")));
     command
@@ -338,7 +339,7 @@ impl Server {
     /// Builds a client command that uses the server's kubeconfig.
     pub fn client_command(&self, client: &str, arguments: &[&str]) -> Command {
         let own = self.kubectl.clone().filter(|_| client == "kubectl");
-        let mut command = Command::new(own.unwrap_or_else(|| client_path(client)));
+        let mut command = isolated(own.unwrap_or_else(|| client_path(client)));
         command.args(arguments).env("KUBECONFIG", self.data().join("admin.kubeconfig")).env("HOME", self.dir.path()); // per-server discovery cache
         command
     }

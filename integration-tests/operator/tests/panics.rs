@@ -12,7 +12,7 @@ use std::{
     fmt::Debug,
     fs,
     path::PathBuf,
-    process::Command,
+    
     sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
     time::{Duration, Instant},
 };
@@ -24,7 +24,7 @@ use generic_server::{
     authn::StaticTokens,
     logging::{self, Logging},
 };
-use integration_tests::{Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, raw};
+use integration_tests::{isolated, Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, raw};
 use kube_apiserver::ControlPlane;
 use serde_json::{Value, json};
 use storage::{
@@ -198,7 +198,7 @@ impl Server {
     fn command(&self, line: &str) -> Result<String, String> {
         let data = self.plane.data_dir().to_str().expect("UTF-8");
         let arguments = line.split(' ').map(|word| word.replace("DATA", data).replace("IDENTITY", IDENTITY));
-        let output = Command::new(binary()).args(arguments).current_dir(&self.dir).output().expect("it runs");
+        let output = isolated(binary()).args(arguments).current_dir(&self.dir).output().expect("it runs");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(text) } else { Err(text) }
     }

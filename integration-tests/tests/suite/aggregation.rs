@@ -7,11 +7,11 @@ mod watches;
 use std::{
     io::{BufRead, BufReader},
     path::PathBuf,
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::{Duration, Instant},
 };
 
-use integration_tests::{Server, raw, switched};
+use integration_tests::{Server, isolated, raw, switched};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ impl Sample {
         let (cert_file, key_file) = (dir.join("sample.crt"), dir.join("sample.key"));
         std::fs::write(&cert_file, certificate.pem()).expect("written");
         std::fs::write(&key_file, key.serialize_pem()).expect("written");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_sample-apiserver"))
+        let mut child = isolated(env!("CARGO_BIN_EXE_sample-apiserver"))
             .args([cert_file, key_file])
             .stdout(Stdio::piped())
             .spawn()

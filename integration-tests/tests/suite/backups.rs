@@ -15,7 +15,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Server, binary};
+use integration_tests::{Server, binary, isolated};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -23,7 +23,7 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 /// Runs a subcommand on a file and a data directory. Returns its output, as an error if it failed.
 fn run(command: &str, file: &Path, data: &Path, more: &[&str]) -> Result<String, String> {
-    let mut program = Command::new(binary());
+    let mut program = isolated(binary());
     let output = program.arg(command).arg(file).arg("--data-dir").arg(data).args(more).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
@@ -98,7 +98,7 @@ fn lost_machine_comes_back() {
     let seen = create_map(&old, "later")["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
     drop(old);
 
-    let mut check = Command::new("sh");
+    let mut check = isolated("sh");
     check.args(["-c", "mkdir unpacked && cd unpacked && tar -xf ../backup.tar && sha256sum -c SHA256SUMS"]);
     assert!(check.current_dir(new.dir()).output().unwrap().status.success(), "standard tools read it");
 
@@ -186,7 +186,7 @@ fn bad_input_changes_nothing() {
     assert_refused(run("backup", &data.join("pki/backup.tar"), &data, &[]), "inside the pki directory");
     assert_refused(run("backup", &target, &data, &[]), "No such file or directory");
     // A limit on file sizes fails writes as a full disk does.
-    let mut limited = Command::new("sh");
+    let mut limited = isolated("sh");
     limited.args(["-c", "trap '' XFSZ; ulimit -f 64; exec \"$@\"", "-"]).arg(binary()).arg("restore").arg(&good);
     let output = limited.arg("--force").arg("--data-dir").arg(&data).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("File too large"), "{output:?}");

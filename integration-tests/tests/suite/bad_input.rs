@@ -3,10 +3,9 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    process::Command,
 };
 
-use integration_tests::{Server, binary, free_port, raw, send};
+use integration_tests::{Server, binary, free_port, isolated, raw, send};
 
 #[test]
 fn malformed_requests_are_refused_and_the_server_goes_on() {
@@ -62,7 +61,7 @@ fn an_operators_mistakes_are_one_line_and_an_exit_code() {
     let server = Server::start();
     let elsewhere = tempfile::tempdir().expect("a folder");
     let check = |arguments: &[String], text: &str| {
-        let output = Command::new(binary()).args(arguments).current_dir(elsewhere.path()).output().expect("it runs");
+        let output = isolated(binary()).args(arguments).current_dir(elsewhere.path()).output().expect("it runs");
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{error}");
         let lines: Vec<&str> = error.lines().filter(|l| l.starts_with("Error: ")).collect();

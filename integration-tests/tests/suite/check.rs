@@ -4,10 +4,9 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use integration_tests::{Authority, Etcd, Server, binary};
+use integration_tests::{Authority, Etcd, Server, binary, isolated};
 use serde_json::json;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -15,7 +14,7 @@ const SAFE: &str = "It is safe to switch to this server.";
 
 /// Runs a check in a directory, and returns its output, which must agree with its exit status.
 pub(crate) fn check(dir: &Path, arguments: &[&str]) -> String {
-    let output = Command::new(binary()).arg("check").args(arguments).current_dir(dir).output().expect("it runs");
+    let output = isolated(binary()).arg("check").args(arguments).current_dir(dir).output().expect("it runs");
     let text = String::from_utf8(output.stdout).expect("text");
     let status = i32::from(!errors(&text).is_empty());
     assert_eq!(output.status.code(), Some(status), "{text}{}", String::from_utf8_lossy(&output.stderr));
@@ -96,7 +95,7 @@ fn every_error_of_a_start_is_listed() {
     let output = check(dir.path(), &all);
     assert_eq!(errors(&output).len(), mistakes.len(), "{output}");
     for mistake in mistakes {
-        let mut start = Command::new(binary());
+        let mut start = isolated(binary());
         start.args(["--secure-port=0", "--bind-address=127.0.0.1"]).args(mistake.split(' ')).current_dir(dir.path());
         let log = String::from_utf8(start.output().expect("it runs").stderr).expect("text");
         let error = log.lines().find_map(|line| line.strip_prefix("Error: ")).expect("an error");

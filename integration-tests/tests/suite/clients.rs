@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use integration_tests::Server;
+use integration_tests::{Server, isolated};
 
 use crate::streams::started;
 
@@ -32,7 +32,7 @@ fn run(server: &Server, command: &mut Command) -> String {
 
 fn java(cases: &[&str]) {
     let (server, _kubelet) = started(&[]);
-    let mut java = Command::new(installed("java"));
+    let mut java = isolated(installed("java"));
     // The optimizing compiler would take more time than it saves.
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]).arg(source("java/Client.java")).args(cases);
     run(&server, java.env("SERVER_PID", server.pid().expect("it runs").to_string()));
@@ -60,7 +60,7 @@ fn java_cancels_requests() {
 #[ignore = "needs Node"]
 fn node_client() {
     let (server, _kubelet) = started(&[]);
-    let mut node = Command::new(installed("node"));
+    let mut node = isolated(installed("node"));
     node.args(["--test", "--test-reporter=tap", "--test-timeout=120000", "--test-force-exit"]);
     node.arg(source("node/client.js")).env("NODE_PATH", installed("node_modules"));
     let report = run(&server, &mut node);

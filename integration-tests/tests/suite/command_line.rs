@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use integration_tests::{Server, binary};
+use integration_tests::{Server, binary, isolated};
 use serde_json::Value;
 
 const COMMANDS: [&str; 16] = [
@@ -28,7 +28,7 @@ const COMMANDS: [&str; 16] = [
 ];
 
 fn run(arguments: &[&str]) -> Output {
-    Command::new(binary()).args(arguments).env_remove("COLUMNS").output().expect("it runs")
+    isolated(binary()).args(arguments).env_remove("COLUMNS").output().expect("it runs")
 }
 
 fn printed(arguments: &[&str]) -> String {
@@ -69,7 +69,7 @@ fn help_wraps_and_lists_commands() {
         let own = printed(&[command, "--help"]);
         assert!(own.contains(&format!("Usage:\n  kube-apiserver {command} ")) && longest(&own) <= 80, "{own}");
     }
-    let wide = Command::new(binary()).arg("--help").env("COLUMNS", "100").output().expect("it runs");
+    let wide = isolated(binary()).arg("--help").env("COLUMNS", "100").output().expect("it runs");
     assert_eq!(longest(&String::from_utf8_lossy(&wide.stdout)), 100);
 }
 
@@ -127,7 +127,7 @@ fn closed_pipe_is_no_error() {
     let status = |arguments: &[&str]| {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
-        let mut command = Command::new(binary());
+        let mut command = isolated(binary());
         command.args(arguments).current_dir(dir.path()).stdout(writer.try_clone().expect("a handle")).stderr(writer);
         command.status().expect("it runs").code()
     };

@@ -1,14 +1,14 @@
 //! What a container needs: the `health` command, and the files in `deploy`. `make cluster` runs the StatefulSet.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use integration_tests::{Authority, Etcd, Server, binary};
+use integration_tests::{Authority, Etcd, Server, binary, isolated};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// Runs `health`, and returns its error.
 fn health(server: &Server, arguments: &[&str]) -> Result<(), String> {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.args(["health", "--timeout=2m", "--data-dir"]).arg(server.data()).args(arguments);
     let output = command.output().expect("it runs");
     if output.status.success() {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Server, binary};
+use integration_tests::{Server, binary, isolated};
 use serde_json::json;
 
 /// A private key, with its public key in a comment.
@@ -92,7 +92,7 @@ impl Remote {
 
 /// Runs a subcommand. Returns its output, as an error if it failed.
 pub(crate) fn run(arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new(binary()).args(arguments).output().expect("it runs");
+    let output = isolated(binary()).args(arguments).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
     if output.status.success() { Ok(text) } else { Err(text) }
@@ -213,7 +213,7 @@ fn single_file_is_encrypted_on_request() {
     server.run();
     create(&server, "a");
     let run = |command: &str, server: &Server, flags: &[&str]| {
-        let mut program = Command::new(binary());
+        let mut program = isolated(binary());
         program.current_dir(&dir).args([command, "cluster.age", "--data-dir"]).arg(server.data()).args(flags);
         let output = program.output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -1,8 +1,8 @@
 //! Every kind of credential as kubectl presents it, and forged ones.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
-use integration_tests::{Authority, Issued, Issuer, Server, TokenKey, claims, kubectl_path, raw_with};
+use integration_tests::{Authority, Issued, Issuer, Server, TokenKey, claims, isolated, kubectl_path, raw_with};
 use serde_json::{Value, json};
 
 const OWN: &str = "https://kubernetes.default.svc";
@@ -51,7 +51,7 @@ impl Cluster {
 
     /// Returns the output of `kubectl auth whoami` with these flags, or its error.
     fn whoami(&self, flags: &[String]) -> Result<Value, String> {
-        let output = Command::new(kubectl_path())
+        let output = isolated(kubectl_path())
             .args(["auth", "whoami", "-o", "json", "--insecure-skip-tls-verify"])
             .arg(format!("--server=https://127.0.0.1:{}", self.server.port()))
             .args(flags)

@@ -5,10 +5,10 @@
 use std::{
     io::{BufRead as _, BufReader},
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
-use integration_tests::{Assets, Environment, client_path, etcd_binary, free_port};
+use integration_tests::{Assets, Environment, client_path, etcd_binary, free_port, isolated};
 
 fn soaked(short: usize, long: usize) -> usize {
     if std::env::var_os("SOAK").is_some() { long } else { short }
@@ -17,7 +17,7 @@ fn soaked(short: usize, long: usize) -> usize {
 fn kubectl(environment: &Environment, home: &Path, arguments: &[&str]) -> String {
     let config = home.join("kubeconfig");
     std::fs::write(&config, environment.kubeconfig()).expect("written");
-    let mut command = Command::new(client_path("kubectl"));
+    let mut command = isolated(client_path("kubectl"));
     let output = command.args(arguments).env("KUBECONFIG", &config).env("HOME", home).output().expect("kubectl runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(output.status.success(), "kubectl {arguments:?}: {}", text(&output.stderr));
@@ -103,7 +103,7 @@ fn etcd_takes_the_flags_of_kube_api_test() {
         "-data-dir data -wal-dir wal --listen-client-urls {url} --advertise-client-urls {url} \
          --initial-cluster default={peer} --initial-advertise-peer-urls {peer} --listen-peer-urls {peer}"
     );
-    let mut etcd = Command::new(etcd_binary());
+    let mut etcd = isolated(etcd_binary());
     let mut etcd = etcd.args(flags.split(' ')).current_dir(&temp).stderr(Stdio::piped()).spawn().expect("etcd starts");
     let log = BufReader::new(etcd.stderr.take().expect("piped")).lines().map_while(Result::ok);
     let is_ready = log.inspect(|line| println!("{line}")).any(|line| line.contains("ready to serve"));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Authority, Issued, Server, binary, free_port, shown_certificate};
+use integration_tests::{Authority, Issued, Server, binary, free_port, isolated, shown_certificate};
 use serde_json::{Value, json};
 
 use crate::reloads::replace;
@@ -20,7 +20,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 fn issue(server: &Server, arguments: &[&str]) -> Output {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.arg("kubeconfig").arg("--data-dir").arg(server.data()).args(arguments).current_dir(server.dir());
     command.output().expect("runs")
 }
@@ -62,7 +62,7 @@ fn default_start_warns_and_notifies() {
         manager.recv(&mut message).map(|length| text(&message[..length])).unwrap_or_default()
     };
     for (mode, warns) in [("", true), ("--authorization-mode=AlwaysAllow", false)] {
-        let child = Command::new("sh")
+        let child = isolated("sh")
             .args(["-c", "ulimit -Sn 200 && exec \"$@\"", "sh"])
             .arg(binary())
             .args(["--bind-address=127.0.0.1", &format!("--secure-port={}", free_port()), mode])

@@ -2,10 +2,10 @@
 
 use std::{
     fs::{self, File},
-    process::{Child, Command},
+    process::Child,
 };
 
-use integration_tests::{Authority, Reply, Server};
+use integration_tests::{Authority, Reply, Server, isolated};
 use serde_json::{Value, json};
 
 use crate::clients::{installed, source};
@@ -27,7 +27,7 @@ impl Operator {
         for (name, text) in [("ca.pem", authority.pem()), ("webhook.pem", own.certificate), ("webhook.key", own.key)] {
             fs::write(dir.path().join(name), text).expect("written");
         }
-        let child = Command::new("python3")
+        let child = isolated("python3")
             .args(["-B", "-m", "kopf", "run", "--standalone", "--all-namespaces"])
             .arg(source("kopf/widgets.py"))
             .current_dir(dir.path())

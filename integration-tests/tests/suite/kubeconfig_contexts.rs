@@ -1,13 +1,8 @@
 //! `--context` and `KUBECONFIG`, in each command that connects by a kubeconfig.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{collections::BTreeSet, fs, path::Path, process::Output};
 
-use integration_tests::{Server, binary, kubectl_path};
+use integration_tests::{Server, binary, isolated, kubectl_path};
 use serde_json::json;
 
 /// Starts a server, and writes kubeconfigs that overlap. Every context leads to that server.
@@ -38,7 +33,7 @@ fn prepare() -> Server {
 
 fn run(server: &Server, program: &Path, order: &str, arguments: &[&str]) -> Output {
     let files: Vec<_> = order.chars().map(|name| format!("{name}/config")).collect();
-    let mut command = Command::new(program);
+    let mut command = isolated(program);
     command.env("KUBECONFIG", format!("missing::empty:{}", files.join(":"))).env("HOME", server.dir());
     command.current_dir(server.dir()).args(arguments).output().expect("it runs")
 }

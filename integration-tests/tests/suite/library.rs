@@ -9,7 +9,9 @@ mod versions;
 use std::process::Command;
 
 use cluster::{Cluster, ready, wait_for};
-use integration_tests::{Authority, Collector, Etcd, Issued, Reply, Watch, built, free_port, raw, raw_with, send};
+use integration_tests::{
+    Authority, Collector, Etcd, Issued, Reply, Watch, built, free_port, isolated, raw, raw_with, send,
+};
 use serde_json::{Value, json};
 
 const LAMPS: &str = "/apis/sample.test/v1/namespaces/default/lamps";
@@ -250,7 +252,7 @@ fn a_pod_uses_its_service_account_and_follows_the_clusters_cas() {
     cluster.write("token", &token);
     let mount = "mount -t tmpfs tmpfs /var/run && secrets=/var/run/secrets/kubernetes.io/serviceaccount && \
                  mkdir -p $secrets && cp token $secrets && cp client-ca-file $secrets/ca.crt && exec \"$@\"";
-    let mut pod = Command::new("unshare");
+    let mut pod = isolated("unshare");
     pod.args(["--map-root-user", "--mount", "sh", "-c", mount, "sh"]).arg(built("lamp-apiserver"));
     pod.args(["--bind-address=127.0.0.1", &format!("--secure-port={port}")]);
     pod.env("KUBERNETES_SERVICE_HOST", "127.0.0.1").env("KUBERNETES_SERVICE_PORT", cluster.port.to_string());
@@ -269,7 +271,7 @@ fn a_pod_uses_its_service_account_and_follows_the_clusters_cas() {
 fn a_sample_that_cannot_delegate_does_not_start() {
     let cluster = Cluster::ours();
     let failure = |arguments: &[&str]| {
-        let mut sample = Command::new(built("lamp-apiserver"));
+        let mut sample = isolated(built("lamp-apiserver"));
         sample
             .args(["--bind-address=127.0.0.1", "--secure-port=0"])
             .args(arguments)
@@ -288,7 +290,7 @@ fn a_sample_that_cannot_delegate_does_not_start() {
     let told =
         [&*unprivileged, "--authentication-skip-lookup", "--requestheader-client-ca-file=requestheader-client-ca-file"];
     let _samples = [(ports[0], &tolerant[..]), (ports[1], &told)].map(|(port, arguments)| {
-        let mut sample = Command::new(built("host-metrics-apiserver"));
+        let mut sample = isolated(built("host-metrics-apiserver"));
         sample.args(["--bind-address=127.0.0.1", &format!("--secure-port={port}")]).args(arguments);
         let sample = cluster.spawn(&port.to_string(), &mut sample);
         wait_for("it is ready", || sample.log().contains("ready"));

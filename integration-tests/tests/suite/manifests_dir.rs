@@ -4,9 +4,9 @@ mod kustomizations;
 mod ownership;
 mod waiting;
 
-use std::{fs, os::unix::fs::symlink, path::PathBuf, process::Command, time::Duration};
+use std::{fs, os::unix::fs::symlink, path::PathBuf, time::Duration};
 
-use integration_tests::{Etcd, Server, binary, send};
+use integration_tests::{Etcd, Server, binary, isolated, send};
 use serde_json::{Value, json};
 
 use crate::check::check;
@@ -161,7 +161,7 @@ fn status_names_a_broken_file() {
     write(&server, "c.yaml", &map("c", "new"));
     becomes(&server, "c", "new");
     assert_eq!((value(&server, "a"), server.request("GET", "/readyz", None).status), (json!("old"), 200));
-    let mut status = Command::new(binary());
+    let mut status = isolated(binary());
     let status = status.args(["status", "--kubeconfig"]).arg(server.data().join("admin.kubeconfig"));
     let status = status.output().expect("it runs");
     let text = String::from_utf8_lossy(&status.stdout);
@@ -249,7 +249,7 @@ fn subcommands_know_the_directory() {
     write(&server, "a.yaml", "data: {");
     let data = format!("--data-dir={}", server.data().display());
     assert!(check(server.dir(), &[&data]).contains("a.yaml:1: invalid YAML"));
-    let backup = Command::new(binary()).args(["backup", &data, "backup"]).current_dir(server.dir()).output();
+    let backup = isolated(binary()).args(["backup", &data, "backup"]).current_dir(server.dir()).output();
     let backup = backup.expect("it runs");
     assert!(backup.status.success() && format!("{backup:?}").contains("the files in --manifests-dir"), "{backup:?}");
 }

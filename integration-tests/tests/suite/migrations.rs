@@ -1,9 +1,9 @@
 //! `migrate`: from the embedded store to etcd and back.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Etcd, Server, binary};
+use integration_tests::{Etcd, Server, binary, isolated};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -18,7 +18,7 @@ const ENCRYPTION: &str = r#"{"apiVersion": "apiserver.config.k8s.io/v1", "kind":
 /// Runs the command, and returns its output as an error if it fails.
 fn migrate(server: &Server, to: &str, flags: &[&str]) -> Result<String, String> {
     let own = ["migrate".to_owned(), format!("--to={to}"), format!("--data-dir={}", server.data().display())];
-    let output = Command::new(binary()).args(own).args(flags).output().expect("it runs");
+    let output = isolated(binary()).args(own).args(flags).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.success() { Ok(text) } else { Err(text) }
 }

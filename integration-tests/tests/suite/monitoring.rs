@@ -3,10 +3,8 @@
 pub(crate) mod faults;
 mod prometheus;
 
-use std::process::Command;
-
 use apimachinery::{codec::yaml, json};
-use integration_tests::{Etcd, Server, Watch, client_path};
+use integration_tests::{Etcd, Server, Watch, client_path, isolated};
 use serde_json::Value;
 
 use self::{faults::Faults, prometheus::Prometheus};
@@ -159,7 +157,7 @@ fn etcd_is_monitored() {
 fn rules_pass_promtool() {
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/monitoring/rule_tests.yaml");
     for arguments in [["check", "rules", "alerts.yaml"], ["test", "rules", tests]] {
-        let output = Command::new(client_path("promtool")).args(arguments).current_dir(DEPLOY).output().expect("runs");
+        let output = isolated(client_path("promtool")).args(arguments).current_dir(DEPLOY).output().expect("runs");
         let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{said}");
     }

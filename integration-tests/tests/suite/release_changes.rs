@@ -3,11 +3,11 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    process::{Child, Command},
+    process::Child,
 };
 
 use apimachinery::codec::cbor;
-use integration_tests::{Etcd, Proxy, Reply, Server, Watch, etcd_binary, free_port, raw, scenario::parse};
+use integration_tests::{Etcd, Proxy, Reply, Server, Watch, etcd_binary, free_port, isolated, raw, scenario::parse};
 use serde_json::json;
 
 use crate::{kube_rs, scenarios::target};
@@ -171,7 +171,7 @@ fn ranges_are_streamed() {
     let (folder, address) = (tempfile::tempdir().expect("a folder"), format!("127.0.0.1:{}", free_port()));
     let flags =
         format!("--unsafe-no-fsync --listen-client-urls=http://{address} --advertise-client-urls=http://{address}");
-    let _etcd = Running(Command::new(etcd_binary()).args(flags.split(' ')).current_dir(&folder).spawn().expect("etcd"));
+    let _etcd = Running(isolated(etcd_binary()).args(flags.split(' ')).current_dir(&folder).spawn().expect("etcd"));
     let server = reloads_from(&format!("http://{address}"));
     assert!(server.request("GET", "/metrics", None).text().contains("streamed=\"true\""));
     let (mut connection, mut metrics) = (TcpStream::connect(address).expect("connected"), String::new());

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use integration_tests::{Server, send};
+use integration_tests::{Server, isolated, send};
 use serde_json::{Value, json};
 
 const PATH: &str = "/debug/storage/snapshot";
@@ -225,7 +225,7 @@ fn earlier_backup_restores_in_every_way() {
     assert_eq!(reply.status, 200, "{}", reply.text());
     started.set_arguments(&[&encryption, &format!("--from-snapshot={}", backup.display())]);
     started.run();
-    let mut restore = Command::new(integration_tests::binary());
+    let mut restore = isolated(integration_tests::binary());
     let output = restore.arg("restore").arg(&backup).arg("--data-dir").arg(restored.data()).output().expect("it runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     restored.set_arguments(&[&encryption]);

@@ -9,12 +9,9 @@ mod members;
 mod parties;
 mod symptoms;
 
-use std::{
-    collections::BTreeSet,
-    process::{Command, Output},
-};
+use std::{collections::BTreeSet, process::Output};
 
-use integration_tests::{Answer, Etcd, Server, Webhook, binary, free_port, raw};
+use integration_tests::{Answer, Etcd, Server, Webhook, binary, free_port, isolated, raw};
 use serde_json::{Value, json};
 
 use crate::monitoring::faults::Faults;
@@ -25,7 +22,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 fn run(server: &Server, arguments: &[&str]) -> Output {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.arg("status").args(arguments).env("KUBECONFIG", server.data().join("admin.kubeconfig"));
     command.output().expect("it runs")
 }

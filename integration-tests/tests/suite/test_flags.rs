@@ -1,8 +1,6 @@
 //! `KUBE_APISERVER_TEST_FLAGS`, which adds flags to the server's command line.
 
-use std::process::Command;
-
-use integration_tests::{Server, binary};
+use integration_tests::{Server, binary, isolated};
 
 const VARIABLE: &str = "KUBE_APISERVER_TEST_FLAGS";
 
@@ -14,7 +12,7 @@ fn with(value: &str) -> Server {
 
 /// Returns whether the program succeeded, and its output.
 fn run(value: &str, arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(binary()).env(VARIABLE, value).args(arguments).output().expect("it runs");
+    let output = isolated(binary()).env(VARIABLE, value).args(arguments).output().expect("it runs");
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 

@@ -1,14 +1,12 @@
 //! What `--read-only` and `check --compare` refuse. `make trial` runs them beside the Go server.
 
-use std::process::Command;
-
-use integration_tests::{Etcd, Server, binary};
+use integration_tests::{Etcd, Server, binary, isolated};
 use tempfile::TempDir;
 
 /// Runs a command that must fail, and must leave its directory empty. Returns all that it prints.
 fn failure(arguments: &str) -> String {
     let dir = TempDir::new().expect("a directory");
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.args(arguments.split(' ')).current_dir(&dir).env("HOME", dir.path()).env_remove("KUBECONFIG");
     let output = command.output().expect("it runs");
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

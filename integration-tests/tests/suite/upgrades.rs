@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use integration_tests::{Authority, Connection, Reply, Server, binary, send, tls_config_with};
+use integration_tests::{Authority, Connection, Reply, Server, binary, isolated, send, tls_config_with};
 use serde_json::{Value, json};
 
 const SNAPSHOT: &str = "/debug/storage/snapshot";
@@ -146,7 +146,7 @@ fn restores_whole(archive: &str) {
     let dir = unpack(archive);
     let (backup, mut server) = (dir.path().join("backup.tar"), Server::prepare());
     for flag in ["--verify-only", &format!("--data-dir={}", server.data().display())] {
-        let output = Command::new(binary()).arg("restore").arg(&backup).arg(flag).output().expect("it runs");
+        let output = isolated(binary()).arg("restore").arg(&backup).arg(flag).output().expect("it runs");
         assert!(output.status.success(), "{output:?}");
     }
     // These keep the old kubeconfigs and tokens valid.
@@ -194,7 +194,7 @@ fn backup_of_9bfb7d4f_restores_whole() {
 fn restores_moment(dir: &Path, identity: &Path, moment: &Value, ca: &Value) {
     let url = format!("file://{}/remote", dir.display());
     let mut server = prepare(&[]);
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.args(["restore", &url, "--identity"]).arg(identity).arg("--data-dir").arg(server.data());
     let output = command.args(moment["at"].as_str().map(|time| format!("--at={time}"))).output().expect("it runs");
     assert!(output.status.success(), "{output:?}");

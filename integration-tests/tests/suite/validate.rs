@@ -17,12 +17,9 @@ mod tree;
 mod unknowns;
 mod untrusted;
 
-use std::{
-    fs,
-    process::{Command, Output},
-};
+use std::{fs, process::Output};
 
-use integration_tests::binary;
+use integration_tests::{binary, isolated};
 use serde_json::Value;
 
 /// Runs the command on `in.yaml`, in a directory that has these files and must gain none.
@@ -31,7 +28,7 @@ fn run(files: &[(&str, &str)], arguments: &[&str]) -> Output {
     for (name, text) in files {
         fs::write(dir.path().join(name), text).expect("written");
     }
-    let output = Command::new(binary()).args(["validate", "in.yaml"]).args(arguments).current_dir(&dir).output();
+    let output = isolated(binary()).args(["validate", "in.yaml"]).args(arguments).current_dir(&dir).output();
     assert_eq!(fs::read_dir(&dir).expect("a directory").count(), files.len());
     output.expect("it runs")
 }

@@ -5,7 +5,7 @@ use std::{
     process::{Child, Stdio},
 };
 
-use integration_tests::{Authority, Etcd, free_port, send};
+use integration_tests::{Authority, Etcd, free_port, isolated, send};
 
 use super::*;
 
@@ -14,7 +14,7 @@ struct Started(Child);
 
 impl Started {
     fn by_shell(dir: &Path, flags: &str) -> Self {
-        let mut shell = Command::new("sh");
+        let mut shell = isolated("sh");
         shell.arg("-c").arg(format!("exec \"$0\" {flags} 2>&1")).arg(binary()).current_dir(dir);
         let mut server = Started(shell.stdout(Stdio::piped()).spawn().expect("it starts"));
         let lines = BufReader::new(server.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok);
@@ -118,7 +118,7 @@ fn commands_take_server_flags_and_keep_owners() {
     };
     assert!(Command::new("chown").args(["-R", &user.to_string()]).arg(server.dir()).status().unwrap().success());
     let check = |arguments: &[&str], flags: &[&str]| {
-        let mut command = Command::new(binary());
+        let mut command = isolated(binary());
         let output = command.arg(arguments[0]).args(flags).args(&arguments[1..]).current_dir(&home).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         assert_eq!(foreign(&home, user), [""; 0].map(PathBuf::from), "{arguments:?}");

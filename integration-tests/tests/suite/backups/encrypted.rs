@@ -5,6 +5,8 @@ use std::{
     process::Stdio,
 };
 
+use integration_tests::isolated;
+
 use super::*;
 use crate::continuous::{IDENTITY, recipient_flag};
 
@@ -111,7 +113,7 @@ fn terminated_commands_leave_all_or_nothing() {
         [&["restore", &file, "--data-dir=new"][..], &["repair", "new", "--data-dir", &data, "--from-backup", &file]]
     {
         for phase in 0.. {
-            let (dir, mut command) = (tempfile::tempdir().unwrap(), Command::new(binary()));
+            let (dir, mut command) = (tempfile::tempdir().unwrap(), isolated(binary()));
             command.args(arguments).args(["--identity", IDENTITY]).current_dir(&dir).env("TMPDIR", dir.path());
             let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
             let line = BufReader::new(child.stderr.take().unwrap()).lines().nth(phase);
@@ -140,7 +142,7 @@ fn killed_commands_leave_no_keys() {
     ] {
         // Each line announces a phase.
         for phase in 0.. {
-            let (dir, mut command) = (tempfile::tempdir().unwrap(), Command::new(binary()));
+            let (dir, mut command) = (tempfile::tempdir().unwrap(), isolated(binary()));
             command.args(arguments).current_dir(&dir).env("TMPDIR", dir.path());
             let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
             let line = BufReader::new(child.stderr.take().unwrap()).lines().nth(phase);

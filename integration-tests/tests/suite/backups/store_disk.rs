@@ -1,5 +1,7 @@
 //! Restores into a data directory whose store is on a disk of its own.
 
+use integration_tests::isolated;
+
 use super::*;
 
 /// Returns a stopped server and its backup, which has the ConfigMap `saved` and lacks `later`.
@@ -41,7 +43,7 @@ fn empty_mount_needs_no_force() {
     let (mut server, file) = backed_up();
     let script =
         r#"mkdir -p disk/lost+found new/store && mount --bind disk new/store && "$0" restore "$1" --data-dir=new"#;
-    let mut command = Command::new("unshare");
+    let mut command = isolated("unshare");
     command.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(binary()).arg(file);
     let output = command.current_dir(server.dir()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

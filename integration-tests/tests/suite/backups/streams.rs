@@ -5,11 +5,13 @@ use std::{
     process::{Output, Stdio},
 };
 
+use integration_tests::isolated;
+
 use super::*;
 use crate::continuous::{IDENTITY, recipient_flag};
 
 fn command(name: &str, server: &Server, more: &[&str]) -> Command {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.args([name, "-", "--data-dir"]).arg(server.data()).args(more).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }

@@ -1,14 +1,12 @@
 //! Continuous backup with a real S3 server.
 
-use std::process::Command;
-
-use integration_tests::binary;
+use integration_tests::{binary, isolated};
 
 /// Runs the quick cases of `make survival`, and one of its fault seeds.
 #[test]
 #[ignore = "needs MinIO, user namespaces"]
 fn minio_keeps_a_backup() {
-    let mut command = Command::new("python3");
+    let mut command = isolated("python3");
     command
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["-B", "-m", "survival"])

@@ -6,10 +6,9 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use integration_tests::{Server, binary};
+use integration_tests::{Server, binary, isolated};
 use serde_json::json;
 
 use super::CONFIGMAPS;
@@ -19,7 +18,7 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 /// Runs a subcommand on a data directory. Returns whether it succeeded, and its output.
 fn run(data: &Path, arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(binary()).args(arguments).arg("--data-dir").arg(data).output().expect("it runs");
+    let output = isolated(binary()).args(arguments).arg("--data-dir").arg(data).output().expect("it runs");
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 

@@ -1,8 +1,6 @@
 //! Members of `--etcd-servers` that are not all of one cluster.
 
-use std::process::Command;
-
-use integration_tests::{Etcd, Server, binary};
+use integration_tests::{Etcd, Server, binary, isolated};
 use serde_json::{Value, json};
 
 use super::{MAPS, map, server_on};
@@ -30,7 +28,7 @@ fn finds_kept(server: &Server) {
 /// Returns whether a subcommand succeeded, and its output.
 fn run(server: &Server, command: &[&str], urls: &str) -> (bool, String) {
     let flags = [format!("--data-dir={}", server.data().display()), format!("--etcd-servers={urls}")];
-    let output = Command::new(binary()).args(command).args(flags).output().expect("it runs");
+    let output = isolated(binary()).args(command).args(flags).output().expect("it runs");
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 

@@ -1,8 +1,6 @@
 //! The cluster's admission policies and webhooks, applied by the sample that stores lamps.
 
-use std::process::Command;
-
-use integration_tests::{Answer, Reply, Webhook, built, free_port, raw_with, send};
+use integration_tests::{Answer, Reply, Webhook, built, free_port, isolated, raw_with, send};
 use kube::{DynamicObject, admission::AdmissionRequest};
 use serde_json::{Value, json};
 
@@ -229,7 +227,7 @@ fn writes_wait_for_the_configuration() {
     cluster.kubectl("delete clusterrole lamps:admission-reader", "");
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig("lamps", &token));
     let start = |name: &str, port: u16, flag: &str| {
-        let mut sample = Command::new(built("lamp-apiserver"));
+        let mut sample = isolated(built("lamp-apiserver"));
         sample.args(["--bind-address=127.0.0.1", &format!("--secure-port={port}"), &kubeconfig, flag]);
         cluster.spawn(name, sample.arg(format!("--data-dir={name}")))
     };

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use integration_tests::{Authority, Etcd, Server, built, free_port, kubectl_path, send};
+use integration_tests::{Authority, Etcd, Server, built, free_port, isolated, kubectl_path, send};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
@@ -113,7 +113,7 @@ impl Cluster {
     /// Starts the stock garbage collector and namespace controller. The collector looks for new groups only twice a
     /// minute, so this is best done after they are registered.
     pub(super) fn start_controller_manager(&self) -> Process {
-        let mut manager = Command::new(program(None, "kube-controller-manager"));
+        let mut manager = isolated(program(None, "kube-controller-manager"));
         manager.args(["--controllers=garbagecollector,namespace", "--leader-elect=false", "--secure-port=0"]);
         self.spawn("controller-manager", manager.arg("--kubeconfig").arg(self.dir.path().join("admin")))
     }
@@ -139,7 +139,7 @@ impl Cluster {
 
     /// Runs kubectl as the administrator. The error is its standard error.
     pub(super) fn try_kubectl(&self, arguments: &str, input: &str) -> Result<String, String> {
-        let mut kubectl = Command::new(kubectl_path());
+        let mut kubectl = isolated(kubectl_path());
         kubectl
             .args(arguments.split(' '))
             .env("KUBECONFIG", self.dir.path().join("admin"))
@@ -192,7 +192,7 @@ impl Cluster {
 
     /// Starts a sample, and waits until it is ready.
     pub(super) fn start_sample(&self, name: &str, port: u16, arguments: &[&str]) -> Process {
-        let mut sample = Command::new(built(name));
+        let mut sample = isolated(built(name));
         sample.args(["--bind-address=127.0.0.1", &format!("--secure-port={port}")]).args(arguments);
         ready(self.spawn(&format!("{name}-{port}"), &mut sample), port)
     }

@@ -6,10 +6,10 @@ use std::{
     io::{self, Read, Write},
     net::TcpStream,
     path::PathBuf,
-    process::{Child, Command},
+    process::Child,
 };
 
-use integration_tests::{Server, client_path, free_port};
+use integration_tests::{Server, client_path, free_port, isolated};
 use serde_json::Value;
 
 use super::{ALERTS, DEPLOY};
@@ -44,7 +44,7 @@ impl Prometheus {
         write("immediate.yaml", immediate.join("\n").replace("- alert: ", &format!("- alert: {IMMEDIATE}")).as_bytes());
 
         let (port, log) = (free_port(), File::create(dir.join("log")).expect("a log"));
-        let child = Command::new(client_path("prometheus"))
+        let child = isolated(client_path("prometheus"))
             .args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"])
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .current_dir(&dir)

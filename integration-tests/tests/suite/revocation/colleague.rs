@@ -7,7 +7,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use integration_tests::kubectl_path;
+use integration_tests::{isolated, kubectl_path};
 use serde_json::json;
 
 use super::{BOXES, SECRETS, aggregate, path, run};
@@ -28,7 +28,7 @@ fn loses_every_stream() {
     if env::var_os(ISOLATED).is_some() {
         return in_own_network();
     }
-    let output = Command::new("unshare")
+    let output = isolated("unshare")
         .args(["--map-root-user", "--net"])
         .arg(env::current_exe().expect("a path"))
         .args(["--ignored", "--exact", "revocation::colleague::loses_every_stream"])
@@ -58,7 +58,7 @@ fn in_own_network() {
     run(&server, &["kubeconfig", "--user=jane", "--output", &kubeconfig]);
     server.kubectl(&["create", "rolebinding", "jane", "--clusterrole=cluster-admin", "--user=jane"]);
     let kubectl = |arguments: &[&str]| {
-        let mut command = Command::new("nsenter");
+        let mut command = isolated("nsenter");
         command.args(["-n", "-t", &pid]).arg(kubectl_path()).args(arguments);
         command.env("KUBECONFIG", &kubeconfig).env("HOME", server.dir()).env("NO_PROXY", "*");
         command

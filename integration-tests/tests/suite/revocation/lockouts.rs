@@ -1,8 +1,8 @@
 //! Calls of `revoke` that take away more or less than their author may expect.
 
-use std::{fs, process::Command, time::UNIX_EPOCH};
+use std::{fs, time::UNIX_EPOCH};
 
-use integration_tests::{Authority, Server, binary};
+use integration_tests::{Authority, Server, binary, isolated};
 
 use super::{comes_to, credentials, path, read, run, status};
 
@@ -13,7 +13,7 @@ os.write(own, sys.argv[1].encode())
 sys.exit(subprocess.call(sys.argv[2:], stdin=its, stderr=its))";
 
 fn succeeds_on_terminal(server: &Server, typed: &str, arguments: &[&str]) -> bool {
-    let mut command = Command::new("python3");
+    let mut command = isolated("python3");
     command.args(["-c", ON_TERMINAL, typed]).arg(binary()).args(arguments).arg("--data-dir").arg(server.data());
     command.output().expect("it runs").status.success()
 }

@@ -1,11 +1,8 @@
 //! Local ports, and `run-as`. The Services' addresses are on the loopback interface, so that no mistake leaves it.
 
-use std::{
-    fs,
-    process::{Command, Stdio},
-};
+use std::{fs, process::Stdio};
 
-use integration_tests::{Webhook, binary};
+use integration_tests::{Webhook, binary, isolated};
 
 use super::*;
 use crate::kube_rs;
@@ -83,7 +80,7 @@ fn program_takes_the_place_of_a_pod() {
     );
     let script = r#"rm -f root; ln -s "$0" root; cp "$KUBECONFIG" config; echo "$ALL" >> starts
         until [ -e "$0/certs/quit" ]; do sleep 0.1; done; exit 7"#;
-    let mut program = Command::new(binary())
+    let mut program = isolated(binary())
         .args(["run-as", "deploy/op", "-n", "default", &format!("--local-port=9443={}", webhook.port())])
         .args(["--", "sh", "-c", script, "$(POD_ROOT)"])
         .env("KUBECONFIG", server.data().join("admin.kubeconfig"))
@@ -123,7 +120,7 @@ fn descendants_end_gracefully() {
     for launcher in [&["env"][..], &["python3", "-c", on_terminal]] {
         let directory = server.dir().join(launcher[0]);
         fs::create_dir(&directory).expect("made");
-        let mut program = Command::new(launcher[0])
+        let mut program = isolated(launcher[0])
             .args(&launcher[1..])
             .arg(binary())
             .args(["run-as", "deploy/op", "--", "sh", "-c", r#"sh -c "$0"; exit"#, operator])
@@ -145,7 +142,7 @@ fn descendants_end_gracefully() {
 /// Runs a script in the place of the Deployment, with `temporary` as its working and its temporary directory. Returns
 /// standard output and standard error.
 fn run_script(server: &Server, temporary: &str, flags: &[&str], script: &str) -> [String; 2] {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.args(["run-as", "deploy/op"]).args(flags).args(["--", "sh", "-ec", script]);
     command.env("KUBECONFIG", server.data().join("admin.kubeconfig")).env("TMPDIR", temporary);
     let output = command.current_dir(temporary).output().expect("it runs");

@@ -7,7 +7,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use integration_tests::{binary, free_port};
+use integration_tests::{binary, free_port, isolated};
 
 use super::*;
 
@@ -36,7 +36,7 @@ impl Drop for Running {
 }
 
 fn command(server: &Server, script: &str) -> Command {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.args(["run-as", "deploy/op", "--", "sh", "-c", script]).current_dir(server.dir());
     command.env("KUBECONFIG", server.data().join("admin.kubeconfig")).env("TMPDIR", server.dir());
     command

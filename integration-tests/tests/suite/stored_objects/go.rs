@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use integration_tests::{Etcd, Reply, free_port, send};
+use integration_tests::{Etcd, Reply, free_port, isolated, send};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -42,7 +42,7 @@ impl Go {
         for (name, text) in [("tokens", tokens), ("sa.key", key.serialize_pem()), ("sa.pub", key.public_key_pem())] {
             fs::write(dir.path().join(name), text).expect("written");
         }
-        let child = Command::new(program(release, "kube-apiserver"))
+        let child = isolated(program(release, "kube-apiserver"))
             .current_dir(dir.path())
             .args([format!("--etcd-servers={}", etcd.url()), format!("--secure-port={port}")])
             .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"])

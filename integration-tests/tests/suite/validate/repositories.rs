@@ -1,6 +1,8 @@
 //! What GitOps repositories hold, as far as no other program is needed.
 
-use std::{fs::File, process::Command};
+use std::fs::File;
+
+use integration_tests::isolated;
 
 use super::{
     tree::{Tree, job, placed, said, web},
@@ -196,7 +198,7 @@ fn link_behaves_as_kubeconform() {
         ("b.yaml", 1, "b.yaml - failed validation: lstat b.yaml: no such file or directory\n"),
         ("-xyz", 1, "flag provided but not defined: -xyz\nUsage: "),
     ] {
-        let said = said(Command::new(&link).args(line.split(' ')).current_dir(&tree.0));
+        let said = said(isolated(&link).args(line.split(' ')).current_dir(&tree.0));
         assert!(said.0 == status && said.1.contains(words), "{line}: {said:?}");
     }
 }

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output},
 };
 
-use integration_tests::binary;
+use integration_tests::{binary, isolated};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -28,7 +28,7 @@ impl Tree {
 
     /// Returns the command with these words.
     pub(super) fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(binary());
+        let mut command = isolated(binary());
         command.args(line.split(' ')).current_dir(&self.0);
         command
     }
