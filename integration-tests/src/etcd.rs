@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
     path::Path,
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -92,11 +92,9 @@ impl Etcd {
     }
 
     fn wait(&self) {
-        let since = Instant::now();
-        while self.call("/v3/kv/range", &json!({"key": STANDARD.encode("a")})).is_err() {
-            assert!(since.elapsed() < Duration::from_secs(120), "etcd does not start");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        crate::wait_for("etcd does not start", || {
+            self.call("/v3/kv/range", &json!({"key": STANDARD.encode("a")})).is_ok()
+        });
     }
 
     /// Suspends or resumes the process. While suspended, it keeps its connections but does not respond.

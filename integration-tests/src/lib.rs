@@ -14,6 +14,7 @@ mod envtest;
 mod etcd;
 mod kubelet;
 mod logs;
+mod polling;
 mod proxy;
 pub mod scenario;
 #[path = "../../crates/storage/tests/integration/scratch/mod.rs"]
@@ -33,6 +34,7 @@ pub use envtest::{Assets, Environment};
 pub use etcd::Etcd;
 pub use kubelet::Kubelet;
 pub use logs::complete_lines;
+pub use polling::{poll, wait_for};
 pub use proxy::Proxy;
 pub use server::{
     Server, binary, built, client_path, etcd_binary, free_port, isolated, kubectl_path, own_address, with_each_kubectl,

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Reply, raw, send},
-    scratch,
+    poll, scratch,
 };
 
 /// Prepares a command that inherits none of the variables that configure outbound clients or add flags.
@@ -254,11 +254,8 @@ impl Server {
 
     /// Waits until the process exits by itself, successfully.
     pub fn wait_for_exit(&mut self) {
-        let since = Instant::now();
-        while !self.has_exited() {
-            assert!(since.elapsed() < Duration::from_secs(180), "it does not exit:\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let has_exited = poll(Duration::from_millis(10), Duration::from_secs(180), || self.has_exited());
+        assert!(has_exited, "it does not exit:\n{}", self.log());
     }
 
     /// Returns the serving port.
@@ -298,11 +295,7 @@ impl Server {
 
     /// Polls until a condition holds, and panics with `what` if it never does.
     pub fn in_the_end(&self, what: &str, holds: impl Fn() -> bool) {
-        let since = Instant::now();
-        while !holds() {
-            assert!(since.elapsed() < Duration::from_secs(180), "{what}\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        assert!(poll(Duration::from_millis(20), Duration::from_secs(180), holds), "{what}\n{}", self.log());
     }
 
     /// Creates an object and returns the result.

@@ -12,7 +12,6 @@ use std::{
     fmt::Debug,
     fs,
     path::PathBuf,
-    
     sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
     time::{Duration, Instant},
 };
@@ -24,7 +23,9 @@ use generic_server::{
     authn::StaticTokens,
     logging::{self, Logging},
 };
-use integration_tests::{isolated, Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, raw};
+use integration_tests::{
+    Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, isolated, poll, raw,
+};
 use kube_apiserver::ControlPlane;
 use serde_json::{Value, json};
 use storage::{
@@ -123,12 +124,9 @@ fn take_turn() -> MutexGuard<'static, ()> {
     turn
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
+fn until(what: &str, holds: impl FnMut() -> bool) {
     let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed() < Duration::from_secs(180), "{what}; down: {:?}", tasks().down);
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    assert!(poll(Duration::from_millis(100), Duration::from_secs(180), holds), "{what}; down: {:?}", tasks().down);
     println!("after {:.1?}: {what}", since.elapsed());
 }
 

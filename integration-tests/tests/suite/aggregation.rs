@@ -8,10 +8,9 @@ use std::{
     io::{BufRead, BufReader},
     path::PathBuf,
     process::{Child, Stdio},
-    time::{Duration, Instant},
 };
 
-use integration_tests::{Server, isolated, raw, switched};
+use integration_tests::{Server, isolated, raw, switched, wait_for};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 
@@ -64,14 +63,6 @@ fn base64(bytes: &[u8]) -> String {
             )
         })
         .collect()
-}
-
-fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !done() {
-        assert!(since.elapsed() < Duration::from_secs(120), "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Starts the sample server, and registers it.

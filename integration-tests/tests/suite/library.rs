@@ -8,9 +8,9 @@ mod versions;
 
 use std::process::Command;
 
-use cluster::{Cluster, ready, wait_for};
+use cluster::{Cluster, ready};
 use integration_tests::{
-    Authority, Collector, Etcd, Issued, Reply, Watch, built, free_port, isolated, raw, raw_with, send,
+    Authority, Collector, Etcd, Issued, Reply, Watch, built, free_port, isolated, raw, raw_with, send, wait_for,
 };
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 
 mod release_changes;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use integration_tests::{Server, send};
+use integration_tests::{Server, poll, send};
 use serde_json::{Value, json};
 
 const SNAPSHOT: &str = "/debug/storage/snapshot";
@@ -65,16 +65,13 @@ impl Cluster {
     }
 
     fn until(&self, path: &str, expected: &Value, holds: impl Fn(&Value) -> bool) -> Value {
-        let since = Instant::now();
-        loop {
-            let found = self.get(path);
-            if holds(&found) {
-                return found;
-            }
-            let is_late = since.elapsed() > Duration::from_secs(60);
-            assert!(!is_late, "{path} lacks {expected}:\n{found}\n{}", self.0.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let mut found = Value::Null;
+        let has_held = poll(Duration::from_millis(20), Duration::from_secs(60), || {
+            found = self.get(path);
+            holds(&found)
+        });
+        assert!(has_held, "{path} lacks {expected}:\n{found}\n{}", self.0.log());
+        found
     }
 
     /// Waits until an object has these fields, and returns it.

@@ -5,10 +5,10 @@ use std::sync::{
     atomic::{AtomicU16, AtomicUsize, Ordering},
 };
 
-use integration_tests::{Answer, Server, Webhook};
+use integration_tests::{Answer, Server, Webhook, wait_for};
 use serde_json::json;
 
-use super::{sample_condition, wait_for};
+use super::sample_condition;
 
 const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 /// A failing check sends five probes, and asks for the same path once more as discovery.

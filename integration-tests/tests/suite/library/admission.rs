@@ -1,14 +1,10 @@
 //! The cluster's admission policies and webhooks, applied by the sample that stores lamps.
 
-use integration_tests::{Answer, Reply, Webhook, built, free_port, isolated, raw_with, send};
+use integration_tests::{Answer, Reply, Webhook, built, free_port, isolated, raw_with, send, wait_for};
 use kube::{DynamicObject, admission::AdmissionRequest};
 use serde_json::{Value, json};
 
-use super::{
-    AS_MASTER, LAMPS,
-    cluster::{Cluster, wait_for},
-    lamp,
-};
+use super::{AS_MASTER, LAMPS, cluster::Cluster, lamp};
 use crate::kube_rs;
 
 const CONFIGURATION: &str = "/apis/admissionregistration.k8s.io/v1";

@@ -5,10 +5,9 @@ use std::{
     io::Write as _,
     path::PathBuf,
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
-use integration_tests::{Authority, Etcd, Server, built, free_port, isolated, kubectl_path, send};
+use integration_tests::{Authority, Etcd, Server, built, free_port, isolated, kubectl_path, send, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
@@ -204,13 +203,4 @@ pub(super) fn ready(mut sample: Process, port: u16) -> Process {
         sample.log().contains("ready") && send(port, "GET", "/readyz", "", b"").is_ok_and(|reply| reply.status == 200)
     });
     sample
-}
-
-#[track_caller]
-pub(super) fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed() < Duration::from_secs(120), "{what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::StreamExt as _;
-use integration_tests::{Watch, free_port, send};
+use integration_tests::{Watch, free_port, send, wait_for};
 use kube_rs::{
     Api, Client, Config, ResourceExt as _,
     api::{ApiResource, DynamicObject, GroupVersionKind},
@@ -12,7 +12,7 @@ use kube_rs::{
 };
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, wait_for};
+use super::cluster::Cluster;
 
 const NOTES: &str = "/apis/notes.test/v1/namespaces/default/notes";
 

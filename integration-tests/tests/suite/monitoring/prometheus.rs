@@ -7,9 +7,10 @@ use std::{
     net::TcpStream,
     path::PathBuf,
     process::Child,
+    time::Duration,
 };
 
-use integration_tests::{Server, client_path, free_port, isolated};
+use integration_tests::{Server, client_path, free_port, isolated, poll};
 use serde_json::Value;
 
 use super::{ALERTS, DEPLOY};
@@ -58,15 +59,12 @@ impl Prometheus {
 
     /// Polls until `missing` returns nothing.
     pub(super) fn wait_for<T: std::fmt::Debug>(&self, what: &str, mut missing: impl FnMut() -> Vec<T>) {
-        let since = std::time::Instant::now();
-        loop {
-            let missing = missing();
-            if missing.is_empty() {
-                return;
-            }
-            assert!(since.elapsed().as_secs() < 120, "waiting for {what}: {missing:#?}\n{}", self.diagnosis());
-            std::thread::sleep(std::time::Duration::from_millis(500));
-        }
+        let mut left = Vec::new();
+        let is_complete = poll(Duration::from_millis(500), Duration::from_secs(120), || {
+            left = missing();
+            left.is_empty()
+        });
+        assert!(is_complete, "waiting for {what}: {left:#?}\n{}", self.diagnosis());
     }
 
     fn diagnosis(&self) -> String {
