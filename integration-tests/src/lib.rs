@@ -10,6 +10,7 @@ mod aggregated;
 mod authority;
 mod client;
 mod collector;
+pub mod crd;
 mod envtest;
 mod etcd;
 mod kubelet;

@@ -1,7 +1,7 @@
 //! CBOR clients, with the feature gate enabled. Requests are encoded and responses inspected without the server's own
 //! codec.
 
-use integration_tests::{Etcd, Reply, Server, raw};
+use integration_tests::{Etcd, Reply, Server, crd, raw};
 use serde_json::json;
 
 const GATE: &str = "--feature-gates=CBORServingAndStorage=true";
@@ -42,20 +42,9 @@ fn ask(port: u16, method: &str, path: &str, accept: &str, body: &[u8]) -> Reply 
 }
 
 fn define_widgets(server: &Server) {
-    let definition = json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "widgets.example.com"},
-        "spec": {
-            "group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {
-                "type": "object", "properties": {"spec": {
-                    "type": "object", "properties": {"size": {"type": "integer"}, "color": {"type": "string", "default": "red"}},
-                }},
-            }}}],
-        },
-    });
-    let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    assert_eq!(server.request("POST", path, Some(&definition)).status, 201);
+    let spec = json!({"size": {"type": "integer"}, "color": {"type": "string", "default": "red"}});
+    let version = crd::version("v1", true, crd::spec_schema(spec));
+    server.made(crd::PATH, crd::definition("widgets.example.com", "Widget", "Namespaced", &[version]));
     server.in_the_end("widgets are served", || server.request("GET", WIDGETS, None).status == 200);
 }
 

@@ -1,6 +1,6 @@
 //! A server running its controllers (`--controllers`) as a self-contained API.
 
-use integration_tests::{Etcd, Server};
+use integration_tests::{Etcd, Server, crd};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -36,14 +36,8 @@ fn delete(server: &Server, path: &str, propagation: &str) {
 }
 
 pub(crate) fn widgets(server: &Server) {
-    let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
-    server.made(
-        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-        json!({"metadata": {"name": "widgets.example.com"}, "spec": {
-            "group": "example.com", "scope": "Namespaced",
-            "names": {"plural": "widgets", "singular": "widget", "kind": "Widget", "listKind": "WidgetList"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}]}}),
-    );
+    let version = crd::version("v1", true, json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}));
+    server.made(crd::PATH, crd::definition("widgets.example.com", "Widget", "Namespaced", &[version]));
 }
 
 #[test]

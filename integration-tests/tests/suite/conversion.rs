@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use integration_tests::{Answer, Reply, Server, Watch, Webhook, send};
+use integration_tests::{Answer, Reply, Server, Watch, Webhook, crd, send};
 use kube::Status;
 use serde_json::{Value, json};
 
@@ -41,17 +41,11 @@ fn definition(group: &str, client_config: Value) -> Value {
             "additionalPrinterColumns": [{"name": "Number", "type": "integer", "jsonPath": format!(".spec.{field}")}],
         })
     };
-    json!({
-        "metadata": {"name": format!("gadgets.{group}")},
-        "spec": {
-            "group": group, "scope": "Namespaced", "names": {"plural": "gadgets", "kind": "Gadget"},
-            "versions": [version("v1", "size", true), version("v2", "count", false)],
-            "conversion": {
-                "strategy": "Webhook",
-                "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": client_config},
-            },
-        },
-    })
+    let versions = [version("v1", "size", true), version("v2", "count", false)];
+    let mut definition = crd::definition(&format!("gadgets.{group}"), "Gadget", "Namespaced", &versions);
+    let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": client_config});
+    definition["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
+    definition
 }
 
 /// A server and the webhook that converts its gadgets.

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use integration_tests::{Answer, Etcd, Reply, Server, Webhook};
+use integration_tests::{Answer, Etcd, Reply, Server, Webhook, crd};
 use serde_json::{Map, Value, json};
 
 use crate::{check::check, kube_rs};
@@ -22,12 +22,13 @@ const MIGRATE: &str = "--migrate-custom-resources";
 /// Returns a CRD with these versions and schemas of `spec`. The last is stored.
 fn with_schemas(versions: &[(&str, Value)]) -> Value {
     let version = |(name, spec): &(&str, Value)| {
-        let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
-        json!({"name": name, "served": true, "storage": *name == versions[versions.len() - 1].0, "schema": schema})
+        crd::version(
+            name,
+            *name == versions[versions.len() - 1].0,
+            json!({"type": "object", "properties": {"spec": spec}}),
+        )
     };
-    let (names, versions) = (json!({"plural": "ws", "kind": "W"}), versions.iter().map(version).collect::<Value>());
-    let spec = json!({"group": "a.test", "scope": "Cluster", "names": names, "versions": versions});
-    json!({"metadata": {"name": "ws.a.test"}, "spec": spec})
+    crd::definition("ws.a.test", "W", "Cluster", &versions.iter().map(version).collect::<Vec<_>>())
 }
 
 /// Returns a CRD whose versions have one field each.

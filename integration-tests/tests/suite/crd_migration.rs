@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicIsize, Ordering::SeqCst},
 };
 
-use integration_tests::{Answer, Etcd, Reply, Server, Webhook, send};
+use integration_tests::{Answer, Etcd, Reply, Server, Webhook, crd, send};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -34,9 +34,7 @@ fn start_with(fields: &Value, flags: &[&str]) -> Server {
         (format!("--audit-policy-file={}", file.display()), format!("--audit-log-path={}", log.display()));
     server.set_arguments(&[&["--migrate-custom-resources", &file, &log], flags].concat());
     server.run();
-    let (names, versions) = (json!({"plural": "ws", "kind": "W"}), [version("v1", true, fields)]);
-    let spec = json!({"group": "a.test", "scope": "Namespaced", "names": names, "versions": versions});
-    server.made(CRDS, json!({"metadata": {"name": "ws.a.test"}, "spec": spec}));
+    server.made(CRDS, crd::definition("ws.a.test", "W", "Namespaced", &[version("v1", true, fields)]));
     server
 }
 

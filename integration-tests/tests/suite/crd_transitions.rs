@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use integration_tests::{Etcd, Server};
+use integration_tests::{Etcd, Server, crd};
 use serde_json::{Value, json};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -24,11 +24,8 @@ const API_SERVICE_KEYS: &str = "/registry/apiregistration.k8s.io/apiservices";
 
 /// Builds the CRD of cluster-scoped widgets in a group.
 fn crd(group: &str) -> Value {
-    let spec = json!({"type": "object", "properties": {"size": {"type": "integer"}}});
-    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
-    json!({"metadata": {"name": format!("widgets.{group}")}, "spec": {
-        "group": group, "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]}})
+    let schema = crd::spec_schema(json!({"size": {"type": "integer"}}));
+    crd::definition(&format!("widgets.{group}"), "Widget", "Cluster", &[crd::version("v1", true, schema)])
 }
 
 fn widgets(group: &str) -> String {

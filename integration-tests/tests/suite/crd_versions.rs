@@ -1,6 +1,6 @@
 //! Storage of custom resources that are served in several versions or whose schema changes.
 
-use integration_tests::{Server, send};
+use integration_tests::{Server, crd, send};
 use serde_json::{Value, json};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -8,25 +8,11 @@ const GROUP: &str = "kept.test";
 
 /// Builds a CRD whose storage version v1 has its own default, and whose v2 adds one field, also with a default.
 fn definition() -> Value {
-    let version = |name: &str, storage: bool, spec: Value| {
-        json!({
-            "name": name, "served": true, "storage": storage,
-            "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": {"type": "object", "properties": spec}}}},
-        })
-    };
     let text = json!({"type": "string"});
     let number = |default: i64| json!({"type": "integer", "default": default});
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": format!("maps.{GROUP}")},
-        "spec": {
-            "group": GROUP, "scope": "Namespaced", "names": {"kind": "Map", "plural": "maps"},
-            "versions": [
-                version("v1", true, json!({"title": text, "scale": number(100)})),
-                version("v2", false, json!({"title": text, "zoom": number(3)})),
-            ],
-        },
-    })
+    let v1 = crd::version("v1", true, crd::spec_schema(json!({"title": text, "scale": number(100)})));
+    let v2 = crd::version("v2", false, crd::spec_schema(json!({"title": text, "zoom": number(3)})));
+    crd::definition(&format!("maps.{GROUP}"), "Map", "Namespaced", &[v1, v2])
 }
 
 fn path(version: &str, name: &str) -> String {

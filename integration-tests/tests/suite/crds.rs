@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use integration_tests::{Server, send};
+use integration_tests::{Server, crd, send};
 use serde_json::{Map, Value, json};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -54,16 +54,10 @@ fn fields(schema: &Value) -> usize {
 }
 
 fn definition(group: &str, kind: &str, versions: &[Value]) -> Value {
-    let plural = format!("{}s", kind.to_lowercase());
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": format!("{plural}.{group}")},
-        "spec": {
-            "group": group, "scope": "Namespaced",
-            "names": {"kind": kind, "plural": plural, "categories": ["everything"], "shortNames": [kind[..3].to_lowercase()]},
-            "versions": versions,
-        },
-    })
+    let mut definition = crd::definition(&format!("{}s.{group}", kind.to_lowercase()), kind, "Namespaced", versions);
+    definition["spec"]["names"]["categories"] = json!(["everything"]);
+    definition["spec"]["names"]["shortNames"] = json!([kind[..3].to_lowercase()]);
+    definition
 }
 
 fn version(name: &str, storage: bool, spec: &Value) -> Value {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use integration_tests::Server;
+use integration_tests::{Server, crd};
 use serde_json::{Value, json};
 
 use crate::reloads::{reloads, replace};
@@ -101,15 +101,8 @@ fn widget(name: &str, text: &str) -> Value {
 }
 
 fn definition() -> Value {
-    let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {"text": {"type": "string"}}}}});
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "widgets.crypt.example.dev"},
-        "spec": {
-            "group": "crypt.example.dev", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
-        },
-    })
+    let schema = crd::spec_schema(json!({"text": {"type": "string"}}));
+    crd::definition("widgets.crypt.example.dev", "Widget", "Namespaced", &[crd::version("v1", true, schema)])
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Etcd, Server, binary, isolated};
+use integration_tests::{Etcd, Server, binary, crd, isolated};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -42,13 +42,8 @@ fn version(object: &Value) -> u64 {
 fn populate(server: &Server) {
     server.made(SECRETS, json!({"metadata": {"name": "a"}, "stringData": {"k": "v"}}));
     server.made(EVENTS, json!({"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}}));
-    let versions = |properties: Value| {
-        let schema = json!({"openAPIV3Schema": {"type": "object", "properties": properties}});
-        json!([{"name": "v1", "served": true, "storage": true, "schema": schema}])
-    };
-    let names = json!({"plural": "widgets", "kind": "Widget"});
-    let spec = json!({"group": "example.com", "scope": "Cluster", "names": names, "versions": versions(json!({}))});
-    server.made(CRDS, json!({"metadata": {"name": "widgets.example.com"}, "spec": spec}));
+    let versions = |properties: Value| [crd::version("v1", true, json!({"type": "object", "properties": properties}))];
+    server.made(CRDS, crd::definition("widgets.example.com", "Widget", "Cluster", &versions(json!({}))));
     server.made(WIDGETS, json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}));
     let patch = json!({"spec": {"versions": versions(json!({"size": {"type": "integer", "default": 3}}))}});
     assert_eq!(server.request("PATCH", &format!("{CRDS}/widgets.example.com"), Some(&patch)).status, 200);

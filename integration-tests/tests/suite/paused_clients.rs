@@ -11,7 +11,7 @@ use hyper::{
     client::conn::http2::{Builder, SendRequest},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use integration_tests::{Server, Watch, WebSocket, own_address, tls_config};
+use integration_tests::{Server, Watch, WebSocket, crd, own_address, tls_config};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -100,11 +100,7 @@ async fn watch_of_changed_crd(server: &Server, sender: &Sender) -> Response<Inco
     const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     const NOTES: &str = "/apis/paused.test/v1/notes";
     let schema = json!({"type": "object", "properties": {"text": {"type": "string"}}});
-    let spec = json!({
-        "group": "paused.test", "scope": "Cluster", "names": {"plural": "notes", "kind": "Note"},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
-    });
-    server.made(CRDS, json!({"metadata": {"name": "notes.paused.test"}, "spec": spec}));
+    server.made(CRDS, crd::definition("notes.paused.test", "Note", "Cluster", &[crd::version("v1", true, schema)]));
     server.in_the_end("notes are served", || server.request("GET", NOTES, None).status == 200);
     for name in ["a", "b"] {
         let text = "x".repeat(500_000);

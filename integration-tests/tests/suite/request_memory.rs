@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Answer, Reply, Server, Webhook, raw, send, tls_config};
+use integration_tests::{Answer, Reply, Server, Webhook, crd, raw, send, tls_config};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
@@ -90,10 +90,7 @@ impl Capped {
 }
 
 fn definition(schema: Value) -> Value {
-    json!({"metadata": {"name": "widgets.example.com"}, "spec": {
-        "group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
-    }})
+    crd::definition("widgets.example.com", "Widget", "Cluster", &[crd::version("v1", true, schema)])
 }
 
 fn list(item: &str, count: usize) -> String {

@@ -11,7 +11,7 @@ mod symptoms;
 
 use std::{collections::BTreeSet, process::Output};
 
-use integration_tests::{Answer, Etcd, Server, Webhook, binary, free_port, isolated, raw};
+use integration_tests::{Answer, Etcd, Server, Webhook, binary, crd, free_port, isolated, raw};
 use serde_json::{Value, json};
 
 use crate::monitoring::faults::Faults;
@@ -76,12 +76,8 @@ fn change(server: &Server, method: &str, path: &str, body: Option<Value>) {
 }
 
 fn definition(plural: &str, storage: &str) -> Value {
-    let versions = ["v1", "v2"].map(|name| {
-        json!({"name": name, "served": true, "storage": name == storage,
-            "schema": {"openAPIV3Schema": {"type": "object"}}})
-    });
-    json!({"metadata": {"name": format!("{plural}.example.com")}, "spec": {"group": "example.com", "scope": "Cluster",
-        "names": {"plural": plural, "kind": "Lamp"}, "versions": versions}})
+    let versions = ["v1", "v2"].map(|name| crd::version(name, name == storage, json!({"type": "object"})));
+    crd::definition(&format!("{plural}.example.com"), "Lamp", "Cluster", &versions)
 }
 
 fn add_webhook(server: &Server, resource: &str, client: Value) {

@@ -1,6 +1,6 @@
 //! A client is who it has proved to be, reaches only what it is granted, and leaves no secret in the server's output.
 
-use integration_tests::{Answer, Authority, Server, Webhook, raw, raw_with};
+use integration_tests::{Answer, Authority, Server, Webhook, crd, raw, raw_with};
 use serde_json::{Value, json};
 
 use super::{MAPS, run, write};
@@ -11,10 +11,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 fn define(server: &Server, plural: &str, scope: &str, columns: &[Value]) {
     let version = json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
         "schema": {"openAPIV3Schema": {"type": "object"}}, "additionalPrinterColumns": columns});
-    let names = json!({"plural": plural, "kind": format!("K{plural}")});
-    let spec = json!({"group": "a.test", "scope": scope, "names": names, "versions": [version]});
-    let definition = json!({"metadata": {"name": format!("{plural}.a.test")}, "spec": spec});
-    server.made("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    server.made(crd::PATH, crd::definition(&format!("{plural}.a.test"), &format!("K{plural}"), scope, &[version]));
     server.in_the_end("it is served", || server.request("GET", &format!("{GROUP}/{plural}"), None).status == 200);
 }
 

@@ -5,7 +5,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use integration_tests::Server;
+use integration_tests::{Server, crd};
 use serde_json::{Value, json};
 
 use super::{
@@ -21,9 +21,9 @@ fn versions(properties: Value) -> Value {
 }
 
 fn define(server: &Server, plural: &str, kind: &str) {
-    let spec = json!({"group": "x.io", "scope": "Namespaced", "names": {"plural": plural, "kind": kind},
-        "versions": versions(json!({"old": {"type": "string"}}))});
-    server.made(CRDS, json!({"metadata": {"name": format!("{plural}.x.io")}, "spec": spec}));
+    let versions = versions(json!({"old": {"type": "string"}}));
+    let versions = versions.as_array().expect("a list");
+    server.made(CRDS, crd::definition(&format!("{plural}.x.io"), kind, "Namespaced", versions));
 }
 
 fn undefine(server: &Server, plural: &str) {

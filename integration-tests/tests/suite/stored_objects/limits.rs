@@ -1,7 +1,7 @@
 //! Objects as large and as deep as upstream stores.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use integration_tests::{Answer, Etcd, Reply, Server, Webhook, raw, send};
+use integration_tests::{Answer, Etcd, Reply, Server, Webhook, crd, raw, send};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -76,13 +76,8 @@ fn deep(depth: usize, leaf: &str) -> String {
 }
 
 fn define_deep(server: &Server) {
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let spec = json!({
-        "group": "example.com", "scope": "Cluster", "names": {"plural": "deeps", "kind": "Deep"},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
-    });
-    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    server.made(definitions, json!({"metadata": {"name": "deeps.example.com"}, "spec": spec}));
+    let version = crd::version("v1", true, json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}));
+    server.made(crd::PATH, crd::definition("deeps.example.com", "Deep", "Cluster", &[version]));
     server.in_the_end("the resource is served", || server.request("GET", DEEP, None).status == 200);
 }
 
