@@ -85,3 +85,21 @@ jobs:
           fetch-depth: 0
       - run: rustup toolchain install --no-self-update
       - run: make public-api
+
+  # The README's `make test` on macOS and on arm64 Linux. A release, which calls this workflow for its tag, does not wait.
+  other-platforms:
+    if: github.ref_type != 'tag'
+    needs: quick
+    continue-on-error: true
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install --no-self-update
+      - run: make test

@@ -142,6 +142,7 @@ fn what_is_refused_and_what_lasts_is_recorded_too() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_strict_log_that_cannot_be_written_refuses_requests_and_says_so() {
     let mut server = audited(&["--audit-log-mode=blocking-strict"]);
     let (log, policy) = (server.dir().join("audit.log"), server.dir().join("policy.yaml"));

@@ -253,6 +253,7 @@ fn a_shard_of_a_list_is_the_part_that_is_asked_for() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_lease_goes_to_the_candidate_of_the_oldest_version() {
     let server =
         start(&["--feature-gates=CoordinatedLeaderElection=true", "--runtime-config=coordination.k8s.io/v1beta1=true"]);

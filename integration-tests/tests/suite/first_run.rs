@@ -53,6 +53,7 @@ fn expiry(server: &Server, name: &str) -> f64 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn default_start_warns_and_notifies() {
     let dir = tempfile::tempdir().expect("a directory");
     let manager = UnixDatagram::bind(dir.path().join("notify")).expect("binds");

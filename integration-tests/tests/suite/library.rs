@@ -268,6 +268,7 @@ fn a_pod_uses_its_service_account_and_follows_the_clusters_cas() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_sample_that_cannot_delegate_does_not_start() {
     let cluster = Cluster::ours();
     let failure = |arguments: &[&str]| {

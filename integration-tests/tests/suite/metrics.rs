@@ -26,6 +26,7 @@ fn total(server: &Server, family: &str, labels: &[(&str, &str)]) -> f64 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn what_alerts_and_dashboards_select_is_there() {
     let server = Server::start();
     let maps = "/api/v1/namespaces/default/configmaps";

@@ -4,6 +4,7 @@ use integration_tests::Server;
 
 /// The symbolizer maps the executable a second time, and keeps what it parses for as long as that mapping.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn heap_profile_releases_the_symbol_table() {
     let server = Server::start();
     let process = format!("/proc/{}", server.pid().expect("it runs"));

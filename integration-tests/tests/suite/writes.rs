@@ -53,6 +53,7 @@ fn an_object_that_is_too_large_with_its_managers_is_stored_without() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn patches_that_ask_for_too_much_are_refused_soon_and_cost_little_memory() {
     let server = Server::start();
     let made = server.request("POST", CONFIGMAPS, Some(&json!({"metadata": {"name": "c"}, "data": {"a": "x"}})));
