@@ -1,6 +1,6 @@
 # The commands used in the README and CONTRIBUTING.md. Those of the harnesses are in the file that the last line includes.
 .PHONY: try run build install help dist envtest-assets deps test test-extended public-api fuzz scenarios release-check
-.PHONY: coverage fuzz-check lint docs manual bench ci
+.PHONY: coverage fuzz-check lint docs manual bench ci test-other-machine
 
 COMMA = ,
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -8,6 +8,7 @@ PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 	PYTHONPATH="python:$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
 # With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
 BUILD_DEBUG = cargo build --workspace --bins --test suite
+BASIC_PACKAGES = --workspace --exclude=bench --exclude=operator-tests
 PACKAGES = $(TARGET)/dist
 # Incremental builds cost a clean clone more time and disk than they save.
 export CARGO_INCREMENTAL ?= 0
@@ -35,7 +36,7 @@ endif
 # and LAMP_PORT choose its ports. The packages are those of `tools/run-tests basic`. Cargo therefore selects the same
 # features, and `make test` compiles none of this again.
 try:
-	cargo build --workspace --exclude=bench --exclude=operator-tests --bin=kube-apiserver --bin=lamp-apiserver
+	cargo build $(BASIC_PACKAGES) --bin=kube-apiserver --bin=lamp-apiserver
 	@target=$$(cargo metadata --no-deps --format-version=1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/') && \
 		exec deploy/examples/try "$$target/debug"
 
@@ -82,6 +83,13 @@ deps:
 test:
 	tools/run-tests basic
 
+# Runs the basic tests with plain `cargo test`, on what looks like another machine. That has no network, so this builds first.
+test-other-machine:
+	cargo fetch --locked
+	$(BUILD_DEBUG)
+	cargo test $(BASIC_PACKAGES) --no-run
+	bash .ci/other-machine cargo test $(BASIC_PACKAGES) --no-fail-fast
+
 # Runs the tests that are slow or need other programs. The full-disk tests mount a file system, so they run in namespaces
 # of their own. conda-forge has no promtool.
 NO_PROMTOOL = $(shell command -v promtool >/dev/null || echo yes)
@@ -124,7 +132,7 @@ scenarios:
 	cargo test --workspace --test suite scenarios::$(if $(ONLY),every_scenario)
 
 # Runs the checks that need builds of their own, which `make ci` leaves out.
-release-check: docs public-api outside-crate instructions
+release-check: docs public-api outside-crate instructions test-other-machine
 	bash .ci/library
 	tools/hakari generate --diff
 	cargo build --locked --workspace --examples
