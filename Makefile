@@ -3,6 +3,13 @@
 .PHONY: coverage fuzz-check lint docs manual bench ci test-other-machine
 
 COMMA = ,
+# jemalloc's configure script refuses a build directory with a space in its path.
+ifneq ($(word 2,$(CURDIR)),)
+ifndef CARGO_TARGET_DIR
+export CARGO_TARGET_DIR := $(HOME)/.cache/kube-apiserver-target/$(firstword $(shell pwd -P | cksum))
+$(warning This path has a space, so builds go to $(CARGO_TARGET_DIR) instead of ./target)
+endif
+endif
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
 PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 	PYTHONPATH="python:$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
