@@ -165,6 +165,7 @@ fn endless_header_block_ends_connection() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn header_names_are_not_retained() {
     let server = Server::start();
     let mut client = connect(&server);
