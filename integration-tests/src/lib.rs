@@ -10,10 +10,12 @@ mod aggregated;
 mod authority;
 mod client;
 mod collector;
+pub mod crd;
 mod envtest;
 mod etcd;
 mod kubelet;
 mod logs;
+mod polling;
 mod proxy;
 pub mod scenario;
 #[path = "../../crates/storage/tests/integration/scratch/mod.rs"]
@@ -33,9 +35,10 @@ pub use envtest::{Assets, Environment};
 pub use etcd::Etcd;
 pub use kubelet::Kubelet;
 pub use logs::complete_lines;
+pub use polling::{poll, wait_for};
 pub use proxy::Proxy;
 pub use server::{
-    Server, binary, built, client_path, etcd_binary, free_port, kubectl_path, own_address, with_each_kubectl,
+    Server, binary, built, client_path, etcd_binary, free_port, isolated, kubectl_path, own_address, with_each_kubectl,
     with_socket,
 };
 pub use tokens::{Issuer, Mood, TokenKey, claims, current};

@@ -1,6 +1,7 @@
 //! The server under test, as a process.
 
 use std::{
+    ffi::OsStr,
     fs::File,
     net::TcpListener,
     os::fd::OwnedFd,
@@ -16,11 +17,11 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Reply, raw, send},
-    scratch,
+    poll, scratch,
 };
 
 /// Prepares a command that inherits none of the variables that configure outbound clients or add flags.
-pub(crate) fn isolated(program: &Path) -> Command {
+pub fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_remove("KUBE_APISERVER_TEST_FLAGS");
     // The bounds on memory are then the same on every machine.
@@ -36,7 +37,7 @@ pub(crate) fn isolated(program: &Path) -> Command {
 
 /// Prepares a command that runs a program with a listening socket, as systemd does. Its standard input is in use.
 pub fn with_socket(program: &Path, socket: &TcpListener) -> Command {
-    let mut command = isolated(Path::new("sh"));
+    let mut command = isolated("sh");
     command.args(["-c", r#"export LISTEN_FDS=1 LISTEN_PID=$$; exec "$0" "$@" 3<&0 </dev/null"#]).arg(program);
     command.stdin(OwnedFd::from(socket.try_clone().expect("a descriptor")));
     command
@@ -253,11 +254,8 @@ impl Server {
 
     /// Waits until the process exits by itself, successfully.
     pub fn wait_for_exit(&mut self) {
-        let since = Instant::now();
-        while !self.has_exited() {
-            assert!(since.elapsed() < Duration::from_secs(180), "it does not exit:\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let has_exited = poll(Duration::from_millis(10), Duration::from_secs(180), || self.has_exited());
+        assert!(has_exited, "it does not exit:\n{}", self.log());
     }
 
     /// Returns the serving port.
@@ -297,11 +295,7 @@ impl Server {
 
     /// Polls until a condition holds, and panics with `what` if it never does.
     pub fn in_the_end(&self, what: &str, holds: impl Fn() -> bool) {
-        let since = Instant::now();
-        while !holds() {
-            assert!(since.elapsed() < Duration::from_secs(180), "{what}\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        assert!(poll(Duration::from_millis(20), Duration::from_secs(180), holds), "{what}\n{}", self.log());
     }
 
     /// Creates an object and returns the result.
@@ -338,7 +332,7 @@ impl Server {
     /// Builds a client command that uses the server's kubeconfig.
     pub fn client_command(&self, client: &str, arguments: &[&str]) -> Command {
         let own = self.kubectl.clone().filter(|_| client == "kubectl");
-        let mut command = Command::new(own.unwrap_or_else(|| client_path(client)));
+        let mut command = isolated(own.unwrap_or_else(|| client_path(client)));
         command.args(arguments).env("KUBECONFIG", self.data().join("admin.kubeconfig")).env("HOME", self.dir.path()); // per-server discovery cache
         command
     }

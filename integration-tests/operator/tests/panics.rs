@@ -12,7 +12,6 @@ use std::{
     fmt::Debug,
     fs,
     path::PathBuf,
-    process::Command,
     sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
     time::{Duration, Instant},
 };
@@ -24,7 +23,9 @@ use generic_server::{
     authn::StaticTokens,
     logging::{self, Logging},
 };
-use integration_tests::{Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, raw};
+use integration_tests::{
+    Collector, Etcd, Issuer, Reply, TokenKey, Watch, binary, claims, free_port, isolated, poll, raw,
+};
 use kube_apiserver::ControlPlane;
 use serde_json::{Value, json};
 use storage::{
@@ -123,12 +124,9 @@ fn take_turn() -> MutexGuard<'static, ()> {
     turn
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
+fn until(what: &str, holds: impl FnMut() -> bool) {
     let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed() < Duration::from_secs(180), "{what}; down: {:?}", tasks().down);
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    assert!(poll(Duration::from_millis(100), Duration::from_secs(180), holds), "{what}; down: {:?}", tasks().down);
     println!("after {:.1?}: {what}", since.elapsed());
 }
 
@@ -198,7 +196,7 @@ impl Server {
     fn command(&self, line: &str) -> Result<String, String> {
         let data = self.plane.data_dir().to_str().expect("UTF-8");
         let arguments = line.split(' ').map(|word| word.replace("DATA", data).replace("IDENTITY", IDENTITY));
-        let output = Command::new(binary()).args(arguments).current_dir(&self.dir).output().expect("it runs");
+        let output = isolated(binary()).args(arguments).current_dir(&self.dir).output().expect("it runs");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(text) } else { Err(text) }
     }

@@ -7,11 +7,10 @@ mod watches;
 use std::{
     io::{BufRead, BufReader},
     path::PathBuf,
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::{Child, Stdio},
 };
 
-use integration_tests::{Server, raw, switched};
+use integration_tests::{Server, isolated, raw, switched, wait_for};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 
@@ -35,7 +34,7 @@ impl Sample {
         let (cert_file, key_file) = (dir.join("sample.crt"), dir.join("sample.key"));
         std::fs::write(&cert_file, certificate.pem()).expect("written");
         std::fs::write(&key_file, key.serialize_pem()).expect("written");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_sample-apiserver"))
+        let mut child = isolated(env!("CARGO_BIN_EXE_sample-apiserver"))
             .args([cert_file, key_file])
             .stdout(Stdio::piped())
             .spawn()
@@ -64,14 +63,6 @@ fn base64(bytes: &[u8]) -> String {
             )
         })
         .collect()
-}
-
-fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !done() {
-        assert!(since.elapsed() < Duration::from_secs(120), "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Starts the sample server, and registers it.

@@ -9,12 +9,9 @@ mod members;
 mod parties;
 mod symptoms;
 
-use std::{
-    collections::BTreeSet,
-    process::{Command, Output},
-};
+use std::{collections::BTreeSet, process::Output};
 
-use integration_tests::{Answer, Etcd, Server, Webhook, binary, free_port, raw};
+use integration_tests::{Answer, Etcd, Server, Webhook, binary, crd, free_port, isolated, raw};
 use serde_json::{Value, json};
 
 use crate::monitoring::faults::Faults;
@@ -25,7 +22,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 fn run(server: &Server, arguments: &[&str]) -> Output {
-    let mut command = Command::new(binary());
+    let mut command = isolated(binary());
     command.arg("status").args(arguments).env("KUBECONFIG", server.data().join("admin.kubeconfig"));
     command.output().expect("it runs")
 }
@@ -79,12 +76,8 @@ fn change(server: &Server, method: &str, path: &str, body: Option<Value>) {
 }
 
 fn definition(plural: &str, storage: &str) -> Value {
-    let versions = ["v1", "v2"].map(|name| {
-        json!({"name": name, "served": true, "storage": name == storage,
-            "schema": {"openAPIV3Schema": {"type": "object"}}})
-    });
-    json!({"metadata": {"name": format!("{plural}.example.com")}, "spec": {"group": "example.com", "scope": "Cluster",
-        "names": {"plural": plural, "kind": "Lamp"}, "versions": versions}})
+    let versions = ["v1", "v2"].map(|name| crd::version(name, name == storage, json!({"type": "object"})));
+    crd::definition(&format!("{plural}.example.com"), "Lamp", "Cluster", &versions)
 }
 
 fn add_webhook(server: &Server, resource: &str, client: Value) {

@@ -6,10 +6,11 @@ use std::{
     io::{self, Read, Write},
     net::TcpStream,
     path::PathBuf,
-    process::{Child, Command},
+    process::Child,
+    time::Duration,
 };
 
-use integration_tests::{Server, client_path, free_port};
+use integration_tests::{Server, client_path, free_port, isolated, poll};
 use serde_json::Value;
 
 use super::{ALERTS, DEPLOY};
@@ -44,7 +45,7 @@ impl Prometheus {
         write("immediate.yaml", immediate.join("\n").replace("- alert: ", &format!("- alert: {IMMEDIATE}")).as_bytes());
 
         let (port, log) = (free_port(), File::create(dir.join("log")).expect("a log"));
-        let child = Command::new(client_path("prometheus"))
+        let child = isolated(client_path("prometheus"))
             .args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"])
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .current_dir(&dir)
@@ -58,15 +59,12 @@ impl Prometheus {
 
     /// Polls until `missing` returns nothing.
     pub(super) fn wait_for<T: std::fmt::Debug>(&self, what: &str, mut missing: impl FnMut() -> Vec<T>) {
-        let since = std::time::Instant::now();
-        loop {
-            let missing = missing();
-            if missing.is_empty() {
-                return;
-            }
-            assert!(since.elapsed().as_secs() < 120, "waiting for {what}: {missing:#?}\n{}", self.diagnosis());
-            std::thread::sleep(std::time::Duration::from_millis(500));
-        }
+        let mut left = Vec::new();
+        let is_complete = poll(Duration::from_millis(500), Duration::from_secs(120), || {
+            left = missing();
+            left.is_empty()
+        });
+        assert!(is_complete, "waiting for {what}: {left:#?}\n{}", self.diagnosis());
     }
 
     fn diagnosis(&self) -> String {
