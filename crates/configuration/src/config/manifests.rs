@@ -171,8 +171,8 @@ mod tests {
         );
         check(
             policy,
-            said(kind, "/proc/version"),
-            "staticManifestsDir: Invalid value: \"/proc/version\": must be a directory",
+            said(kind, "/etc/passwd"),
+            "staticManifestsDir: Invalid value: \"/etc/passwd\": must be a directory",
         );
         check(
             policy,
