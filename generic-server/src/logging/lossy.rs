@@ -6,6 +6,7 @@ use std::{
     io::{self, Write},
     os::fd::{AsFd as _, BorrowedFd},
     sync::Mutex,
+    thread::{self, JoinHandle},
     time::Duration,
 };
 
@@ -29,9 +30,7 @@ impl Write for Lossy {
             Lossy::Stderr => lock(&STDERR).write(io::stderr().as_fd(), || io::stderr().lock(), lines)?,
         };
         if dropped > 0 {
-            // This thread is inside the subscriber, so it cannot log.
-            let report = move || tracing::error!(lines = dropped, "dropped log lines while nothing read them");
-            let _ = std::thread::Builder::new().spawn(report);
+            report(dropped);
         }
         Ok(lines.len())
     }
@@ -39,6 +38,18 @@ impl Write for Lossy {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Logs a gap from another thread, because this one is inside the subscriber.
+fn report(lines: usize) {
+    static THREADS: Mutex<Vec<JoinHandle<()>>> = Mutex::new(Vec::new());
+    let mut threads = lock(&THREADS);
+    // Detaching a thread as it ends can crash in glibc.
+    for finished in threads.extract_if(.., |thread| thread.is_finished()) {
+        let _ = finished.join();
+    }
+    let log = move || tracing::error!(lines, "dropped log lines while nothing read them");
+    threads.extend(thread::Builder::new().spawn(log));
 }
 
 /// What a stream has lost since its last complete write.
