@@ -13,11 +13,11 @@ use std::{
 
 use http::Extensions;
 use hyper_util::client::legacy::connect::{self, Connected};
+use net::Stream;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::Instant,
 };
-use traces::Stream;
 
 /// A stream that records its activity, and reports an unannounced close as an ordinary end of input.
 pub(crate) struct Connection {

@@ -220,7 +220,7 @@ pub fn transport(error: &(dyn Error + 'static), _host: &str, address: &str) -> S
         if let Some(tls) = error.downcast_ref::<rustls::Error>() {
             return handshake(tls);
         }
-        if let Some(lookup) = error.downcast_ref::<traces::dns::LookupError>() {
+        if let Some(lookup) = error.downcast_ref::<net::dns::LookupError>() {
             return format!("dial tcp: {lookup}");
         }
         if let Some(EgressError(why)) = error.downcast_ref() {

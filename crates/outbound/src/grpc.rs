@@ -4,7 +4,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use http::Uri;
-use traces::Dial;
+use net::Dial;
 
 use crate::{
     connector::{Connector, HTTP2},

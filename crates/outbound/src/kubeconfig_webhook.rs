@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use traces::Dial;
+use net::Dial;
 use x509::pem::{Bundle, authorities_of};
 
 use crate::{

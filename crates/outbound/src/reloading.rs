@@ -2,9 +2,9 @@
 
 use std::{error::Error, path::Path, sync::Arc};
 
+use net::Dial;
 use reload::Watched;
 use rustls::ClientConfig;
-use traces::Dial;
 use x509::pem::{Bundle, authorities_of};
 
 use crate::{

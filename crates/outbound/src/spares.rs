@@ -13,6 +13,7 @@ use std::{
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::uri::{Authority, Scheme};
+use net::Stream;
 use thread_safe::lock;
 use tokio::{
     io::AsyncReadExt as _,
@@ -21,7 +22,6 @@ use tokio::{
     task::{JoinSet, unconstrained},
     time::{Instant, sleep},
 };
-use traces::Stream;
 
 use crate::connection::Protocol;
 

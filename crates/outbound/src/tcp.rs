@@ -15,7 +15,7 @@ const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration:
 /// Connects to `host:port`, racing the host's address families (RFC 8305).
 pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
     let uri: Uri = format!("http://{address}").parse().map_err(io::Error::other)?;
-    let resolve = |name: Name| async move { traces::dns::lookup(name.as_str(), 0).await.map(Vec::into_iter) };
+    let resolve = |name: Name| async move { net::dns::lookup(name.as_str(), 0).await.map(Vec::into_iter) };
     let mut tcp = HttpConnector::new_with_resolver(tower::service_fn(resolve));
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(TIMEOUT));

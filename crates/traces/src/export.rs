@@ -1,11 +1,11 @@
 //! Exports spans to a collector in batches. If the collector is unavailable, spans are dropped and nothing else is
 //! affected.
 
-use std::{collections::BTreeMap, future::Future, io, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, time::Duration};
 
 use hyper_util::rt::TokioIo;
+use net::{Dial, Stream, dns, grpc};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{TcpStream, UnixStream},
     sync::mpsc,
     time::{Instant, timeout},
@@ -18,7 +18,6 @@ use tonic::{
 };
 
 use crate::{
-    dns, grpc,
     options::{Destination, ExportOptions},
     otlp::{self, Any, ExportRequest, ExportResponse, KeyValue, Resource, ResourceSpans, Scope, ScopeSpans},
     queue::{Ended, Losses},
@@ -30,16 +29,6 @@ const PORT: u16 = 443;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The schema URL for the resource's attribute names.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.12.0";
-
-/// A connection.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-type Dialed = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
-
-/// A custom dialer that connects to `host:port`.
-pub type Dial = Arc<dyn Fn(String) -> Dialed + Send + Sync>;
 
 /// An exporter for the spans that a tracer collects.
 pub struct Exporter {

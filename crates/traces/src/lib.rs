@@ -19,17 +19,12 @@
 //! assert!(!traces::span("no span is current here", |_| {}).is_kept());
 //! ```
 //!
-//! As the lowest crate that calls other programs, this one also has what its callers share: [`Dial`], [`dns`] and
-//! [`grpc`].
-//!
 //! The OTLP messages are defined here ([`otlp`]) and sent with the gRPC client used for etcd. The OpenTelemetry crates
 //! would add a second pipeline of attributes, processors and resources, plus eight more crates, to replace two hundred
 //! lines.
 
 mod context;
-pub mod dns;
 mod export;
-pub mod grpc;
 mod options;
 pub mod otlp;
 mod queue;
@@ -37,7 +32,8 @@ mod span;
 mod tracer;
 
 pub use context::{Carried, Context, Remote};
-pub use export::{Dial, Exporter, Stream};
+pub use export::Exporter;
+pub use net::{Dial, Stream, dns, grpc};
 pub use options::{Destination, ExportOptions};
 pub use queue::{Instrument, Losses};
 pub use span::{Attributes, Nested, Span, SpanKind, audit_id, client_span, event, inject, is_recording, span};

@@ -35,7 +35,7 @@ pub struct Reads {
 
 impl Reads {
     /// Like [`peer`], but never waits, and so needs no runtime.
-    pub fn connection(bytes: &[u8], size: usize) -> Box<dyn traces::Stream> {
+    pub fn connection(bytes: &[u8], size: usize) -> Box<dyn net::Stream> {
         Box::new(tokio::io::join(Reads { bytes: Bytes::copy_from_slice(bytes), size }, Vec::new()))
     }
 }

@@ -2,10 +2,11 @@
 
 use std::{path::Path, time::Duration};
 
+use net::Dial;
 use outbound::{Identity, Trust};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use traces::{Destination, Dial, ExportOptions, Losses, Tracer};
+use traces::{Destination, ExportOptions, Losses, Tracer};
 
 use super::{Tracing, TracingError};
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 const LAYERS: [&[&str]; 20] = [
     &["workspace-hack"],
     &["boxed", "platform", "sandbox", "server-local", "thread-safe", "tonic-prost-build"],
-    &["apimachinery", "histograms", "profiles"],
+    &["apimachinery", "histograms", "net", "profiles"],
     &["supervisor"],
     &["reload"],
     &["flags", "flowcontrol", "traces", "x509"],

@@ -11,10 +11,10 @@ use arc_swap::ArcSwap;
 use auth::single_flight::{Budget, Flight};
 use authn::jwt::{Token, VerifyingKey};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use net::grpc::{PluginClient, rpc_error};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::{Code, Status};
-use traces::grpc::{PluginClient, rpc_error};
 
 use super::{
     external_metrics::ExternalMetrics,

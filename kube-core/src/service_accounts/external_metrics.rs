@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use net::grpc::code_name;
 use prometheus::{Gauge, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use tonic::Code;
-use traces::grpc::code_name;
 
 use super::external::now;
 

@@ -18,9 +18,9 @@ use hyper_util::{
     client::legacy::{Builder, Client},
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
+use net::Stream;
 use tokio::{sync::OnceCell, time::Instant};
 use tower::Service;
-use traces::Stream;
 
 use super::{
     observed::{ConnectionState, MAX_STREAMS, Observed},

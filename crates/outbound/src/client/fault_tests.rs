@@ -13,12 +13,12 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
+use net::Stream;
 use thread_safe::lock;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy_bidirectional},
     time::{Instant, sleep, timeout},
 };
-use traces::Stream;
 
 use super::{tests::acceptor, *};
 use crate::{balancer::tests::balancer_of, body::full};

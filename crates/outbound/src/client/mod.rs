@@ -17,8 +17,8 @@ use std::{fmt, io, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, uri::Authority};
 use hyper_util::client::legacy::{Error, ResponseFuture};
+use net::Dial;
 use rustls::ClientConfig;
-use traces::Dial;
 
 pub(crate) use self::pools::Direct;
 pub use self::{

@@ -11,11 +11,11 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use net::Stream;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::watch,
 };
-use traces::Stream;
 
 use super::one_task::Cork;
 use crate::{failure::find, small_frames::SmallFrames};

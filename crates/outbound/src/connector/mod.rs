@@ -13,6 +13,7 @@ use std::{
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use net::{Dial, Stream};
 use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -20,7 +21,6 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 use tower::Service;
-use traces::{Dial, Stream};
 use x509::PeerName;
 
 use self::expiry::ExpiryTracker;

@@ -16,9 +16,9 @@ use std::{
 use apimachinery::{Value, go_text::io_error};
 use bytes::Bytes;
 use http::{Request, Response};
+pub use net::{Dial, Stream};
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
-pub use traces::{Dial, Stream};
 use x509::PeerName;
 
 pub use self::metrics::EgressMetrics;

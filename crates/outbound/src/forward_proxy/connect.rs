@@ -3,8 +3,8 @@
 use std::io;
 
 use apimachinery::meta::go_text::quote;
+use net::Stream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use traces::Stream;
 
 /// The maximum size of a response head, in bytes (same as Go).
 const MAX_HEAD: usize = 1 << 20;

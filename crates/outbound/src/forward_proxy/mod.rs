@@ -7,7 +7,7 @@ mod socks;
 use apimachinery::meta::go_url::{GoUrl, unescape};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderValue, Uri};
-use traces::Stream;
+use net::Stream;
 
 use self::no_proxy::NoProxy;
 use crate::tcp::{host_and_port, unbracketed};

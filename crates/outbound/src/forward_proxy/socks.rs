@@ -2,8 +2,8 @@
 
 use std::{io, net::IpAddr};
 
+use net::Stream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use traces::Stream;
 
 const VERSION: u8 = 5;
 const CONNECT: u8 = 1;

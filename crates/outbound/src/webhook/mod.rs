@@ -21,10 +21,10 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use histograms::owned::Owner;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use net::Dial;
 use reload::Watched;
 use server_local::ServerLocal;
 use tokio::time::Instant;
-use traces::Dial;
 
 pub use self::{health::WebhookHealth, target::WebhookTarget};
 use crate::{

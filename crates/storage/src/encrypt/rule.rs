@@ -141,7 +141,7 @@ impl Rule {
         let status = match error {
             None => OK,
             Some(DecryptError::Kms(KmsFailure { code: Some(known), .. })) => {
-                code = traces::grpc::code_name(*known);
+                code = net::grpc::code_name(*known);
                 &code
             }
             Some(_) => NOT_GRPC,

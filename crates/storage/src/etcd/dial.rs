@@ -15,6 +15,7 @@ use etcd_client::{BalancedChannelBuilder, Channel, Client, ConnectOptions};
 use http::{Request, Response, Uri, uri};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use net::{Dial, Stream};
 use rustls::ClientConfig;
 use tokio::{
     net::{TcpSocket, TcpStream, UnixStream},
@@ -27,7 +28,6 @@ use tonic::{
     transport::{Endpoint, channel::Change},
 };
 use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
-use traces::{Dial, Stream};
 
 use super::{
     address::{Address, Place},
@@ -132,7 +132,7 @@ impl Dialer {
 /// Connects to the first of a host's addresses that accepts.
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let mut failed = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in traces::dns::lookup(host, port).await? {
+    for address in net::dns::lookup(host, port).await? {
         match tokio::time::timeout(CONNECT_TIMEOUT, connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failed = error,

@@ -38,11 +38,11 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
+use net::Dial;
 use supervisor::supervise;
 use thread_safe::lock;
 use tokio::sync::OnceCell;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use traces::Dial;
 
 use self::{
     address::Security,

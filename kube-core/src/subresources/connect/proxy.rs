@@ -196,7 +196,7 @@ impl Proxy {
         if !is_port(port) {
             return Err(invalid());
         }
-        let resolved = traces::dns::lookup(kubelet.host.as_str(), 0).await;
+        let resolved = net::dns::lookup(kubelet.host.as_str(), 0).await;
         let addresses: Vec<IpAddr> =
             resolved.map_err(|e| Status::bad_request(e.to_string()))?.iter().map(|a| a.ip()).collect();
         // This also applies to the kubelet port, because a node reports its own address.

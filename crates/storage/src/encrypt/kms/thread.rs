@@ -11,11 +11,11 @@ use std::{
 };
 
 use futures_util::TryFutureExt as _;
+use net::grpc::{PluginClient, code_name, rpc_error};
 use prost::Message;
 use thread_safe::lock;
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
-use traces::grpc::{PluginClient, code_name, rpc_error};
 
 use super::Reached;
 use crate::encrypt::{

@@ -84,7 +84,7 @@ async fn connect(socket: &str) -> io::Result<UnixStream> {
 }
 
 /// Makes one call, and tells the server its deadline.
-pub(crate) async fn unary<Q, A>(
+pub async fn unary<Q, A>(
     mut client: Grpc<Channel>,
     method: &str,
     mut request: Request<Q>,
