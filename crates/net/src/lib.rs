@@ -2,6 +2,7 @@
 
 pub mod dns;
 pub mod grpc;
+pub mod http2;
 
 use std::{future::Future, io, pin::Pin, sync::Arc};
 

@@ -15,6 +15,10 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
+use net::http2::{
+    CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADER_LEN, HEADERS, Header, PADDED, PREFACE_LEN, PRIORITY,
+    PUSH_PROMISE, SETTINGS,
+};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
@@ -29,20 +33,6 @@ pub(super) const MAX_FRAME: usize = 256 * 1024;
 const MAX_BLOCK: usize = (1 << 20) + MAX_FRAME;
 /// The most frames of one header block that are held. Clients fill frames of 16 KiB or more.
 const MAX_FRAGMENTS: usize = 128;
-
-const PREFACE: usize = 24;
-const HEADER: usize = 9;
-
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const SETTINGS: u8 = 4;
-const PUSH_PROMISE: u8 = 5;
-const CONTINUATION: u8 = 9;
-
-const END_STREAM: u8 = 0x01;
-const END_HEADERS: u8 = 0x04;
-const PADDED: u8 = 0x08;
-const PRIORITY: u8 = 0x20;
 
 /// An HTTP/2 connection as hyper sees it.
 pub(super) struct Frames<S> {
@@ -64,43 +54,22 @@ enum Step {
     Replace(usize, Vec<u8>),
 }
 
-/// The header of a frame (RFC 9113, section 4.1).
-#[derive(Clone, Copy)]
-struct Frame {
-    length: usize,
-    kind: u8,
-    flags: u8,
-    stream: u32,
-}
-
-impl Frame {
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        let [a, b, c, kind, flags, stream @ ..] = *bytes.first_chunk::<HEADER>()?;
-        let length = u32::from_be_bytes([0, a, b, c]) as usize;
-        Some(Frame { length, kind, flags, stream: u32::from_be_bytes(stream) & 0x7fff_ffff })
-    }
-
-    fn has(self, flag: u8) -> bool {
-        self.flags & flag != 0
-    }
-}
-
 impl<S> Frames<S> {
     pub(super) fn new(stream: S, interim: Interim) -> Self {
         let interim = interim::Writer::new(interim);
-        Frames { stream, passing: PREFACE, held: BytesMut::new(), expects: false, interim }
+        Frames { stream, passing: PREFACE_LEN, held: BytesMut::new(), expects: false, interim }
     }
 
     fn step(&mut self, bytes: &[u8]) -> Step {
-        let Some(frame) = Frame::parse(bytes) else { return Step::Wait };
-        let end = HEADER + frame.length;
+        let Some(frame) = Header::parse(bytes) else { return Step::Wait };
+        let end = HEADER_LEN + frame.length;
         match frame.kind {
             DATA if frame.length == 0 && frame.flags == 0 && frame.stream != 0 => Step::Replace(end, Vec::new()),
             HEADERS => self.header_block(frame, bytes),
             // No client may send one, but h2 would first decode and hold its headers. It rejects this empty one at once.
-            PUSH_PROMISE => Step::Replace(HEADER, vec![0, 0, 0, PUSH_PROMISE, END_HEADERS, 0, 0, 0, 0]),
+            PUSH_PROMISE => Step::Replace(HEADER_LEN, vec![0, 0, 0, PUSH_PROMISE, END_HEADERS, 0, 0, 0, 0]),
             SETTINGS if frame.length <= MAX_FRAME => {
-                let Some(settings) = bytes.get(HEADER..end) else { return Step::Wait };
+                let Some(settings) = bytes.get(HEADER_LEN..end) else { return Step::Wait };
                 self.interim.note_settings(settings);
                 Step::Pass(end)
             }
@@ -108,11 +77,11 @@ impl<S> Frames<S> {
         }
     }
 
-    fn header_block(&mut self, first: Frame, bytes: &[u8]) -> Step {
+    fn header_block(&mut self, first: Header, bytes: &[u8]) -> Step {
         let mut end = 0;
         for index in 0..MAX_FRAGMENTS {
-            let Some(frame) = Frame::parse(&bytes[end..]) else { return Step::Wait };
-            end += HEADER + frame.length;
+            let Some(frame) = Header::parse(&bytes[end..]) else { return Step::Wait };
+            end += HEADER_LEN + frame.length;
             let is_foreign = index > 0 && (frame.kind != CONTINUATION || frame.stream != first.stream);
             if frame.length > MAX_FRAME || end > MAX_BLOCK {
                 break;
@@ -130,7 +99,7 @@ impl<S> Frames<S> {
     }
 
     /// Returns the frames that replace those of a whole header block, if any.
-    fn rewritten(&mut self, first: Frame, frames: &[u8]) -> Option<Vec<u8>> {
+    fn rewritten(&mut self, first: Header, frames: &[u8]) -> Option<Vec<u8>> {
         let mut block = joined(first, frames)?;
         if let Some(moved) = long_target::moved_in_block(&block) {
             block = Cow::Owned(moved);
@@ -194,15 +163,15 @@ fn replace_start(bytes: &mut BytesMut, count: usize, with: &[u8]) {
 }
 
 /// Returns the header block that the frames hold, without padding and priority.
-fn joined(first: Frame, frames: &[u8]) -> Option<Cow<'_, [u8]>> {
-    let (mut payload, mut rest) = frames[HEADER..].split_at(first.length);
+fn joined(first: Header, frames: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let (mut payload, mut rest) = frames[HEADER_LEN..].split_at(first.length);
     if first.has(PADDED) {
         let (padding, padded) = payload.split_first()?;
         payload = &padded[..padded.len().checked_sub(usize::from(*padding))?];
     }
     let mut block = Cow::Borrowed(if first.has(PRIORITY) { payload.get(5..)? } else { payload });
-    while let Some(frame) = Frame::parse(rest) {
-        (payload, rest) = rest[HEADER..].split_at(frame.length);
+    while let Some(frame) = Header::parse(rest) {
+        (payload, rest) = rest[HEADER_LEN..].split_at(frame.length);
         block.to_mut().extend_from_slice(payload);
     }
     Some(block)
@@ -211,15 +180,13 @@ fn joined(first: Frame, frames: &[u8]) -> Option<Cow<'_, [u8]>> {
 /// Frames a header block that is not empty.
 fn header_frames(stream: u32, ends_stream: bool, block: &[u8]) -> Vec<u8> {
     let count = block.len().div_ceil(MAX_FRAME);
-    let mut frames = Vec::with_capacity(block.len() + count * HEADER);
+    let mut frames = Vec::with_capacity(block.len() + count * HEADER_LEN);
     for (index, payload) in block.chunks(MAX_FRAME).enumerate() {
         let (kind, mut flags) = if index == 0 { (HEADERS, u8::from(ends_stream)) } else { (CONTINUATION, 0) };
         if index + 1 == count {
             flags |= END_HEADERS;
         }
-        frames.extend_from_slice(&(payload.len() as u32).to_be_bytes()[1..]);
-        frames.extend([kind, flags]);
-        frames.extend(stream.to_be_bytes());
+        frames.extend(Header::new(payload.len(), kind, flags, stream).encode());
         frames.extend_from_slice(payload);
     }
     frames
@@ -291,7 +258,7 @@ mod tests {
 
     /// Checks what hyper reads, however the bytes arrive and however many it takes at once.
     async fn check(sent: &[Vec<u8>], expect: &[Vec<u8>]) {
-        let with_preface = |frames: &[Vec<u8>]| [vec![b'P'; PREFACE], frames.concat()].concat();
+        let with_preface = |frames: &[Vec<u8>]| [vec![b'P'; PREFACE_LEN], frames.concat()].concat();
         for (arriving, taken) in [(1, 64), (7, 3), (13, 13), (4096, 1), (4096, 4096)] {
             let (mut client, server) = tokio::io::duplex(arriving);
             let sent = with_preface(sent);
@@ -329,7 +296,7 @@ mod tests {
 
     #[tokio::test]
     async fn interrupted_block_waits_for_whole_frame() {
-        check(&[frame(HEADERS, 0, 1, b"\x83"), frame(DATA, 0, 1, b"x")[..HEADER].to_vec()], &[]).await;
+        check(&[frame(HEADERS, 0, 1, b"\x83"), frame(DATA, 0, 1, b"x")[..HEADER_LEN].to_vec()], &[]).await;
     }
 
     #[tokio::test]

@@ -11,7 +11,10 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use net::Stream;
+use net::{
+    Stream,
+    http2::{GOAWAY, HEADER_LEN, Header, SETTINGS},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::watch,
@@ -23,11 +26,8 @@ use crate::{failure::find, small_frames::SmallFrames};
 /// The streams on one HTTP/2 connection, unless the server allows fewer.
 pub(super) const MAX_STREAMS: usize = 500;
 
-// RFC 9113, sections 4.1 and 6.5.
-const HEADER_LEN: usize = 9;
+// RFC 9113, section 6.5.
 const SETTING_LEN: usize = 6;
-const SETTINGS: u8 = 4;
-const GOAWAY: u8 = 7;
 const CONCURRENT_STREAMS: u8 = 3;
 
 /// What is known about an HTTP/2 connection.
@@ -149,8 +149,7 @@ impl Frames {
 
     /// Reads a whole header or setting, and returns whether it ends a SETTINGS frame.
     fn interpret(&mut self) -> bool {
-        if let [a, b, c, kind, _, _, _, _, _] = self.partial[..] {
-            let length = u32::from_be_bytes([0, a, b, c]) as usize;
+        if let Some(Header { length, kind, .. }) = Header::parse(&self.partial) {
             self.has_goaway |= kind == GOAWAY;
             self.settings = if kind == SETTINGS { length / SETTING_LEN } else { 0 };
             self.skip = length - self.settings * SETTING_LEN;

@@ -1,36 +1,6 @@
 //! Splits bytes into HTTP/2 frames (RFC 9113, section 4.1).
 
-pub(super) const DATA: u8 = 0;
-pub(super) const HEADERS: u8 = 1;
-pub(super) const RST_STREAM: u8 = 3;
-pub(super) const GOAWAY: u8 = 7;
-pub(super) const CONTINUATION: u8 = 9;
-pub(super) const END_STREAM: u8 = 1;
-pub(super) const END_HEADERS: u8 = 4;
-
-const HEADER_LEN: usize = 9;
-const PREFACE_LEN: usize = 24;
-
-#[derive(Clone, Copy)]
-pub(super) struct Header {
-    pub(super) length: usize,
-    pub(super) kind: u8,
-    pub(super) flags: u8,
-    pub(super) stream: u32,
-}
-
-impl Header {
-    fn decode([a, b, c, kind, flags, stream @ ..]: [u8; HEADER_LEN]) -> Self {
-        let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
-        Header { length: u32::from_be_bytes([0, a, b, c]) as usize, kind, flags, stream }
-    }
-
-    pub(super) fn encode(self) -> [u8; HEADER_LEN] {
-        let [_, a, b, c] = (self.length as u32).to_be_bytes();
-        let [d, e, f, g] = self.stream.to_be_bytes();
-        [a, b, c, self.kind, self.flags, d, e, f, g]
-    }
-}
+use net::http2::{HEADER_LEN, Header, PREFACE_LEN};
 
 pub(super) enum Piece<'a> {
     Header(Header),
@@ -69,7 +39,7 @@ impl Splitter {
         if self.filled > 0 {
             return None;
         }
-        let header = Header::decode(self.header);
+        let header = Header::parse(&self.header)?;
         self.left = header.length;
         Some(Piece::Header(header))
     }

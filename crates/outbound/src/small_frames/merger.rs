@@ -9,11 +9,10 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
+use net::http2::{CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, Header, RST_STREAM};
 use tokio::io::ReadBuf;
 
-use super::frames::{
-    CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, Header, Piece, RST_STREAM, Splitter,
-};
+use super::frames::{Piece, Splitter};
 
 /// The size of a merged frame. Every HTTP/2 client accepts it.
 const MAX_MERGED: usize = 16 << 10;
@@ -130,7 +129,7 @@ impl Merger {
     }
 
     fn begin_frame(&mut self, header: Header) {
-        let Header { length, kind, flags, stream: id } = header;
+        let Header { length, kind, flags, stream: id, .. } = header;
         match kind {
             DATA if flags == 0 && length <= MAX_MERGED / 2 && !self.is_in_header_block => {
                 self.arriving = Some((id, Vec::new()));
@@ -183,7 +182,7 @@ impl Merger {
     }
 
     fn emit(&mut self, stream: u32, payload: &[u8]) {
-        self.released.extend_from_slice(&Header { length: payload.len(), kind: DATA, flags: 0, stream }.encode());
+        self.released.extend_from_slice(&Header::new(payload.len(), DATA, 0, stream).encode());
         self.released.extend_from_slice(payload);
         if let Some(connection) = self.connection.take() {
             connection.wake();
