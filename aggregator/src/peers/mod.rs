@@ -8,8 +8,7 @@ mod learn;
 mod metrics;
 
 use std::{
-    collections::{BTreeMap, HashSet, hash_map::RandomState},
-    hash::BuildHasher as _,
+    collections::{BTreeMap, HashSet},
     net::SocketAddr,
     path::Path,
     sync::{
@@ -184,7 +183,7 @@ impl Endpoint for Reroute {
         let info = request.info.clone();
         let labels = [info.group.as_str(), info.version.as_str(), info.resource.as_str()];
         let found = addresses.find(&self.servers).await.unwrap_or_default();
-        let chosen = RandomState::new().hash_one(()) as usize % found.len().max(1);
+        let chosen = rand::random_range(0..found.len().max(1));
         let Some(address) = found.get(chosen) else {
             metrics.failed("endpoint_resolution", labels);
             let why = "Error getting ip and port info of the remote server while proxying";

@@ -36,16 +36,11 @@ impl Backoff {
                 Err(error) if is_transient(&error) => {}
                 done => return done,
             }
-            tokio::time::sleep(pause.mul_f64(1.0 + self.jitter * fraction())).await;
+            tokio::time::sleep(pause.mul_f64(1.0 + self.jitter * rand::random::<f64>())).await;
             pause = pause.mul_f64(self.factor);
         }
         attempt().await
     }
-}
-
-/// Returns a random number from 0 to 1.
-fn fraction() -> f64 {
-    f64::from(uuid::Uuid::new_v4().as_fields().0) / f64::from(u32::MAX)
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ impl Resolver {
     /// There is no address to dial.
     pub fn resolve(&self, service: &ServiceRef) -> Result<(String, u16), ResolveError> {
         let mut addresses = self.addresses(service)?;
-        Ok(addresses.swap_remove(uuid::Uuid::new_v4().as_u64_pair().0 as usize % addresses.len()))
+        Ok(addresses.swap_remove(rand::random_range(0..addresses.len())))
     }
 
     /// Returns the hosts and ports that may be dialed, of which there is at least one.

@@ -102,19 +102,13 @@ impl Context {
 
     /// Creates a new trace, initially unsampled.
     pub(crate) fn root() -> Self {
-        Context { trace: uuid::Uuid::new_v4().into_bytes(), span: new_span(), sampled: false }
+        Context { trace: rand::random(), span: rand::random(), sampled: false }
     }
 
     /// Creates a context for a new span in the same trace.
     pub(crate) fn child(&self) -> Self {
-        Context { span: new_span(), ..*self }
+        Context { span: rand::random(), ..*self }
     }
-}
-
-fn new_span() -> [u8; 8] {
-    let bytes = uuid::Uuid::new_v4().into_bytes();
-    // The fixed bits of one half are XORed with random bits of the other.
-    std::array::from_fn(|i| bytes[i] ^ bytes[15 - i])
 }
 
 fn digits<const N: usize>(text: &str) -> Option<[u8; N]> {

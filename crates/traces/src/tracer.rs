@@ -164,6 +164,12 @@ mod tests {
     }
 
     #[test]
+    fn new_traces_follow_the_rate() {
+        let kept = (0..10_000).filter(|_| keeps(100_000, &Context::root().trace)).count();
+        assert!((700..1300).contains(&kept), "{kept}");
+    }
+
+    #[test]
     fn a_parent_elsewhere_decides_and_a_link_does_not() {
         let found = spans(0, |tracer| drop(request(tracer, Parent::Trusted(remote(KEPT)))));
         assert_eq!(found.len(), 1);

@@ -166,8 +166,7 @@ fn is_outdated(lister: &Lister) -> bool {
 
 /// Returns the default watch timeout: between the minimum and twice that, so watches do not all end at once.
 fn default_timeout(least: Duration) -> Option<Duration> {
-    let share = f64::from(uuid::Uuid::new_v4().as_u64_pair().0 as u32) / f64::from(u32::MAX);
-    (!least.is_zero()).then(|| least.mul_f64(1.0 + share))
+    (!least.is_zero()).then(|| least.mul_f64(1.0 + rand::random::<f64>()))
 }
 
 /// Returns the watch's starting point. An invalid resourceVersion is a plain 500, as upstream returns here.

@@ -556,6 +556,5 @@ fn try_elsewhere() -> Response<Body> {
 
 /// Returns true with the given probability.
 fn happens(chance: f64) -> bool {
-    // The first bytes of a new UUID are a convenient source of randomness.
-    chance > 0.0 && (uuid::Uuid::new_v4().as_u64_pair().0 >> 32) as f64 / f64::from(u32::MAX) < chance
+    chance > 0.0 && rand::random::<f64>() < chance
 }

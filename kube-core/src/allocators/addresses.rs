@@ -2,7 +2,7 @@
 //! only one server can allocate a given address. The legacy bitmap is also maintained when running alongside older
 //! servers.
 
-use std::{collections::BTreeMap, hash::BuildHasher as _, net::IpAddr, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Instant};
 
 use apimachinery::{
     Value,
@@ -312,7 +312,7 @@ impl Addresses {
     /// Allocates an address of these ranges that is not in `known`.
     async fn take_free(&self, owner: &Owner, ranges: &[Cidr], known: &Snapshot) -> Result<IpAddr, AddressError> {
         for usable in ranges.iter().filter_map(|cidr| Usable::of(*cidr)) {
-            for (tried, ip) in usable.from(random()).enumerate() {
+            for (tried, ip) in usable.from(rand::random()).enumerate() {
                 if tried % YIELD_AFTER == YIELD_AFTER - 1 {
                     tokio::task::yield_now().await;
                 }
@@ -435,11 +435,6 @@ fn is_ready(range: &Value) -> bool {
     let conditions = range.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
     let ready = conditions.iter().find(|c| c.str_at(&["type"]) == Some("Ready"));
     !deleting && ready.is_none_or(|c| c.str_at(&["status"]) == Some("True"))
-}
-
-/// Returns a random number. Each `RandomState` has distinct keys, seeded from system randomness.
-pub(super) fn random() -> u64 {
-    std::hash::RandomState::new().hash_one(0)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use apimachinery::meta::ip::{Cidr, Family, family};
 use registry::Backing;
 
 use super::{
-    addresses::{AddressError, AllocationRecords, random},
+    addresses::{AddressError, AllocationRecords},
     bits::{Bits, Map, Refused},
     range::{Usable, address, number},
 };
@@ -89,7 +89,7 @@ impl AddressMap {
     pub(super) async fn take_next(&self) -> Result<IpAddr, AddressError> {
         let take = |bits: &mut Bits, is_there| {
             self.check(is_there)?;
-            bits.take_next(random()).ok_or(AddressError::Full)
+            bits.take_next(rand::random()).ok_or(AddressError::Full)
         };
         let taken = self.map.change(take).await?;
         Ok(address(taken, self.family()))

@@ -4,7 +4,6 @@ use apimachinery::meta::Status;
 use registry::Backing;
 
 use super::{
-    addresses::random,
     bits::{Bits, Map, Refused},
     metrics::{DYNAMIC, Outcomes, STATIC},
 };
@@ -153,7 +152,7 @@ impl NodePorts {
             let mut ports = PortChange {
                 set,
                 dry_run,
-                random: random(),
+                random: rand::random(),
                 outcomes: Vec::new(),
                 taken: Vec::new(),
                 released: Vec::new(),

@@ -99,7 +99,7 @@ impl Webhook {
                 break;
             }
             tracing::debug!(attempt, error = why.0, "audit webhook request failed, retrying");
-            let jitter = f64::from(uuid::Uuid::new_v4().as_u64_pair().0 as u32) / f64::from(u32::MAX) * JITTER;
+            let jitter = rand::random::<f64>() * JITTER;
             tokio::select! {
                 () = tokio::time::sleep(pause.mul_f64(1.0 + jitter)) => {}
                 // Make the final attempt immediately.

@@ -221,8 +221,8 @@ impl Applier {
 
     fn free_lease(&self) -> i64 {
         loop {
-            let id = (uuid::Uuid::new_v4().as_u64_pair().0 >> 1) as i64;
-            if id != 0 && !self.shared.leases().has(id) {
+            let id = rand::random_range(1..=i64::MAX);
+            if !self.shared.leases().has(id) {
                 return id;
             }
         }

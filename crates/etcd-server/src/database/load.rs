@@ -102,7 +102,7 @@ fn take(event: &Event, state: &mut State, leases: &mut Leases, meta: &mut HashMa
 
 /// Assigns cluster and member IDs to a new store.
 async fn name_store(store: &Embedded) -> Result<(u64, u64), Error> {
-    let (cluster, member) = uuid::Uuid::new_v4().as_u64_pair();
+    let (cluster, member) = (rand::random_range(1..=u64::MAX), rand::random_range(1..=u64::MAX));
     let write = |name, number: u64| (meta_key(name), Some(Bytes::copy_from_slice(&number.to_le_bytes())));
     store.write_all(vec![write(CLUSTER, cluster), write(MEMBER, member)]).await?;
     Ok((cluster, member))

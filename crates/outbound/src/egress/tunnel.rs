@@ -78,7 +78,7 @@ impl Tunnel {
     /// Asks the server to connect to an address.
     pub(super) async fn open(mut self, address: &str, metrics: &EgressMetrics) -> io::Result<Box<dyn Stream>> {
         self.state = metrics.connection("dialing");
-        let random = uuid::Uuid::new_v4().as_u64_pair().0 as i64 & i64::MAX;
+        let random = rand::random_range(1..=i64::MAX);
         let request = DialRequest { protocol: "tcp".to_owned(), address: address.to_owned(), random };
         let opened = match timeout(DIAL, self.dial(request, metrics)).await {
             Ok(opened) => opened,

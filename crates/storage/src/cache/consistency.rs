@@ -3,12 +3,7 @@
 //! As upstream's does, a check compares the keys and their revisions at the cache's own revision, so a cache that merely
 //! lags passes. Differs: it reads no values, so an object that cannot be decrypted or decoded is checked like any other.
 
-use std::{
-    convert::Infallible,
-    hash::{BuildHasher as _, RandomState},
-    sync::atomic::Ordering::Relaxed,
-    time::Duration,
-};
+use std::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -61,7 +56,7 @@ impl Cache {
 pub(super) async fn until_different(store: &dyn Store, shared: &Shared, epoch: &Epoch) {
     while let Some(interval) = store.cache_check_interval() {
         // Up to half of an interval, as upstream, spreads the checks of all caches and servers.
-        let jitter = interval.mul_f64((RandomState::new().hash_one(&shared.prefix) % 1024) as f64 / 2048.0);
+        let jitter = interval.mul_f64(rand::random::<f64>() / 2.0);
         sleep(interval + jitter).await;
         if !shared.detects_inconsistency.load(Relaxed) {
             continue;

@@ -3,7 +3,6 @@
 use std::{
     collections::VecDeque,
     future::Future,
-    hash::{BuildHasher, RandomState},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -430,7 +429,7 @@ impl Watcher {
         let bookmark = self.bookmarks.then(|| {
             let every = self.cache.shared.options.bookmark_every;
             // Add jitter so that watches opened together do not stay synchronized.
-            let spread = every.mul_f64((RandomState::new().hash_one(now) % 1024) as f64 / 4096.0);
+            let spread = every.mul_f64(rand::random::<f64>() / 4.0);
             let last = self.deadline.and_then(|d| d.checked_sub(BEFORE_THE_END)).filter(|last| *last > now);
             last.map_or(now + every + spread, |last| last.min(now + every + spread))
         });

@@ -36,7 +36,7 @@ impl RepairEvents {
         tracing::warn!(namespace = text("namespace"), name = text("name"), reason, "{note}");
         let namespace = if text("namespace").is_empty() { "default" } else { text("namespace") };
         let now = Timestamp::now();
-        let id = format!("{:x}", u128::from(super::super::addresses::random()));
+        let id = format!("{:x}", rand::random::<u64>());
         let event = object! {
             "kind" => "Event", "apiVersion" => "v1",
             "metadata" => object! { "namespace" => namespace, "name" => format!("{}.{id}", text("name")) },

@@ -138,7 +138,7 @@ impl Proxy {
                 true => (backends::of_slices(&self.outlets, namespace, name, &port).await?, name),
                 false => (backends::of_endpoints(&self.outlets, namespace, name, &port).await?, id),
             };
-        found.sort_by_cached_key(|backend| (backend.is_secondary, uuid::Uuid::new_v4()));
+        found.sort_by_cached_key(|backend| (backend.is_secondary, rand::random::<u64>()));
         let mut refusal = backends::none_for(shown);
         for backend in &found {
             let Some(pod) = self.pod_behind(namespace, backend).await else { continue };
