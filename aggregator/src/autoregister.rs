@@ -83,7 +83,8 @@ impl Local {
         let mut seen = self.custom.load_full();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut unfinished, mut backoff, mut retry_at) = (HashSet::new(), TICK, Instant::now());
+        let (mut unfinished, mut retry_at) = (HashSet::new(), Instant::now());
+        let mut backoff = supervisor::Backoff::new(TICK, MAX_BACKOFF);
         loop {
             let (mut due, is_all) = tokio::select! {
                 next = follower.next() => match next {
@@ -100,10 +101,10 @@ impl Local {
                 }
             };
             if unfinished.is_empty() {
-                backoff = TICK;
+                backoff.reset();
             } else if Instant::now() >= retry_at {
                 due.extend(unfinished.drain());
-                backoff = (backoff * 2).min(MAX_BACKOFF);
+                backoff.step();
             }
             for wanted in due {
                 let settled = self.reconcile(&wanted).await.inspect_err(|error| {
@@ -112,7 +113,7 @@ impl Local {
                     cx.ready(); // requests are served without it
                 });
                 if settled != Ok(true) && unfinished.insert(wanted) {
-                    retry_at = Instant::now() + backoff;
+                    retry_at = Instant::now() + backoff.delay();
                 }
             }
             if is_all {

@@ -151,5 +151,5 @@ impl Failures {
 
 /// Returns the delay after this many failures in a row, which is `interval` at most and after none.
 pub(crate) fn backoff(failures: u32, interval: Duration) -> Duration {
-    failures.checked_sub(1).map_or(interval, |n| Failures::BACKOFF.saturating_mul(1 << n.min(16)).min(interval))
+    failures.checked_sub(1).map_or(interval, |n| supervisor::Backoff::new(Failures::BACKOFF, interval).after(n.min(16)))
 }

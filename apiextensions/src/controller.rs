@@ -4,7 +4,6 @@
 //! work remains, and is retried until it succeeds. A request that changes a CRD waits for it. A cache follower also
 //! calls it, for other writers' changes and for work left over at startup. Serving a CRD never waits for a write.
 
-mod backoff;
 mod cleanup;
 mod establish_on_create;
 mod naming;
@@ -36,7 +35,6 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    backoff::Backoff,
     cleanup::Cleanup,
     naming::{Decision, Edit, NameClaims, Step},
     refresh::Stored,
@@ -139,9 +137,9 @@ impl Controller {
     fn retry(self: &Arc<Self>, name: Str) {
         let controller = self.clone();
         self.spawn(async move {
-            let mut backoff = Backoff::new();
+            let mut backoff = cleanup::BACKOFF;
             while controller.retries().insert(name.clone()) {
-                backoff.wait().await;
+                tokio::time::sleep(backoff.step()).await;
                 controller.retries().remove(&name);
                 if controller.try_sync(&name).await {
                     break;

@@ -42,7 +42,7 @@ pub(super) fn task(peers: Arc<Peers>) -> Task {
         async move {
             peers.leases.ready().await?;
             let mut changes = peers.leases.cache().follow(Scope::All, Arc::new(Everything));
-            let mut pause = SOON;
+            let mut doublings = 0_u32;
             loop {
                 let asked = peers.holders();
                 let is_complete = match &asked {
@@ -50,8 +50,8 @@ pub(super) fn task(peers: Arc<Peers>) -> Task {
                     None => false,
                 };
                 cx.ready();
-                pause = if is_complete { AGAIN } else { (pause * 2).min(AGAIN) };
-                let again = tokio::time::sleep(pause);
+                doublings = if is_complete { u32::MAX } else { doublings.saturating_add(1) };
+                let again = tokio::time::sleep(supervisor::Backoff::new(SOON, AGAIN).after(doublings));
                 tokio::pin!(again);
                 loop {
                     tokio::select! {
@@ -60,7 +60,7 @@ pub(super) fn task(peers: Arc<Peers>) -> Task {
                         next = changes.next() => match next {
                             None => return Ok(()),
                             Some(_) if peers.holders() != asked => {
-                                pause = SOON;
+                                doublings = 0;
                                 break;
                             }
                             Some(_) => {} // a lease was renewed

@@ -14,10 +14,10 @@ use apimachinery::{
 use futures_util::{StreamExt, stream};
 use registry::{Deleted, Registry, options::DeleteOptions, read_error};
 use storage::cache::{CacheEntry, EventType, Everything, Followed, Object, ReadAt, Scope, WatchEvent};
+use supervisor::Backoff;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::backoff::Backoff;
 use crate::{
     definition::{
         CLEANUP, Condition, Definition, ESTABLISHED, PROTECT, TERMINATING, UNPROTECT, is_true, set_condition,
@@ -25,6 +25,8 @@ use crate::{
     serving::{CreateGate, Served},
 };
 
+/// The delays of work that is retried until it succeeds.
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// The number of concurrent deletions.
 const WORKERS: usize = 16;
 
@@ -113,7 +115,7 @@ impl Cleanup {
 
     /// Runs the cleanup, retrying after errors.
     pub(super) async fn run(&self) {
-        let mut backoff = Backoff::new();
+        let mut backoff = BACKOFF;
         loop {
             let hold = self.definitions.hold_restores().await;
             let passed = tokio::select! {
@@ -141,7 +143,7 @@ impl Cleanup {
                     let why = format!("could not delete all custom resources: {message}");
                     let _ = self.note(Condition::new(TERMINATING, true, "InstanceDeletionFailed", why)).await;
                     self.first_pass.cancel();
-                    backoff.wait().await;
+                    tokio::time::sleep(backoff.step()).await;
                 }
             }
         }

@@ -105,7 +105,8 @@ impl Schedule {
         let _ = tokio::time::timeout(READY_TIMEOUT.min(self.settings.interval), ready.cancelled()).await;
         let resuming = self.clone();
         let mut wait = spawn_blocking(move || resuming.resume()).await.unwrap_or_default();
-        let (interval, mut backoff) = (self.settings.interval, INITIAL_BACKOFF);
+        let interval = self.settings.interval;
+        let mut backoff = supervisor::Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         loop {
             if !wait.is_zero() {
                 drop(hold);
@@ -118,11 +119,12 @@ impl Schedule {
                     let took = started.elapsed();
                     self.duration.set(took.as_secs_f64());
                     // Backups that are slower than the interval do not run back to back.
-                    (wait, backoff) = (interval.saturating_sub(took).max(interval / 2), INITIAL_BACKOFF);
+                    wait = interval.saturating_sub(took).max(interval / 2);
+                    backoff.reset();
                 }
                 Err(error) => {
                     self.failures.inc();
-                    (wait, backoff) = (backoff.min(interval), (backoff * 2).min(MAX_BACKOFF));
+                    wait = backoff.step().min(interval);
                     let (error, retry_seconds) = (format!("{error:#}"), wait.as_secs());
                     tracing::error!(error, retry_seconds, "scheduled backup failed; check --backup-dir");
                 }

@@ -149,14 +149,13 @@ impl ManifestsDir {
     }
 
     async fn retry(&self, applier: &mut Applier, client: &Client, on_tried: &(dyn Fn() + Sync)) -> Infallible {
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = supervisor::Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         loop {
             self.apply(applier, client, on_tried).await;
             if applier.is_done() {
                 return std::future::pending().await;
             }
-            sleep(backoff).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            sleep(backoff.step()).await;
         }
     }
 

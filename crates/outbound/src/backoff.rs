@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-/// Retry delays that grow with each attempt.
+/// Retry delays that grow with each attempt. Unlike [`supervisor::Backoff`], they have upstream's factor and jitter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Backoff {
     /// The initial delay.

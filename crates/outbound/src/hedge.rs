@@ -17,8 +17,9 @@ where
     F: Future<Output = Result<T, E>>,
 {
     let mut pending = FuturesUnordered::from_iter([dial()]);
-    let (mut failures, mut pause) = (0, FIRST_PAUSE);
-    let mut next = Instant::now() + pause;
+    let mut failures = 0;
+    let mut backoff = supervisor::Backoff::new(FIRST_PAUSE, MAX_PAUSE);
+    let mut next = Instant::now() + backoff.step();
     loop {
         tokio::select! {
             biased;
@@ -30,8 +31,7 @@ where
             }
             () = sleep_until(next), if pending.len() + failures < dials => {
                 pending.push(dial());
-                pause = MAX_PAUSE.min(pause * 2);
-                next = Instant::now() + pause;
+                next = Instant::now() + backoff.step();
             }
         }
     }

@@ -6,8 +6,10 @@
 //! `status` shows a task's name, so it must hold no secret. Each task runs in a span `task` with that name, at the
 //! trace level.
 
+mod backoff;
 mod panics;
 mod restart;
 
+pub use backoff::Backoff;
 pub use panics::{Panic, catch, catch_blocking, propagate, recent_panics};
 pub use restart::{MAX_BACKOFF, Supervisor, spawn, supervise, supervise_blocking};

@@ -5,7 +5,7 @@ use std::{fmt::Display, time::Duration};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::panics::{Panic, catch, catch_blocking};
+use crate::{Backoff, Panic, catch, catch_blocking};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest time that a task waits for its restart.
@@ -41,8 +41,7 @@ pub fn supervise_blocking(name: &str, mut run: impl FnMut()) {
 /// The name and the backoff of one task.
 pub struct Supervisor {
     name: String,
-    backoff: Duration,
-    max_backoff: Duration,
+    backoff: Backoff,
     /// When the current run began, or the next one is due.
     started: Instant,
 }
@@ -50,13 +49,13 @@ pub struct Supervisor {
 impl Supervisor {
     /// Supervises a task that is about to start.
     pub fn new(name: impl Into<String>) -> Self {
-        Supervisor { name: name.into(), backoff: INITIAL_BACKOFF, max_backoff: MAX_BACKOFF, started: Instant::now() }
+        Supervisor { name: name.into(), backoff: Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF), started: Instant::now() }
     }
 
     /// Lowers [`MAX_BACKOFF`], for a task that requests wait for.
     #[must_use]
     pub fn with_max_backoff(self, max_backoff: Duration) -> Self {
-        Supervisor { max_backoff, ..self }
+        Supervisor { backoff: Backoff::new(INITIAL_BACKOFF, max_backoff), ..self }
     }
 
     /// Runs the task once. After a panic, call [`Supervisor::failed`].
@@ -72,8 +71,10 @@ impl Supervisor {
     /// Logs a failure, and returns the time to wait before the next run.
     #[must_use]
     pub fn failed(&mut self, error: &impl Display) -> Duration {
-        let pause = if self.started.elapsed() >= LONG_RUN { INITIAL_BACKOFF } else { self.backoff };
-        self.backoff = (pause * 2).min(self.max_backoff);
+        if self.started.elapsed() >= LONG_RUN {
+            self.backoff.reset();
+        }
+        let pause = self.backoff.step();
         self.started = Instant::now() + pause;
         tracing::warn!(task = self.name, error = error.to_string(), retry_in = ?pause, "background task failed, retrying");
         pause

@@ -67,18 +67,16 @@ pub(super) fn tasks(published: Published, backing: &Backing, mut settings: Netwo
         let shared = shared.clone();
         async move {
             let (published, servers, settings) = &*shared;
-            let mut retry = RETRY;
+            let mut backoff = supervisor::Backoff::new(RETRY, PERIOD);
             loop {
                 let pause = match published.join(servers, settings).await {
                     Ok(()) => {
-                        retry = RETRY;
+                        backoff.reset();
                         PERIOD
                     }
                     Err(error) => {
                         tracing::warn!(%error, "failed to update the endpoints of the kubernetes Service, retrying");
-                        let pause = retry;
-                        retry = PERIOD.min(retry * 2);
-                        pause
+                        backoff.step()
                     }
                 };
                 cx.ready();

@@ -91,7 +91,7 @@ impl Provider {
     }
 
     async fn find(self: Arc<Self>) {
-        let mut delay = FIRST_RETRY;
+        let mut backoff = supervisor::Backoff::new(FIRST_RETRY, RETRY_INTERVAL);
         loop {
             match self.discover().await {
                 Ok(url) => {
@@ -107,8 +107,7 @@ impl Provider {
                     *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = error;
                 }
             }
-            tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(RETRY_INTERVAL);
+            tokio::time::sleep(backoff.step()).await;
         }
     }
 

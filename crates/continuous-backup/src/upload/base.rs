@@ -62,12 +62,12 @@ pub(super) fn upload(generation: &Generation, id: ChainId, taken: &dyn Fn(OpenCh
 
 /// Repeats an upload until it succeeds or the server has stopped.
 fn persist(generation: &Generation, upload: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-    let mut intervals = 1;
+    let interval = generation.backup.settings.interval;
+    let mut backoff = supervisor::Backoff::new(interval, interval.saturating_mul(MAX_BACKOFF));
     loop {
         ensure!(!generation.canceled.is_cancelled(), "the server has stopped");
         let Err(error) = upload() else { return Ok(()) };
         generation.report(&error);
-        thread::sleep(generation.backup.settings.interval * intervals);
-        intervals = (intervals * 2).min(MAX_BACKOFF);
+        thread::sleep(backoff.step());
     }
 }

@@ -74,7 +74,7 @@ pub(super) struct Uploader {
     next: Next,
     chains: u32,
     interval: Duration,
-    backoff: Duration,
+    backoff: supervisor::Backoff,
     /// `None` while one runs.
     survey: Option<Survey>,
     /// The uptime at which the last one began, or `None` if the next is due.
@@ -97,7 +97,7 @@ impl Uploader {
             next: Next::AfterReady,
             chains: 0,
             interval,
-            backoff: interval,
+            backoff: supervisor::Backoff::new(interval, MAX_BACKOFF),
             survey: Some(Survey::default()),
             surveyed: None,
             is_in_doubt: false,
@@ -340,8 +340,12 @@ impl Uploader {
 
     /// Makes the next chain the current one, if its base has arrived.
     fn switch(&mut self, outcome: Result<()>) {
-        self.backoff = if outcome.is_ok() { self.interval } else { (self.backoff * 2).min(MAX_BACKOFF) };
-        let next = std::mem::replace(&mut self.next, Next::NotBefore(Instant::now() + self.backoff));
+        if outcome.is_ok() {
+            self.backoff.reset();
+        } else {
+            self.backoff.step();
+        }
+        let next = std::mem::replace(&mut self.next, Next::NotBefore(Instant::now() + self.backoff.delay()));
         let closed = outcome.and_then(|()| {
             let Next::Uploading(chain, _) = next else { return Ok(()) };
             let begins = chain.base.moment.time;

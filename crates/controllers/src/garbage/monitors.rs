@@ -184,18 +184,20 @@ impl Monitors {
 
     /// Adapts the monitors after each change, repeatedly until the resource tables have caught up with it.
     async fn keep_adapting(self: &Arc<Self>, following: &mut Following) {
-        let mut pause = BACKOFF;
+        let mut backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
         loop {
             let is_complete = self.kinds.confirmed(Lookup::All).await.is_ok();
             self.adapt(following);
             let is_settled = is_complete && following.stopped.is_empty();
             tokio::select! {
-                () = self.outdated.notified() => pause = BACKOFF,
+                () = self.outdated.notified() => backoff.reset(),
                 Some(ended) = following.tasks.join_next() => {
                     following.stopped.extend(supervisor::propagate(ended));
-                    pause = BACKOFF;
+                    backoff.reset();
                 }
-                () = sleep(pause), if !is_settled => pause = (pause * 2).min(MAX_BACKOFF),
+                () = sleep(backoff.delay()), if !is_settled => {
+                    backoff.step();
+                }
             }
         }
     }
@@ -237,10 +239,9 @@ impl Monitors {
 
     async fn follow(&self, monitor: &Monitor) {
         // A cache that lags behind its predecessor's would take dependents out of the graph.
-        let mut pause = BACKOFF;
+        let mut backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
         while monitor.is_successor && self.is_running(monitor) && !monitor.is_current().await {
-            sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            sleep(backoff.step()).await;
         }
         let mut follower = monitor.kind.lister.cache().follow(Scope::All, Arc::new(Everything));
         while let Some(followed) = follower.next().await {

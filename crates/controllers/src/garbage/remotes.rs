@@ -128,7 +128,8 @@ impl Remotes {
     pub(super) async fn run(self: &Arc<Self>) {
         let Some(services) = self.services() else { return std::future::pending().await };
         let mut changes = services.lister.cache().follow(Scope::All, Arc::new(Everything));
-        let (mut tasks, mut seen, mut pause) = (JoinSet::new(), Others::default(), BACKOFF);
+        let (mut tasks, mut seen) = (JoinSet::new(), Others::default());
+        let mut backoff = supervisor::Backoff::new(BACKOFF, POLL_INTERVAL);
         loop {
             let others = self.has_others().await.unwrap_or(true);
             if others || !self.running().is_empty() {
@@ -136,10 +137,12 @@ impl Remotes {
             }
             tokio::select! {
                 next = seen.changed(&services.lister, &mut changes) => match next {
-                    Some(()) => pause = BACKOFF,
+                    Some(()) => backoff.reset(),
                     None => return,
                 },
-                () = sleep(pause), if others => pause = (pause * 2).min(POLL_INTERVAL),
+                () = sleep(backoff.delay()), if others => {
+                    backoff.step();
+                }
                 Some(ended) = tasks.join_next() => {
                     supervisor::propagate(ended);
                 }
@@ -189,16 +192,16 @@ impl Remotes {
     }
 
     async fn follow(&self, resource: &Arc<Resource>, known: &Known) {
-        let mut pause = BACKOFF;
+        let mut backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
         loop {
             match self.list(resource, known).await {
                 Ok(version) => {
-                    pause = BACKOFF;
+                    backoff.reset();
                     self.monitors.listed(resource, &*known.lock().await);
                     self.watch(resource, known, version).await;
                 }
                 Err(status) => {
-                    if pause == BACKOFF {
+                    if backoff.delay() == BACKOFF {
                         let resource = format!("{}.{}", resource.plural, resource.group);
                         tracing::warn!(
                             resource,
@@ -206,10 +209,10 @@ impl Remotes {
                             "garbage collector failed to list an aggregated resource, retrying; check its APIService"
                         );
                     }
-                    pause = (pause * 2).min(MAX_BACKOFF);
+                    backoff.step();
                 }
             }
-            sleep(pause).await;
+            sleep(backoff.delay()).await;
         }
     }
 

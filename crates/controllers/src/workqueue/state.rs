@@ -28,7 +28,7 @@ impl Default for Backoff {
 impl Backoff {
     /// Returns the delay for the given number of previous failures.
     fn delay(&self, failures: u32) -> Duration {
-        self.base.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(self.max)
+        supervisor::Backoff::new(self.base, self.max).after(failures)
     }
 }
 

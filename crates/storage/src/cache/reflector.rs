@@ -108,7 +108,7 @@ async fn keep(store: &dyn Store, shared: &Arc<Shared>, watch: &mut Option<Watch>
 }
 
 async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>, watch: &mut Option<Watch>) {
-    let mut pause = MIN_BACKOFF;
+    let mut backoff = supervisor::Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
     let mut listed = false;
     loop {
         let begun = Instant::now();
@@ -128,10 +128,9 @@ async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>, watch: 
             _ => tracing::warn!(prefix = shared.prefix, %error, "watch cache failed to list or watch, retrying"),
         }
         if begun.elapsed() > FINE_AFTER {
-            pause = MIN_BACKOFF;
+            backoff.reset();
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_BACKOFF);
+        tokio::time::sleep(backoff.step()).await;
     }
 }
 

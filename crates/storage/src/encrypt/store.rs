@@ -62,14 +62,13 @@ impl Sink for Decrypting {
 /// Ends a watch once an undecryptable value becomes readable (a KMS plugin recovers, or a key is restored to the file),
 /// since only a relist can correct what was already delivered.
 async fn end_on_recovery(rule: Arc<Rule>, sink: Arc<dyn Sink>) {
-    let mut pause = FIRST_RETRY;
+    let mut backoff = supervisor::Backoff::new(FIRST_RETRY, LAST_RETRY);
     loop {
         rule.has_failed().await;
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(backoff.step()).await;
         if rule.has_recovered().await {
             return sink.closed(Error::Compacted { oldest: 0 });
         }
-        pause = (pause * 2).min(LAST_RETRY);
     }
 }
 

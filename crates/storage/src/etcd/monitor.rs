@@ -72,7 +72,8 @@ impl Monitor {
 
     /// Connects, for as long as it takes. Returns the link and the member's Raft term.
     async fn connect(&self) -> (Arc<Link>, u64) {
-        let (mut pause, mut limit) = (BACKOFF, OPEN_TIMEOUT.0);
+        let mut backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
+        let mut limit = OPEN_TIMEOUT.0;
         loop {
             match self.open_within(limit).await {
                 Ok(Ok(opened)) => return opened,
@@ -82,8 +83,7 @@ impl Monitor {
                     limit = (limit * 2).min(OPEN_TIMEOUT.1);
                 }
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            sleep(backoff.step()).await;
         }
     }
 
