@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use supervisor::TokenBucket;
 use tokio::{sync::watch, time::Instant};
 
 type Landing<T> = watch::Receiver<Option<T>>;
@@ -60,28 +61,18 @@ const BURST: u32 = 10;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A rate limit for calls.
-pub struct Budget(Mutex<(u32, Instant)>);
+pub struct Budget(Mutex<TokenBucket>);
 
 impl Default for Budget {
     fn default() -> Self {
-        Budget(Mutex::new((BURST, Instant::now())))
+        Budget(Mutex::new(TokenBucket::new(1.0 / INTERVAL.as_secs_f64(), BURST.into(), Instant::now().into_std())))
     }
 }
 
 impl Budget {
     /// Returns whether a call is allowed now, and if so charges it to the budget.
     pub fn take(&self) -> bool {
-        let now = Instant::now();
-        let mut budget = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (left, since) = &mut *budget;
-        let passed = now.duration_since(*since).as_secs() / INTERVAL.as_secs();
-        if let Ok(passed @ 1..) = u32::try_from(passed.min(u64::from(BURST))) {
-            *left = left.saturating_add(passed).min(BURST);
-            *since = now;
-        }
-        let may = *left > 0;
-        *left = left.saturating_sub(1);
-        may
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take_whole(Instant::now().into_std())
     }
 }
 

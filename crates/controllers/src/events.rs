@@ -7,6 +7,7 @@ use apimachinery::{
     meta::{GvrRef, TimeForm, Timestamp},
     object,
 };
+use supervisor::TokenBucket;
 use tokio::{sync::Mutex, time::Instant};
 
 use crate::{client::Client, kinds::collection};
@@ -45,8 +46,8 @@ pub struct Events {
 struct Seen {
     /// Each event's name and count, by a hash of its UID, reason and message. A message can quote a user's long text.
     made: HashMap<u64, (String, i64)>,
-    /// Each object's remaining event allowance and last refill time, by UID.
-    left: HashMap<String, (u32, Instant)>,
+    /// Each object's remaining event allowance, by UID.
+    left: HashMap<String, TokenBucket>,
 }
 
 impl Seen {
@@ -55,18 +56,9 @@ impl Seen {
         if self.left.len() >= REMEMBERED {
             self.left.clear();
         }
-        let now = Instant::now();
-        let (left, since) = self.left.entry(uid.to_owned()).or_insert((BURST, now));
-        let refilled = now.saturating_duration_since(*since).as_secs() / REFILL_SECONDS;
-        if refilled > 0 {
-            *left = left.saturating_add(u32::try_from(refilled).unwrap_or(BURST)).min(BURST);
-            *since = now;
-        }
-        *left = match left.checked_sub(1) {
-            Some(left) => left,
-            None => return false,
-        };
-        true
+        let now = Instant::now().into_std();
+        let full = TokenBucket::new(1.0 / REFILL_SECONDS as f64, BURST.into(), now);
+        self.left.entry(uid.to_owned()).or_insert(full).take_whole(now)
     }
 }
 

@@ -32,7 +32,7 @@ impl Allowance {
     pub(crate) fn take(&self) -> bool {
         let (mut full, now) = (lock(&self.0), Instant::now());
         let next = (*full).max(now) + REFILL;
-        // A refusal counts too, so that a burst costs the same however long it takes.
+        // Unlike in a token bucket, a refusal counts too, so that a burst costs the same however long it takes.
         *full = next.min(now + REFILL * (BURST + BURST / 10));
         next <= now + REFILL * BURST
     }

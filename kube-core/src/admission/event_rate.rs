@@ -13,6 +13,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use registry::admission::{Admission, Attributes, Operation, Steps};
+use supervisor::TokenBucket;
 
 use super::{PluginConfigError, aggregated};
 
@@ -151,8 +152,7 @@ struct Buckets {
 
 #[derive(Debug)]
 struct Bucket {
-    tokens: f64,
-    since: Instant,
+    tokens: TokenBucket,
     used: u64,
 }
 
@@ -170,20 +170,14 @@ impl Buckets {
                 {
                     self.by_key.remove(&oldest);
                 }
-                self.by_key.insert(key, Bucket { tokens: limit.burst, since: now, used: 0 });
+                let tokens = TokenBucket::new(limit.per_second, limit.burst, now);
+                self.by_key.insert(key, Bucket { tokens, used: 0 });
             }
         }
         self.used.insert(self.clock, key);
         let bucket = self.by_key.get_mut(&key).expect("it was there, or was put there");
         bucket.used = self.clock;
-        let elapsed = now.saturating_duration_since(bucket.since).as_secs_f64();
-        bucket.tokens = (bucket.tokens + elapsed * limit.per_second).min(limit.burst);
-        bucket.since = now;
-        let has = bucket.tokens >= 1.0;
-        if has {
-            bucket.tokens -= 1.0;
-        }
-        has
+        bucket.tokens.take(now).is_ok()
     }
 }
 

@@ -10,13 +10,14 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use supervisor::TokenBucket;
 use tokio::{
     sync::{Notify, Semaphore, mpsc},
     task::JoinHandle,
     time::Instant,
 };
 
-use super::{MAX_WAITING, throttle::Throttle};
+use super::MAX_WAITING;
 use crate::metrics::Metrics;
 
 /// The plugin label under which upstream counts buffer overflows.
@@ -80,7 +81,8 @@ impl Batches {
     pub(super) fn start(batching: Batching, max_bytes: usize, sink: Arc<dyn Sink>, metrics: Metrics) -> Self {
         let (queue, events) = mpsc::channel(batching.buffer.clamp(1, Semaphore::MAX_PERMITS));
         let closing = Arc::new(Notify::new());
-        let throttle = batching.throttle.map(|(per_second, burst)| Throttle::new(per_second, burst));
+        let throttle =
+            batching.throttle.map(|(rate, burst)| TokenBucket::new(rate, burst as f64, Instant::now().into_std()));
         let slots = Arc::new(Semaphore::new(sink.at_once()));
         // A batch that waited for more events would fill the buffer by itself.
         let max_bytes = max_bytes.min(MAX_WAITING / 4);
@@ -116,7 +118,7 @@ struct Worker {
     events: mpsc::Receiver<Held>,
     /// The event that did not fit in the previous batch.
     left: Option<Held>,
-    throttle: Option<Throttle>,
+    throttle: Option<TokenBucket>,
     sink: Arc<dyn Sink>,
     slots: Arc<Semaphore>,
     closing: Arc<Notify>,
@@ -149,7 +151,7 @@ impl Worker {
             if let Some(throttle) = self.throttle.as_mut().filter(|_| !self.events.is_closed()) {
                 // At shutdown, the rest is sent without a pause.
                 tokio::select! {
-                    () = throttle.accept() => {}
+                    () = wait_for_token(throttle) => {}
                     () = self.closing.notified() => self.events.close(),
                 }
             }
@@ -191,5 +193,11 @@ impl Worker {
             batch.push(held);
         }
         batch
+    }
+}
+
+async fn wait_for_token(bucket: &mut TokenBucket) {
+    while let Err(delay) = bucket.take(Instant::now().into_std()) {
+        tokio::time::sleep(delay).await;
     }
 }

@@ -4,7 +4,6 @@
 mod batch;
 mod log;
 mod rotate;
-mod throttle;
 mod webhook;
 
 use std::{sync::Arc, time::Duration};
