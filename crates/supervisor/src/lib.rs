@@ -1,4 +1,4 @@
-//! Restarts background tasks that panic, and remembers which did.
+//! Restarts background tasks that panic, and remembers which did. It also paces retries and calls for other crates.
 //!
 //! Most loops need only [`spawn`], [`supervise`] or [`supervise_blocking`]. One that keeps state across restarts, or must
 //! repair it first, drives a [`Supervisor`] itself. Work that something else restarts runs in [`catch`].
