@@ -72,7 +72,7 @@ impl Default for Budget {
 impl Budget {
     /// Returns whether a call is allowed now, and if so charges it to the budget.
     pub fn take(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take_whole(Instant::now().into_std())
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take(Instant::now().into_std()).is_ok()
     }
 }
 

@@ -58,7 +58,7 @@ impl Seen {
         }
         let now = Instant::now().into_std();
         let full = TokenBucket::new(1.0 / REFILL_SECONDS as f64, BURST.into(), now);
-        self.left.entry(uid.to_owned()).or_insert(full).take_whole(now)
+        self.left.entry(uid.to_owned()).or_insert(full).take(now).is_ok()
     }
 }
 

@@ -19,23 +19,13 @@ impl TokenBucket {
 
     /// Takes a token, or returns the time until there is one.
     pub fn take(&mut self, now: Instant) -> Result<(), Duration> {
-        self.tokens = (self.tokens + self.gained(now)).min(self.burst);
+        let gained = now.saturating_duration_since(self.refilled).as_secs_f64() * self.per_second;
+        self.tokens = (self.tokens + gained).min(self.burst);
         self.refilled = now;
         if self.tokens < 1.0 {
             return Err(Duration::try_from_secs_f64((1.0 - self.tokens) / self.per_second).unwrap_or(Duration::MAX));
         }
         self.tokens -= 1.0;
         Ok(())
-    }
-
-    /// Takes a token if there is one. It refills only by whole tokens, and then forfeits the fraction.
-    pub fn take_whole(&mut self, now: Instant) -> bool {
-        let taken = self.take(if self.gained(now) >= 1.0 { now } else { self.refilled });
-        self.tokens = self.tokens.floor();
-        taken.is_ok()
-    }
-
-    fn gained(&self, now: Instant) -> f64 {
-        now.saturating_duration_since(self.refilled).as_secs_f64() * self.per_second
     }
 }
