@@ -9,14 +9,13 @@
 //! seats in flow control come free steadily instead of all at the end.
 
 use std::{
-    collections::HashMap,
     sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
 use apimachinery::Str;
 use server_local::ServerLocal;
-use thread_safe::lock;
+use thread_safe::{WeakMap, lock};
 use tokio::{sync::Semaphore, task::yield_now, time::Instant};
 
 /// The length of a turn. It includes what the consumer does between two steps, such as compressing.
@@ -82,19 +81,11 @@ struct Line {
 
 impl Line {
     fn of(requester: &Requester) -> Arc<Line> {
-        static LINES: ServerLocal<Mutex<HashMap<Requester, Weak<Line>>>> = ServerLocal::new(Mutex::default);
-        let lines = LINES.get();
-        let mut lines = lock(&lines);
-        if let Some(line) = lines.get(requester).and_then(Weak::upgrade) {
-            return line;
-        }
-        let runnable = Semaphore::new(platform::capacity::cpus());
-        let line = Arc::new(Line { runnable, oldest: Mutex::new((Weak::new(), Instant::now())) });
-        if lines.len() == lines.capacity() {
-            lines.retain(|_, line| line.strong_count() > 0);
-        }
-        lines.insert(requester.clone(), Arc::downgrade(&line));
-        line
+        static LINES: ServerLocal<WeakMap<Requester, Line>> = ServerLocal::new(WeakMap::default);
+        LINES.get().get_or_insert_with(requester.clone(), || Line {
+            runnable: Semaphore::new(platform::capacity::cpus()),
+            oldest: Mutex::new((Weak::new(), Instant::now())),
+        })
     }
 
     /// Notes that a response is the oldest that makes progress, or returns false if it is not.

@@ -1,6 +1,10 @@
-//! Shares state between threads: locks a mutex, and proves once that a large struct is `Send` and `Sync`.
+//! Shares state between threads: locks a mutex, shares values by key, and proves once that a struct is `Send` and `Sync`.
+
+mod weak_map;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use weak_map::WeakMap;
 
 /// Locks a mutex even if a thread has panicked while holding it, so that one request's panic does not fail all later
 /// ones. Use it for data that stays usable after an interrupted update.

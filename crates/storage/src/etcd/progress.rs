@@ -1,12 +1,9 @@
 //! Progress requests: how a watch learns that it has all events up to a revision.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use etcd_client::Client;
+use thread_safe::WeakMap;
 use tokio::{sync::Notify, time::Instant};
 
 use super::convert::{Failure, failure};
@@ -48,25 +45,17 @@ fn is_exact(version: &str) -> bool {
 /// Progress request signals for watches, by key prefix. (Requesting progress on all watches whenever one cache waits
 /// would dominate the server's load.)
 #[derive(Default)]
-pub(super) struct Prompts(Mutex<HashMap<Arc<str>, Weak<Notify>>>);
+pub(super) struct Prompts(WeakMap<Box<str>, Notify>);
 
 impl Prompts {
     /// Returns the signal for a new watch on `prefix`.
     pub(super) fn of(&self, prefix: &str) -> Arc<Notify> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(prompt) = all.get(prefix).and_then(Weak::upgrade) {
-            return prompt;
-        }
-        all.retain(|_, prompt| prompt.strong_count() > 0);
-        let prompt = Arc::new(Notify::new());
-        all.insert(prefix.into(), Arc::downgrade(&prompt));
-        prompt
+        self.0.get_or_insert_with(prefix.into(), Notify::new)
     }
 
     /// Requests progress for the watches on a prefix.
     pub(super) fn ask(&self, prefix: &str) {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(prompt) = all.get(prefix).and_then(Weak::upgrade) {
+        if let Some(prompt) = self.0.get(prefix) {
             prompt.notify_waiters();
         }
     }

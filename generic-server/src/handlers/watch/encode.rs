@@ -4,16 +4,15 @@
 //! older changes or of initial events. So a large object's frame is also shared for as long as any watch is sending it.
 
 use std::{
-    collections::HashMap,
     pin::pin,
-    sync::{Arc, LazyLock, Mutex, Weak},
+    sync::{Arc, LazyLock},
 };
 
 use apimachinery::meta::status::Status;
 use bytes::Bytes;
 use registry::Lister;
 use storage::cache::{EventType, FormId, Object, WatchEvent};
-use thread_safe::lock;
+use thread_safe::WeakMap;
 use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -58,17 +57,8 @@ struct SharedFrame(Arc<OnceCell<Bytes>>);
 
 impl SharedFrame {
     fn of(key: Key) -> Self {
-        static FRAMES: LazyLock<Mutex<HashMap<Key, Weak<OnceCell<Bytes>>>>> = LazyLock::new(Mutex::default);
-        let mut frames = lock(&FRAMES);
-        if let Some(frame) = frames.get(&key).and_then(Weak::upgrade) {
-            return SharedFrame(frame);
-        }
-        if frames.len() == frames.capacity() {
-            frames.retain(|_, frame| frame.strong_count() > 0);
-        }
-        let frame = SharedFrame::default();
-        frames.insert(key, Arc::downgrade(&frame.0));
-        frame
+        static FRAMES: LazyLock<WeakMap<Key, OnceCell<Bytes>>> = LazyLock::new(WeakMap::default);
+        SharedFrame(FRAMES.get_or_insert_with(key, OnceCell::new))
     }
 }
 

@@ -1,10 +1,6 @@
 //! `pods/eviction`: pod deletion subject to disruption budgets.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
@@ -19,6 +15,8 @@ use apimachinery::{
 use async_trait::async_trait;
 use generic_server::{audit::Recorder, endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
+use thread_safe::WeakMap;
+use tokio::sync::Mutex;
 
 use super::{conditions, warnings};
 use crate::subresources::create_only::{CreateOnlyRequest, done};
@@ -37,7 +35,7 @@ pub(crate) struct Eviction {
     pub(crate) pods: Arc<Registry>,
     pub(crate) budgets: Arc<Registry>,
     /// A lock for each budget that is being written, by its key.
-    pub(crate) writers: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    pub(crate) writers: WeakMap<String, Mutex<()>>,
 }
 
 #[async_trait]
@@ -249,7 +247,7 @@ impl Eviction {
         }
         // A drain evicts its pods at once. If they all raced for the budget, the store's writes would be quadratic.
         let budget = Meta::of(current).name();
-        let writer = self.writer_of(self.budgets.key(namespace, budget));
+        let writer = self.writers.get_or_insert_with(self.budgets.key(namespace, budget), Mutex::default);
         let _turn = writer.lock().await;
         let take = |budget: &Value| {
             let mut budget = budget.clone();
@@ -257,15 +255,6 @@ impl Eviction {
             Ok(budget)
         };
         self.budgets.edit(namespace, budget, "status", take).await.map(|_| ())
-    }
-
-    fn writer_of(&self, key: String) -> Arc<tokio::sync::Mutex<()>> {
-        let mut writers = self.writers.lock().unwrap_or_else(PoisonError::into_inner);
-        writers.retain(|_, writer| writer.strong_count() > 0);
-        let known = writers.entry(key).or_default();
-        let writer = known.upgrade().unwrap_or_default();
-        *known = Arc::downgrade(&writer);
-        writer
     }
 }
 
