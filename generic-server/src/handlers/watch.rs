@@ -71,7 +71,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         return serve(target).await;
     }
     // In a rolling restart, thousands of watches wait for the same history. With seats, they would hold up their nodes' writes.
-    if matches!(start, Start::After(asked) if asked < registry.cache().listed_at()) {
+    if matches!(start, Start::After(asked) if registry.cache().is_before_window(asked)) {
         target.request.extensions.get::<WatchSeat>().into_iter().for_each(WatchSeat::release);
     }
     let collection = collection::of(&registry);

@@ -29,6 +29,11 @@ impl Cache {
         self.shared.listed_at.load(Ordering::SeqCst)
     }
 
+    /// Returns whether a watch from this revision must first read changes from the store.
+    pub fn is_before_window(&self, revision: Revision) -> bool {
+        revision < self.shared.window.floor()
+    }
+
     pub(super) fn phase(&self) -> Phase {
         *self.shared.phase.borrow()
     }

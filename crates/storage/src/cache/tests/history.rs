@@ -23,6 +23,9 @@ async fn watch_resumes_before_the_window() {
         let cache = small_cache(store.clone()).await;
         let start = put(&*store, "a/x", "l f 0").await;
         let mut expected = update(&*store, 1..20).await;
+        cache.read(ReadAt::Latest).await.unwrap();
+        assert!(start > cache.listed_at() && cache.is_before_window(start));
+        assert!(!cache.is_before_window(cache.revision()));
         let mut watcher = cache.watch(Start::After(start), all()).await.unwrap();
         // The window moves past the watcher's seat before it gets there.
         expected.extend(update(&*store, 20..40).await);
