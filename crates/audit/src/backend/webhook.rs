@@ -87,7 +87,8 @@ impl Webhook {
         Ack::waiting(receiver)
     }
 
-    /// Sends a list, retrying on failure.
+    /// Sends a list, retrying on failure. Unlike [`supervisor::Backoff`], the delays have upstream's factor and jitter.
+    /// Unlike those of other webhooks, they end at shutdown.
     async fn send(&self, lines: &[Bytes]) -> bool {
         let list = encode::list(lines.iter());
         let mut ends = self.ends.subscribe();

@@ -122,6 +122,7 @@ pub(super) fn name(status: &Value) -> &str {
     status.str_at(&["name"]).unwrap_or_default()
 }
 
+/// Returns the delay before a restart. Unlike `supervisor::Backoff`, it is in the whole seconds of the API's timestamps.
 fn backoff_seconds(status: &Value) -> i64 {
     match int(status, &["restartCount"]) {
         ..=0 => 0,

@@ -76,7 +76,8 @@ pub(super) fn missing(owner: &Owner, tally: &Tally<'_>, pods: &[&Pod]) -> Vec<Va
     taken.missing(job.int(&["spec", "completions"])).take(missing).map(with_index).collect()
 }
 
-/// Returns the time before which no pod is created, after too many failures since the last success.
+/// Returns the time before which no pod is created, after too many failures since the last success. Unlike
+/// `supervisor::Backoff`, it is in the whole seconds of the API's timestamps.
 fn backoff(pods: &[&Pod], is_per_index: bool) -> Option<i64> {
     let success = pods.iter().filter(|pod| pod.phase == Phase::Succeeded).map(|pod| pod.created).max();
     let mut streaks: HashMap<Option<i64>, (i64, i64)> = HashMap::new();
