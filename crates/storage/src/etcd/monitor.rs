@@ -73,14 +73,14 @@ impl Monitor {
     /// Connects, for as long as it takes. Returns the link and the member's Raft term.
     async fn connect(&self) -> (Arc<Link>, u64) {
         let mut backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
-        let mut limit = OPEN_TIMEOUT.0;
+        let mut limit = supervisor::Backoff::new(OPEN_TIMEOUT.0, OPEN_TIMEOUT.1);
         loop {
-            match self.open_within(limit).await {
+            match self.open_within(limit.delay()).await {
                 Ok(Ok(opened)) => return opened,
                 Ok(Err(condition)) => self.set(condition),
                 Err(_) => {
                     self.set(Condition::Silent);
-                    limit = (limit * 2).min(OPEN_TIMEOUT.1);
+                    limit.step();
                 }
             }
             sleep(backoff.step()).await;
