@@ -1,9 +1,6 @@
 //! Name validation. Each check returns upstream's messages; valid input returns none and does not allocate.
 
-use std::{
-    fmt::Display,
-    hash::{BuildHasher, Hasher},
-};
+use std::fmt::Display;
 
 /// A validator for object names. If `prefix` is set, the name is a generateName and may end in a dash.
 pub type NameRule = fn(name: &str, prefix: bool) -> Vec<String>;
@@ -414,9 +411,7 @@ pub fn name_is_path_segment(name: &str, prefix: bool) -> Vec<String> {
 
 /// Generates a name from the first 58 bytes of a generateName and five random characters, at most 63 bytes in total.
 pub fn generate_name(base: &str) -> String {
-    // Each RandomState has its own system-seeded keys, which is random enough for names and avoids a dependency.
-    let random = std::hash::RandomState::new().build_hasher().finish();
-    name_with_suffix(base, random)
+    name_with_suffix(base, rand::random())
 }
 
 fn name_with_suffix(base: &str, mut random: u64) -> String {
