@@ -21,11 +21,25 @@ impl TokenBucket {
     pub fn take(&mut self, now: Instant) -> Result<(), Duration> {
         let gained = now.saturating_duration_since(self.refilled).as_secs_f64() * self.per_second;
         self.tokens = (self.tokens + gained).min(self.burst);
-        self.refilled = now;
+        // A caller that waited for a lock may bring an earlier time, which must not be credited twice.
+        self.refilled = self.refilled.max(now);
         if self.tokens < 1.0 {
             return Err(Duration::try_from_secs_f64((1.0 - self.tokens) / self.per_second).unwrap_or(Duration::MAX));
         }
         self.tokens -= 1.0;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_time_earns_no_token() {
+        let start = Instant::now();
+        let mut bucket = TokenBucket::new(1.0, 1.0, start);
+        let taken = [1, 0, 1, 2].map(|seconds| bucket.take(start + Duration::from_secs(seconds)).is_ok());
+        assert_eq!(taken, [true, false, false, true]);
     }
 }
