@@ -6,8 +6,14 @@ COMMA = ,
 # jemalloc's configure script refuses a build directory with a space in its path.
 ifneq ($(word 2,$(CURDIR)),)
 ifndef CARGO_TARGET_DIR
-export CARGO_TARGET_DIR := $(HOME)/.cache/kube-apiserver-target/$(firstword $(shell pwd -P | cksum))
-$(warning This path has a space, so builds go to $(CARGO_TARGET_DIR) instead of ./target)
+CACHED_TARGET := $(HOME)/.cache/kube-apiserver-target/$(firstword $(shell pwd -P | cksum))
+export CARGO_TARGET_DIR := $(or $(shell [ -L target ] && cd -P ./target 2>/dev/null && pwd),$(CACHED_TARGET))
+ifneq ($(word 2,$(CARGO_TARGET_DIR)),)
+$(error jemalloc cannot be built in "$(CARGO_TARGET_DIR)". Set CARGO_TARGET_DIR to a path without a space)
+endif
+# The link keeps the manual's paths valid. `sudo make install` has another HOME, and finds the build through it.
+$(shell [ -e target ] || { mkdir -p "$(CARGO_TARGET_DIR)" && ln -sfn "$(CARGO_TARGET_DIR)" target; })
+$(warning This path has a space, so builds go to $(CARGO_TARGET_DIR))
 endif
 endif
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
