@@ -94,6 +94,22 @@ pub fn spawn<T: Send + 'static>(
     })
 }
 
+/// [Starts](spawn) a short-lived thread that nobody joins. Detaching a thread as it ends can crash in glibc, so its work
+/// begins only once it is detached.
+///
+/// # Errors
+/// The operating system cannot start the thread.
+pub fn spawn_detached(thread: thread::Builder, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let (attached, detached) = mpsc::channel::<()>();
+    let handle = spawn(thread, move || {
+        let _ = detached.recv();
+        work();
+    })?;
+    drop(handle);
+    drop(attached);
+    Ok(())
+}
+
 /// A value that is created on first use, once per [`Scope`] and once for the threads outside any.
 pub struct ServerLocal<T> {
     create: fn() -> T,

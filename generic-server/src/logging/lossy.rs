@@ -6,7 +6,6 @@ use std::{
     io::{self, Write},
     os::fd::{AsFd as _, BorrowedFd},
     sync::Mutex,
-    thread::{self, JoinHandle},
     time::Duration,
 };
 
@@ -30,7 +29,9 @@ impl Write for Lossy {
             Lossy::Stderr => lock(&STDERR).write(io::stderr().as_fd(), || io::stderr().lock(), lines)?,
         };
         if dropped > 0 {
-            report(dropped);
+            // This thread is inside the subscriber, so it cannot log.
+            let report = move || tracing::error!(lines = dropped, "dropped log lines while nothing read them");
+            let _ = server_local::spawn_detached(std::thread::Builder::new(), report);
         }
         Ok(lines.len())
     }
@@ -38,18 +39,6 @@ impl Write for Lossy {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-/// Logs a gap from another thread, because this one is inside the subscriber.
-fn report(lines: usize) {
-    static THREADS: Mutex<Vec<JoinHandle<()>>> = Mutex::new(Vec::new());
-    let mut threads = lock(&THREADS);
-    // Detaching a thread as it ends can crash in glibc.
-    for finished in threads.extract_if(.., |thread| thread.is_finished()) {
-        let _ = finished.join();
-    }
-    let log = move || tracing::error!(lines, "dropped log lines while nothing read them");
-    threads.extend(thread::Builder::new().spawn(log));
 }
 
 /// What a stream has lost since its last complete write.

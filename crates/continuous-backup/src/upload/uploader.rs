@@ -331,7 +331,7 @@ impl Uploader {
     /// Runs work on a thread that `--idle-exit` waits for.
     fn spawn(&self, name: &str, work: impl FnOnce(&Generation, &Sender<Event>) + Send + 'static) -> Result<()> {
         let (generation, events, hold) = (self.generation.clone(), self.events.clone(), self.usage.hold());
-        server_local::spawn(thread::Builder::new().name(name.into()).stack_size(STACK), move || {
+        server_local::spawn_detached(thread::Builder::new().name(name.into()).stack_size(STACK), move || {
             let _hold = hold;
             work(&generation, &events);
         })?;

@@ -208,12 +208,12 @@ impl Writer {
 
     fn start_copy(&mut self) {
         let shared = self.shared.clone();
-        let copier = server_local::spawn(std::thread::Builder::new().name("storage-copy".into()), move || {
+        let copier = server_local::spawn_detached(std::thread::Builder::new().name("storage-copy".into()), move || {
             // A stopped store does not adopt the copy.
             let _ = shared.queue.push_now(Request::Adopt(copy_safely(&shared)));
         });
         match copier {
-            Ok(_) => self.checkpoints.copy_begins(),
+            Ok(()) => self.checkpoints.copy_begins(),
             Err(error) => {
                 tracing::warn!(
                     %error,
