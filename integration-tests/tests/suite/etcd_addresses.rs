@@ -1,8 +1,6 @@
 //! The ways to reach etcd: address forms, TLS, and a user that is limited to the prefix.
 
-use std::process::Command;
-
-use integration_tests::{Authority, Etcd, Server, free_port};
+use integration_tests::{Authority, Etcd, Server, free_port, isolated};
 use serde_json::json;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -68,7 +66,7 @@ fn user_limited_to_the_prefix() {
     let url = format!("https://127.0.0.1:{}", free_port());
     let etcd = Etcd::start_with(|plain| [serving, vec![format!("--listen-client-urls={plain},{url}")]].concat());
     let etcdctl = |line: &str| {
-        let mut command = Command::new("etcdctl");
+        let mut command = isolated("etcdctl");
         let done = command.arg(format!("--endpoints={}", etcd.url())).args(line.split(' ')).output().expect("etcdctl");
         assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
     };

@@ -9,6 +9,7 @@ use std::{
     thread,
 };
 
+use integration_tests::isolated;
 use serde_json::json;
 
 use super::{
@@ -38,7 +39,7 @@ impl Charts {
     fn serve(size: i32) -> Charts {
         let tree = shop();
         tree.write(".web/values.yaml", &format!("web: {{size: {size}}}"));
-        assert_eq!(said(Command::new("helm").args(["package", ".web"]).current_dir(&tree.0)).0, 0);
+        assert_eq!(said(isolated("helm").args(["package", ".web"]).current_dir(&tree.0)).0, 0);
         let archive = fs::read(tree.0.path().join("web-1.0.0.tgz")).expect("the archive");
         // Every server claims the same digest in its index.
         let about = json!({"apiVersion": "v2", "name": "web", "version": "1.0.0", "urls": ["web.tgz"], "digest": "0".repeat(64)});
