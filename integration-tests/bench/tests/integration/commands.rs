@@ -110,7 +110,8 @@ fn serial_prints_tables() {
 #[test]
 #[ignore = "needs etcd"]
 fn replicas_keep_their_watchers_right() {
-    let arguments = "scale replicas concurrency --nodes=3 --pods=30 --services=3 --seconds=2 --lease-rate=10 \
+    // Each token request and eviction holds a pod, and on a slow machine they may all be in flight at once.
+    let arguments = "scale replicas concurrency --nodes=3 --pods=90 --services=3 --seconds=2 --lease-rate=10 \
         --members=1 --pod-rate=10 --in-flight=2 --etcd-delay-ms=1 --flag=--shutdown-watch-termination-grace-period=0s";
     let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
     for row in ["| Watchers with a wrong state | 0 of 18 |", "| Restart to ready |", "| Service create |"] {
