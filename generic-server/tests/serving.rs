@@ -19,6 +19,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use net::http2::{DATA, END_HEADERS, END_STREAM, HEADER_LEN, HEADERS, Header, SETTINGS};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
@@ -697,4 +698,58 @@ async fn late_response_waits_for_its_reader_only_if_it_is_a_stream() {
             assert_eq!(body.collect().await.ok().map(|body| body.to_bytes().len()), expected, "{path}");
         }
     }
+}
+
+#[tokio::test]
+async fn window_updates_after_goaway_cause_no_reset() {
+    const SIZE: usize = 8 << 20;
+    const PING: u8 = 6;
+    const WINDOW_UPDATE: u8 = 8;
+    const ACK: u8 = 1;
+    async fn send(client: &mut TlsStream<TcpStream>, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> bool {
+        let frame = [&Header::new(payload.len(), kind, flags, stream).encode(), payload].concat();
+        client.write_all(&frame).await.is_ok() && client.flush().await.is_ok()
+    }
+    async fn update_window(client: &mut TlsStream<TcpStream>) -> bool {
+        send(client, WINDOW_UPDATE, 0, 0, &(1_u32 << 16).to_be_bytes()).await
+    }
+
+    let large = |_: Request<Incoming>| async {
+        let chunks = std::iter::repeat_n(Bytes::from(vec![0; 1 << 16]), SIZE >> 16).map(Ok::<_, std::io::Error>);
+        Response::new(Body::stream(futures_util::stream::iter(chunks)))
+    };
+    let authority = Authority::new("ca");
+    let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
+    let server = start(authority.options(), options, ShutdownOptions::default(), large);
+    let mut client = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("written");
+    // The stream's window is 1 GiB. The request is `GET /` over HTTPS.
+    assert!(send(&mut client, SETTINGS, 0, 0, &[0, 4, 0x40, 0, 0, 0]).await);
+    assert!(send(&mut client, HEADERS, END_HEADERS | END_STREAM, 1, b"\x82\x87\x84\x01\x09localhost").await);
+
+    let mut received = 0;
+    let mut header = [0; HEADER_LEN];
+    while client.read_exact(&mut header).await.is_ok() {
+        let header = Header::parse(&header).expect("a header");
+        let mut payload = vec![0; header.length];
+        client.read_exact(&mut payload).await.expect("a whole frame");
+        if header.kind == PING {
+            assert!(send(&mut client, PING, ACK, 0, &payload).await);
+        } else if header.kind == DATA {
+            received += payload.len();
+            assert!(update_window(&mut client).await, "reset after {received} bytes");
+        }
+    }
+    assert_eq!(received, SIZE);
+    // Over a slow link, these arrive before the response's end has left. Only the second would notice a reset.
+    assert!(update_window(&mut client).await && update_window(&mut client).await, "reset");
+
+    // A client that never closes does not keep the connection.
+    skip_an_hour().await;
+    let reset = async {
+        while update_window(&mut client).await {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), reset).await.expect("the server has closed");
 }
