@@ -124,6 +124,33 @@ fn manifest_is_deleted_namespace_first() {
 }
 
 #[test]
+fn adopted_default_account_delays_its_namespace() {
+    let server = server();
+    let namespace = |name: &str| format!("/api/v1/namespaces/{name}");
+    let account = |name: &str| format!("{}/serviceaccounts/default", namespace(name));
+    // None of these patches makes its client a field manager.
+    let patches = [
+        ("annotated", json!({"metadata": {"annotations": {"a": "b"}}})),
+        ("labeled", json!({"metadata": {"labels": {"a": "b"}}})),
+        ("pulling", json!({"imagePullSecrets": [{"name": "s"}]})),
+        ("unmounted", json!({"automountServiceAccountToken": false})),
+    ];
+    for (name, patch) in patches {
+        let unused = format!("{name}-control");
+        for name in [name, &unused] {
+            server.made("/api/v1/namespaces", json!({"metadata": {"name": name}}));
+            server.in_the_end("it has its account", || code(&server, &account(name)) == 200);
+        }
+        assert_eq!(server.request("PATCH", &account(name), Some(&patch)).status, 200);
+        delete(&server, &namespace(name), "Background");
+        delete(&server, &namespace(&unused), "Background");
+        is_gone(&server, &namespace(&unused));
+        delete(&server, &account(name), "Background");
+        is_gone(&server, &namespace(name));
+    }
+}
+
+#[test]
 fn dependents_go_before_their_owner_after_it_or_not_at_all() {
     let server = server();
     let path = |name: &str| format!("{MAPS}/{name}");

@@ -95,19 +95,28 @@ impl Delays {
 pub(super) fn count(kind: &StoredKind, namespace: &str) -> usize {
     let Ok(snapshot) = kind.lister.cache().synced() else { return 1 };
     let prefix = kind.lister.namespace_prefix(namespace);
-    let has = |bytes: &[u8], field: &str| scan::field(bytes, &["metadata", field]).is_some();
     let objects = snapshot.range(&prefix, None).filter_map(CacheEntry::object).filter(|object| {
         let is_generated = kind.group.is_empty()
             && match (kind.plural.as_str(), object.name()) {
                 ("configmaps", root_ca::NAME) => true,
-                // The controller sets no fields, so a manager is a client that has adopted it.
-                ("serviceaccounts", service_accounts::NAME) => !has(&object.json(), "managedFields"),
+                ("serviceaccounts", service_accounts::NAME) => !is_adopted(&object.json()),
                 _ => false,
             };
-        !is_generated && !has(&object.json(), "deletionTimestamp")
+        !is_generated && !has_metadata(&object.json(), "deletionTimestamp")
     });
     // Events expire by themselves, which must not prolong the delay.
     objects.take(if kind.plural == "events" { 1 } else { usize::MAX }).count()
+}
+
+/// Returns whether a client has written to a default service account, whose controller sets only its name. Managers
+/// alone do not tell: only a server-side apply adds the first one to an existing object.
+fn is_adopted(account: &[u8]) -> bool {
+    let has_content = scan::names(account).iter().any(|name| !matches!(&**name, "apiVersion" | "kind" | "metadata"));
+    has_content || ["annotations", "labels", "managedFields"].iter().any(|field| has_metadata(account, field))
+}
+
+fn has_metadata(object: &[u8], field: &str) -> bool {
+    scan::field(object, &["metadata", field]).is_some()
 }
 
 #[cfg(test)]
