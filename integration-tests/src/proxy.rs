@@ -6,12 +6,12 @@ use std::{
     task::{Context, Poll},
 };
 
+use net::Stream;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
     net::{TcpListener, TcpStream, UnixListener},
     runtime::Runtime,
 };
-use traces::Stream;
 
 /// The proxy, which stops on drop.
 pub struct Proxy {
