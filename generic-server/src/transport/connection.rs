@@ -62,9 +62,6 @@ const KEEP_ALIVE_RETRIES: u32 = 9;
 /// How long an HTTP/1.1 connection may still bring a request after the listener has closed. A client cannot retry a
 /// write that it sent on a connection that was just being closed, so it is told in a response instead.
 const LAST_REQUEST: Duration = Duration::from_millis(500);
-/// How long a finished HTTP/2 connection waits for its client to close. Differs: Go waits for one second, in which a
-/// slow link does not empty the kernel's buffer.
-const LINGERING_CLOSE: Duration = Duration::from_secs(5);
 /// The per-stream receive window, large enough for most request bodies.
 pub(crate) const STREAM_WINDOW: u32 = 256 * 1024;
 /// The largest window that HTTP/2 allows.
@@ -395,11 +392,7 @@ where
     let mut told = None;
     loop {
         tokio::select! {
-            ended = turns.within(connection.as_mut(), &stream) => {
-                ended?;
-                Box::pin(lingering_close(stream.clone())).await;
-                return Ok(());
-            }
+            ended = turns.within(connection.as_mut(), &stream) => return ended.map_err(Into::into),
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
             () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {
@@ -414,13 +407,6 @@ where
         told = Some(Instant::now());
         connection.as_mut().graceful_shutdown();
     }
-}
-
-/// Discards what the client still sends, until it closes too. An HTTP/2 client sends window updates while it reads, and
-/// one that reached a closed socket would reset the connection, with the end of a response still in the kernel's buffer.
-async fn lingering_close(mut stream: Gather<Secured>) {
-    // The connection ends in any case.
-    let _ = timeout(LINGERING_CLOSE, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
 }
 
 async fn speak_http1<S, F>(

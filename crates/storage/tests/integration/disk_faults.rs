@@ -485,8 +485,10 @@ async fn newer_formats_are_refused() {
 }
 
 /// A small dedicated file system, removed on drop.
+#[cfg(target_os = "linux")]
 struct Mount(tempfile::TempDir);
 
+#[cfg(target_os = "linux")]
 impl Mount {
     fn new(size: &str) -> Mount {
         let folder = tempfile::tempdir().unwrap();
@@ -497,6 +499,7 @@ impl Mount {
     }
 }
 
+#[cfg(target_os = "linux")]
 impl Drop for Mount {
     fn drop(&mut self) {
         rustix::mount::unmount(self.0.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
@@ -505,6 +508,7 @@ impl Drop for Mount {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+#[cfg(target_os = "linux")]
 async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     let mount = Mount::new("24m");
     let filler = mount.0.path().join("filler");

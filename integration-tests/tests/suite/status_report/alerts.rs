@@ -2,7 +2,7 @@
 
 use std::{thread::sleep, time::Duration};
 
-use integration_tests::{Answer, Connection, Etcd, Server, Webhook, tls_config};
+use integration_tests::{Answer, Etcd, Server, Webhook};
 use serde_json::json;
 
 use super::{
@@ -54,6 +54,7 @@ fn stalling_store_is_named() {
 #[test]
 #[cfg(target_os = "linux")]
 fn scarce_descriptors_are_named() {
+    use integration_tests::{Connection, tls_config};
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
     let server = Server::start();
     let mut connections: Vec<_> = (0..100).map(|_| Connection::open(server.port(), &tls_config())).collect();
