@@ -37,6 +37,7 @@ use super::{
     head::Heads,
     hpack,
     interim::Interim,
+    lingering_close::lingering_close,
     long_target,
     refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
     socket::{Congestion, Socket},
@@ -392,7 +393,12 @@ where
     let mut told = None;
     loop {
         tokio::select! {
-            ended = turns.within(connection.as_mut(), &stream) => return ended.map_err(Into::into),
+            ended = turns.within(connection.as_mut(), &stream) => {
+                ended?;
+                // Boxed, so that a connection needs no room for its buffer until then.
+                Box::pin(lingering_close(stream.clone())).await;
+                return Ok(());
+            }
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
             () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {

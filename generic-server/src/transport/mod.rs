@@ -6,6 +6,7 @@
 //! unusual ones through. `turn` runs HTTP/2 requests, `interim` tells them to continue, and `gather` batches their
 //! writes. `activity` decides when to close a connection, `usage` whether there are any, and `lifecycle` coordinates
 //! shutdown. `stall` ends the watches whose clients have stopped reading, which `socket` tells from slow ones.
+//! `lingering_close` lets a client read the end of its last response.
 
 mod connection;
 mod frames;
@@ -15,6 +16,7 @@ mod header_names;
 mod hpack;
 mod interim;
 mod lifecycle;
+mod lingering_close;
 mod listener;
 mod long_target;
 mod refuse;
