@@ -124,28 +124,30 @@ fn manifest_is_deleted_namespace_first() {
 }
 
 #[test]
-fn adopted_default_account_delays_its_namespace() {
+fn adopted_objects_delay_their_namespace() {
+    const ACCOUNT: &str = "serviceaccounts/default";
     let server = server();
     let namespace = |name: &str| format!("/api/v1/namespaces/{name}");
-    let account = |name: &str| format!("{}/serviceaccounts/default", namespace(name));
-    // None of these patches makes its client a field manager.
+    // No patch makes its client a field manager of the account.
     let patches = [
-        ("annotated", json!({"metadata": {"annotations": {"a": "b"}}})),
-        ("labeled", json!({"metadata": {"labels": {"a": "b"}}})),
-        ("pulling", json!({"imagePullSecrets": [{"name": "s"}]})),
-        ("unmounted", json!({"automountServiceAccountToken": false})),
+        ("annotated", ACCOUNT, json!({"metadata": {"annotations": {"a": "b"}}})),
+        ("labeled", ACCOUNT, json!({"metadata": {"labels": {"a": "b"}}})),
+        ("pulling", ACCOUNT, json!({"imagePullSecrets": [{"name": "s"}]})),
+        ("unmounted", ACCOUNT, json!({"automountServiceAccountToken": false})),
+        ("trusting", "configmaps/kube-root-ca.crt", json!({"metadata": {"labels": {"a": "b"}}})),
     ];
-    for (name, patch) in patches {
+    for (name, object, patch) in patches {
+        let path = |name: &str| format!("{}/{object}", namespace(name));
         let unused = format!("{name}-control");
         for name in [name, &unused] {
             server.made("/api/v1/namespaces", json!({"metadata": {"name": name}}));
-            server.in_the_end("it has its account", || code(&server, &account(name)) == 200);
+            server.in_the_end("the controller has created it", || code(&server, &path(name)) == 200);
         }
-        assert_eq!(server.request("PATCH", &account(name), Some(&patch)).status, 200);
+        assert_eq!(server.request("PATCH", &path(name), Some(&patch)).status, 200);
         delete(&server, &namespace(name), "Background");
         delete(&server, &namespace(&unused), "Background");
         is_gone(&server, &namespace(&unused));
-        delete(&server, &account(name), "Background");
+        delete(&server, &path(name), "Background");
         is_gone(&server, &namespace(name));
     }
 }

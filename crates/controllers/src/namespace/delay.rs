@@ -98,7 +98,7 @@ pub(super) fn count(kind: &StoredKind, namespace: &str) -> usize {
     let objects = snapshot.range(&prefix, None).filter_map(CacheEntry::object).filter(|object| {
         let is_generated = kind.group.is_empty()
             && match (kind.plural.as_str(), object.name()) {
-                ("configmaps", root_ca::NAME) => true,
+                ("configmaps", root_ca::NAME) => !has_second_manager(&object.json()),
                 ("serviceaccounts", service_accounts::NAME) => !is_adopted(&object.json()),
                 _ => false,
             };
@@ -113,6 +113,11 @@ pub(super) fn count(kind: &StoredKind, namespace: &str) -> usize {
 fn is_adopted(account: &[u8]) -> bool {
     let has_content = scan::names(account).iter().any(|name| !matches!(&**name, "apiVersion" | "kind" | "metadata"));
     has_content || ["annotations", "labels", "managedFields"].iter().any(|field| has_metadata(account, field))
+}
+
+/// Returns whether a client has written to an object beside its controller.
+fn has_second_manager(object: &[u8]) -> bool {
+    scan::field(object, &["metadata", "managedFields"]).is_some_and(|managers| scan::items(managers).count() > 1)
 }
 
 fn has_metadata(object: &[u8], field: &str) -> bool {
