@@ -44,6 +44,8 @@ struct State {
     waits: Waits,
     /// When a request last began, a response began or ended, or a head's first byte arrived.
     since: Instant,
+    /// When the last response that is not long-running was handed to the connection's buffers.
+    buffered_at: Option<Instant>,
     /// Whether no request has been seen since a head began.
     unseen: bool,
     /// The length of a body that is not known to have arrived, or `u64::MAX` if its end cannot be told. Bytes after its
@@ -82,6 +84,7 @@ impl Activity {
             has_streamed: false,
             waits,
             since: Instant::now(),
+            buffered_at: None,
             unseen: true,
             body: None,
         };
@@ -169,6 +172,12 @@ impl Activity {
         extends
     }
 
+    /// Returns whether the client still has time to read a response whose end may be in the send buffers.
+    pub(crate) fn may_be_reading(&self) -> bool {
+        let state = self.state();
+        state.waits == Waits::Request && state.buffered_at.is_some_and(|at| at.elapsed() < self.request_timeout + GRACE)
+    }
+
     /// Waits until only long-running responses are open, and the others have had time to leave the buffers.
     pub(crate) async fn only_streams(&self) {
         let has_only_streams = || {
@@ -221,6 +230,9 @@ impl Drop for InUse {
         state.pending -= usize::from(self.is_pending);
         state.lasting -= usize::from(self.lasts);
         state.since = Instant::now();
+        if !self.lasts {
+            state.buffered_at = Some(state.since);
+        }
         if state.waits == Waits::Head {
             state.waits = Waits::Request;
         }
@@ -286,6 +298,19 @@ mod tests {
         assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_err());
         drop(list);
         assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn buffered_response_has_the_request_timeout() {
+        let usage = Activity::new(false, TIMEOUT, None);
+        usage.begin().lasts();
+        assert!(!usage.may_be_reading(), "a watch");
+        drop(usage.begin());
+        assert!(usage.may_be_reading());
+        tokio::time::sleep(TIMEOUT + GRACE).await;
+        assert!(!usage.may_be_reading(), "too late");
+        drop(usage.begin());
+        assert!(usage.read() && !usage.may_be_reading(), "a head has its own timeout");
     }
 
     #[tokio::test(start_paused = true)]

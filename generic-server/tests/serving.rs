@@ -658,11 +658,15 @@ async fn a_client_that_stops_reading_holds_back_the_producer_and_nobody_else() {
     drop(stalled);
 }
 
-/// Lets an hour pass at once. The clock runs otherwise, since a paused one would jump whenever a socket is waited for.
-async fn skip_an_hour() {
+/// Lets time pass at once. The clock runs otherwise, since a paused one would jump whenever a socket is waited for.
+async fn skip(time: Duration) {
     tokio::time::pause();
-    tokio::time::sleep(Duration::from_secs(3600)).await;
+    tokio::time::sleep(time).await;
     tokio::time::resume();
+}
+
+async fn skip_an_hour() {
+    skip(Duration::from_secs(3600)).await;
 }
 
 #[tokio::test]
@@ -752,4 +756,56 @@ async fn window_updates_after_goaway_cause_no_reset() {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), reset).await.expect("the server has closed");
+}
+
+/// A body that is handed over in one piece, so that it has ended long before its client has read it.
+const BUFFERED: usize = 16 << 20;
+
+async fn buffered(_: Request<Incoming>) -> Response<Body> {
+    Response::new(Body::full(vec![0; BUFFERED]))
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_buffered_http1_response() {
+    let authority = Authority::new("ca");
+    let server = start(authority.options(), ConnectionOptions::default(), ShutdownOptions::default(), buffered);
+    let client = Client { alpn: b"http/1.1", ..Client::default() };
+    let mut client = client.connect(&server, &authority.certificate).await.expect("connects");
+    client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.expect("written");
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(client.read_u8().await.expect("a head"));
+    }
+
+    let read = async {
+        for _ in 0..10 {
+            skip(Duration::from_millis(300)).await;
+        }
+        tokio::io::copy(&mut client, &mut tokio::io::sink()).await
+    };
+    let ((), received) = tokio::join!(server.lifecycle.shutdown(), read);
+    assert_eq!(received.expect("no cut"), BUFFERED as u64);
+}
+
+#[tokio::test]
+async fn goaway_waits_for_buffered_response_while_client_reads() {
+    let authority = Authority::new("ca");
+    let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
+    let server = start(authority.options(), options, ShutdownOptions::default(), buffered);
+    let stream = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    // With this window, flow control holds the response back, and the socket is never full.
+    let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+    let handshake = builder.initial_stream_window_size(65_535).handshake(TokioIo::new(stream));
+    let (mut client, connection) = handshake.await.expect("a handshake");
+    tokio::spawn(connection);
+
+    let mut body = client.send_request(get("/")).await.expect("a response").into_body();
+    let mut received = 0;
+    while let Some(frame) = body.frame().await {
+        received += frame.expect("no cut").data_ref().map_or(0, Bytes::len);
+        if received < 1 << 20 {
+            skip(Duration::from_millis(50)).await;
+        }
+    }
+    assert_eq!(received, BUFFERED);
 }

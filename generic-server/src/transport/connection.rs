@@ -366,7 +366,7 @@ where
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(MAX_HEADER_LIST);
     let usage = Activity::new(true, server.options.request_timeout, peer.guest.clone());
-    let used = Arc::clone(&usage);
+    let (used, congestion) = (Arc::clone(&usage), peer.congestion.clone());
     let signal = Arc::clone(&go_away);
     let (stream, interim) = (Gather::new(stream), Interim::default());
     let frames = Frames::new(stream.clone(), interim.clone());
@@ -404,13 +404,17 @@ where
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
             } else if told.is_some() {
-                return Ok(());
+                // While flow control holds a response back, only the client's window updates show that it is reading.
+                if !(usage.may_be_reading() && (congestion.is_blocked() || stream.take_has_read())) {
+                    return Ok(());
+                }
             } else if usage.extend_for_stream() {
                 connection.as_mut().graceful_shutdown();
                 continue;
             },
         }
         told = Some(Instant::now());
+        stream.take_has_read();
         connection.as_mut().graceful_shutdown();
     }
 }
@@ -436,7 +440,7 @@ where
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_HEADER_BYTES);
     let usage = Activity::new(false, server.options.request_timeout, peer.guest.clone());
-    let used = Arc::clone(&usage);
+    let (used, congestion) = (Arc::clone(&usage), peer.congestion.clone());
     let service = service_fn(move |request: Request<Incoming>| {
         let (server, peer, used) = (Arc::clone(&server), peer.clone(), Arc::clone(&used));
         if !request.body().is_end_stream() {
@@ -472,7 +476,9 @@ where
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
             } else if told.is_some() {
-                return Ok(());
+                if !(usage.may_be_reading() && congestion.is_blocked()) {
+                    return Ok(());
+                }
             } else if usage.extend_for_stream() {
                 connection.as_mut().graceful_shutdown();
                 continue;

@@ -27,6 +27,8 @@ struct Gathered<S> {
     written: usize,
     /// The error from flushing the last turn.
     failed: Option<io::Error>,
+    /// Whether a read has returned since this was last asked.
+    has_read: bool,
 }
 
 impl<S> Clone for Gather<S> {
@@ -37,11 +39,17 @@ impl<S> Clone for Gather<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
     pub(super) fn new(stream: S) -> Self {
-        Gather(Arc::new(Mutex::new(Gathered { stream, waiting: Vec::new(), written: 0, failed: None })))
+        let gathered = Gathered { stream, waiting: Vec::new(), written: 0, failed: None, has_read: false };
+        Gather(Arc::new(Mutex::new(gathered)))
     }
 
     fn inner(&self) -> MutexGuard<'_, Gathered<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the client has sent anything since the last call.
+    pub(super) fn take_has_read(&self) -> bool {
+        std::mem::take(&mut self.inner().has_read)
     }
 
     /// Ends a turn by sending the buffered data. On error, schedules another turn immediately, in which the next write
@@ -101,7 +109,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gather<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.inner().stream().poll_read(cx, buf)
+        let mut inner = self.inner();
+        let read = inner.stream().poll_read(cx, buf);
+        inner.has_read |= read.is_ready();
+        read
     }
 }
 

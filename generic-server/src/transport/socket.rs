@@ -21,17 +21,36 @@ use tokio::{
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The total time for which a connection's writes were blocked before they succeeded. Clones share it.
+/// How a connection's writes are held up. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Congestion(Arc<Mutex<Duration>>);
+pub(crate) struct Congestion(Arc<Mutex<Blocked>>);
+
+#[derive(Debug, Default)]
+struct Blocked {
+    total: Duration,
+    is_now: bool,
+}
 
 impl Congestion {
+    /// Returns the total time for which writes were blocked before they succeeded.
     pub(super) fn total(&self) -> Duration {
-        *lock(&self.0)
+        lock(&self.0).total
     }
 
-    pub(super) fn add(&self, blocked: Duration) {
-        *lock(&self.0) += blocked;
+    /// Returns whether a write is waiting for room in the socket.
+    pub(super) fn is_blocked(&self) -> bool {
+        lock(&self.0).is_now
+    }
+
+    fn block(&self) {
+        lock(&self.0).is_now = true;
+    }
+
+    /// Records that a write has succeeded after it was blocked for this time.
+    pub(super) fn add(&self, time: Duration) {
+        let mut blocked = lock(&self.0);
+        blocked.total += time;
+        blocked.is_now = false;
     }
 }
 
@@ -80,6 +99,7 @@ impl AsyncWrite for Socket {
             return self.unblocked(written);
         }
         self.blocked_since.get_or_insert_with(Instant::now);
+        self.congestion.block();
         loop {
             if self.has_room {
                 ready!(tokio::task::coop::poll_proceed(cx)).made_progress();
