@@ -128,10 +128,13 @@ fn adopted_objects_delay_their_namespace() {
     const ACCOUNT: &str = "serviceaccounts/default";
     let server = server();
     let namespace = |name: &str| format!("/api/v1/namespaces/{name}");
+    // The garbage collector keeps the dependents of a kind that it does not know.
+    let owner = json!({"apiVersion": "example.com/v1", "kind": "Team", "name": "t", "uid": "1"});
     // No patch makes its client a field manager of the account.
     let patches = [
         ("annotated", ACCOUNT, json!({"metadata": {"annotations": {"a": "b"}}})),
         ("labeled", ACCOUNT, json!({"metadata": {"labels": {"a": "b"}}})),
+        ("owned", ACCOUNT, json!({"metadata": {"ownerReferences": [owner]}})),
         ("pulling", ACCOUNT, json!({"imagePullSecrets": [{"name": "s"}]})),
         ("unmounted", ACCOUNT, json!({"automountServiceAccountToken": false})),
         ("trusting", "configmaps/kube-root-ca.crt", json!({"metadata": {"labels": {"a": "b"}}})),

@@ -112,7 +112,8 @@ pub(super) fn count(kind: &StoredKind, namespace: &str) -> usize {
 /// alone do not tell: only a server-side apply adds the first one to an existing object.
 fn is_adopted(account: &[u8]) -> bool {
     let has_content = scan::names(account).iter().any(|name| !matches!(&**name, "apiVersion" | "kind" | "metadata"));
-    has_content || ["annotations", "labels", "managedFields"].iter().any(|field| has_metadata(account, field))
+    let written = ["annotations", "finalizers", "labels", "managedFields", "ownerReferences"];
+    has_content || written.iter().any(|field| has_metadata(account, field))
 }
 
 /// Returns whether a client has written to an object beside its controller.
