@@ -113,6 +113,8 @@ impl Activity {
         let begins = state.open == 0 && state.waits == Waits::Request;
         if begins {
             (state.waits, state.since, state.unseen) = (Waits::Head, Instant::now(), true);
+            // An HTTP/1.1 client has read the last response before it sends the next request.
+            state.buffered_at = None;
         }
         begins
     }
@@ -174,8 +176,7 @@ impl Activity {
 
     /// Returns whether the client still has time to read a response whose end may be in the send buffers.
     pub(crate) fn may_be_reading(&self) -> bool {
-        let state = self.state();
-        state.waits == Waits::Request && state.buffered_at.is_some_and(|at| at.elapsed() < self.request_timeout + GRACE)
+        self.state().buffered_at.is_some_and(|at| at.elapsed() < self.request_timeout + GRACE)
     }
 
     /// Waits until only long-running responses are open, and the others have had time to leave the buffers.
@@ -311,6 +312,8 @@ mod tests {
         assert!(!usage.may_be_reading(), "too late");
         drop(usage.begin());
         assert!(usage.read() && !usage.may_be_reading(), "a head has its own timeout");
+        usage.begin().lasts();
+        assert!(!usage.may_be_reading(), "a watch after a list");
     }
 
     #[tokio::test(start_paused = true)]

@@ -788,7 +788,7 @@ async fn shutdown_waits_for_buffered_http1_response() {
 }
 
 #[tokio::test]
-async fn goaway_waits_for_buffered_response_while_client_reads() {
+async fn goaway_waits_for_buffered_response_of_slow_client() {
     let authority = Authority::new("ca");
     let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
     let server = start(authority.options(), options, ShutdownOptions::default(), buffered);
@@ -803,8 +803,9 @@ async fn goaway_waits_for_buffered_response_while_client_reads() {
     let mut received = 0;
     while let Some(frame) = body.frame().await {
         received += frame.expect("no cut").data_ref().map_or(0, Bytes::len);
-        if received < 1 << 20 {
-            skip(Duration::from_millis(50)).await;
+        // The first reads are fast, and show that the client is alive.
+        if (512 << 10..640 << 10).contains(&received) {
+            skip(Duration::from_secs(2)).await;
         }
     }
     assert_eq!(received, BUFFERED);

@@ -404,8 +404,8 @@ where
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
             } else if told.is_some() {
-                // While flow control holds a response back, only the client's window updates show that it is reading.
-                if !(usage.may_be_reading() && (congestion.is_blocked() || stream.take_has_read())) {
+                // Once the client has answered the GOAWAY's ping, the connection ends by itself when all is sent.
+                if !(usage.may_be_reading() && (congestion.is_blocked() || stream.has_read())) {
                     return Ok(());
                 }
             } else if usage.extend_for_stream() {
@@ -413,8 +413,9 @@ where
                 continue;
             },
         }
-        told = Some(Instant::now());
-        stream.take_has_read();
+        if told.replace(Instant::now()).is_none() {
+            stream.forget_reads();
+        }
         connection.as_mut().graceful_shutdown();
     }
 }

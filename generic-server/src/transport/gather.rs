@@ -27,7 +27,7 @@ struct Gathered<S> {
     written: usize,
     /// The error from flushing the last turn.
     failed: Option<io::Error>,
-    /// Whether a read has returned since this was last asked.
+    /// Whether a read has returned since `forget_reads`.
     has_read: bool,
 }
 
@@ -47,9 +47,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether the client has sent anything since the last call.
-    pub(super) fn take_has_read(&self) -> bool {
-        std::mem::take(&mut self.inner().has_read)
+    /// Returns whether the client has sent anything since `forget_reads`.
+    pub(super) fn has_read(&self) -> bool {
+        self.inner().has_read
+    }
+
+    pub(super) fn forget_reads(&self) {
+        self.inner().has_read = false;
     }
 
     /// Ends a turn by sending the buffered data. On error, schedules another turn immediately, in which the next write
