@@ -58,9 +58,10 @@ async fn settings(client: &Client) -> [bool; 3] {
     let list = get(client, "/api/v1/namespaces?resourceVersion=0&limit=1", "application/json").await;
     let is_paginated = serde_json::from_slice::<Value>(&list).expect("JSON")["metadata"]["continue"].is_string();
     let protobuf = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited";
-    // Only a native histogram has the threshold of its zero bucket, 2^-128.
-    let threshold = 2_f64.powi(-128).to_le_bytes();
-    let is_native = get(client, "/metrics", protobuf).await.windows(8).any(|bytes| bytes == threshold);
+    // Only a native histogram has the threshold of its zero bucket, 2^-128. Without its field's tag, those bytes are also
+    // a value of 0 followed by a family's length of 7,152.
+    let threshold = [&[0x31][..], &2_f64.powi(-128).to_le_bytes()].concat();
+    let is_native = get(client, "/metrics", protobuf).await.windows(threshold.len()).any(|bytes| bytes == threshold);
     [created.is_ok(), is_paginated, is_native]
 }
 
