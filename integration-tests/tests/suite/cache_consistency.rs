@@ -7,7 +7,10 @@ use std::{
 };
 
 use integration_tests::{Etcd, Server, Watch};
+use net::http2::{DATA, Header};
 use serde_json::json;
+
+use crate::frames::{frame, read_frame};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -57,19 +60,16 @@ fn overtake(mut from: TcpStream, mut to: TcpStream) {
     const EVENTS: u8 = (11 << 3) | 2;
     to.set_nodelay(true).expect("an open socket");
     let mut copy_frame = || -> std::io::Result<()> {
-        let mut head = [0; 9];
-        from.read_exact(&mut head)?;
-        let mut data = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
-        from.read_exact(&mut data)?;
+        let (Header { kind, flags, stream, .. }, mut data) = read_frame(&mut from)?;
         // A gRPC message has a prefix of five bytes, and etcd's begin with their header.
-        if let (0, &[0, 0, _, _, _, 10, size, CLUSTER_ID, ..]) = (head[3], &data[..]) {
+        if let (DATA, &[0, 0, _, _, _, 10, size, CLUSTER_ID, ..]) = (kind, &data[..]) {
             data[7] = UNKNOWN_FIELD;
             let end = 7 + usize::from(size);
             if data.get(end) == Some(&EVENTS) {
-                to.write_all(&[&[0, 0, size + 7], &head[3..], &[0, 0, 0, 0, size + 2], &data[5..end]].concat())?;
+                to.write_all(&frame(kind, flags, stream, &[&[0, 0, 0, 0, size + 2], &data[5..end]].concat()))?;
             }
         }
-        to.write_all(&[&head[..], &data].concat())
+        to.write_all(&frame(kind, flags, stream, &data))
     };
     while copy_frame().is_ok() {}
     let _ = to.shutdown(Shutdown::Both);

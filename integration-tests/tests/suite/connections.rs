@@ -20,12 +20,15 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use integration_tests::{Server, raw, tls_config};
+use net::http2::{END_HEADERS, END_STREAM, HEADERS, RST_STREAM, SETTINGS};
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use crate::frames::{PREFACE, frame};
 
 type Body = BoxBody<Bytes, Infallible>;
 type Http2 = Connection<TokioIo<TlsStream<TcpStream>>, Body, TokioExecutor>;
@@ -74,27 +77,17 @@ async fn connections_of_strangers_end_with_their_answer_over_http2() {
     }
 }
 
-/// Encodes an HTTP/2 frame (RFC 9113, 4.1).
-pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("a short frame").to_be_bytes();
-    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
-}
-
 #[tokio::test]
 async fn whoever_resets_one_request_after_the_other_is_sent_away_and_fills_no_log() {
-    const HEADERS: u8 = 1;
-    const RST_STREAM: u8 = 3;
-    const SETTINGS: u8 = 4;
-    const END_STREAM_AND_HEADERS: u8 = 5;
     const CANCEL: [u8; 4] = [0, 0, 0, 8];
     const ENHANCE_YOUR_CALM: [u8; 4] = [0, 0, 0, 11];
     let server = Server::start();
     let lines = server.log().lines().count();
     // GET https://a/ (RFC 7541: three indexed fields and a literal one).
     let headers = [0x82, 0x84, 0x87, 0x41, 0x01, b'a'];
-    let mut flood = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
+    let mut flood = [&PREFACE[..], &frame(SETTINGS, 0, 0, &[])].concat();
     for stream in (1..2000).step_by(2) {
-        flood.extend(frame(HEADERS, END_STREAM_AND_HEADERS, stream, &headers));
+        flood.extend(frame(HEADERS, END_STREAM | END_HEADERS, stream, &headers));
         flood.extend(frame(RST_STREAM, 0, stream, &CANCEL));
     }
     for _ in 0..20 {

@@ -48,6 +48,7 @@ mod first_run;
 mod fixtures;
 mod flags;
 mod flow_control;
+mod frames;
 mod go_clients;
 mod health;
 mod helm;

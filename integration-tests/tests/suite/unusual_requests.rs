@@ -9,20 +9,13 @@ use std::{
 };
 
 use integration_tests::{Server, tls_config};
+use net::http2::{CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, RST_STREAM, SETTINGS};
 use rustls::{ClientConnection, StreamOwned, pki_types::ServerName};
 use serde_json::json;
 
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+use crate::frames::{PING, PREFACE, frame, hpack_string, read_frame};
 
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const GOAWAY: u8 = 7;
-const CONTINUATION: u8 = 9;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// `:status: 200` and `:status: 100` in HPACK.
 const OK: &[u8] = b"\x88";
@@ -39,23 +32,9 @@ fn connect(server: &Server, protocol: &str) -> Stream {
     StreamOwned::new(ClientConnection::new(Arc::new(config), name).expect("a session"), tcp)
 }
 
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
-}
-
 /// Encodes a field that is added to the HPACK table (RFC 7541, section 6.2.1).
 fn field(name: &str, value: &str) -> Vec<u8> {
-    let mut field = vec![0x40];
-    for text in [name, value] {
-        field.push(text.len().min(127) as u8);
-        let mut rest = text.len().checked_sub(127);
-        while let Some(left) = rest {
-            rest = (left >= 128).then_some(left >> 7);
-            field.push(left as u8 & 0x7f | if rest.is_some() { 0x80 } else { 0 });
-        }
-        field.extend(text.bytes());
-    }
-    field
+    [vec![0x40], hpack_string(name), hpack_string(value)].concat()
 }
 
 /// Encodes a request's head in frames of 16 KiB, as nghttp2 does. `more` are encoded fields.
@@ -77,7 +56,7 @@ struct Http2(Stream);
 impl Http2 {
     fn open(server: &Server, settings: &[u8]) -> Self {
         let mut client = Http2(connect(server, "h2"));
-        client.send(&[&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, settings)].concat());
+        client.send(&[&PREFACE[..], &frame(SETTINGS, 0, 0, settings)].concat());
         client
     }
 
@@ -88,14 +67,11 @@ impl Http2 {
     /// Returns the payload of a stream's next frame of a kind. Fails if any stream is reset first.
     fn next(&mut self, kind: u8, stream: u32) -> Vec<u8> {
         loop {
-            let mut header = [0; 9];
-            self.0.read_exact(&mut header).expect("a frame");
-            let mut payload = vec![0; u32::from_be_bytes([0, header[0], header[1], header[2]]) as usize];
-            self.0.read_exact(&mut payload).expect("a payload");
-            if header[3] == kind && header[5..] == stream.to_be_bytes() {
+            let (header, payload) = read_frame(&mut self.0).expect("a frame");
+            if (header.kind, header.stream) == (kind, stream) {
                 return payload;
             }
-            assert!(![GOAWAY, RST_STREAM].contains(&header[3]), "{header:?} {payload:?}");
+            assert!(![GOAWAY, RST_STREAM].contains(&header.kind), "{:?} {payload:?}", header.encode());
         }
     }
 

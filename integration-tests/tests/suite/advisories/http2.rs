@@ -8,59 +8,19 @@ use std::{
 };
 
 use integration_tests::{Server, send, tls_config};
+use net::http2::{CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, Header, RST_STREAM, SETTINGS};
 use rustls::{ClientConnection, StreamOwned, pki_types::ServerName};
 
 use super::{MAPS, mock};
-use crate::connections::frame;
+use crate::frames::{PING, PREFACE, WINDOW_UPDATE, frame, hpack_string, read_frame};
 
-const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const GOAWAY: u8 = 7;
-const WINDOW_UPDATE: u8 = 8;
-const CONTINUATION: u8 = 9;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
 /// `:status: 200` in HPACK's static table.
 const OK: u8 = 0x88;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Frame {
-    kind: u8,
-    stream: u32,
-    payload: Vec<u8>,
-}
-
-fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
-    let mut head = [0; 9];
-    from.read_exact(&mut head)?;
-    let [high, middle, low, kind, _, stream @ ..] = head;
-    let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
-    from.read_exact(&mut payload)?;
-    Ok(Frame { kind, stream: u32::from_be_bytes(stream), payload })
-}
-
 /// Encodes header fields as literals that are not indexed.
 fn literals(fields: &[(&str, &str)]) -> Vec<u8> {
-    let mut block = Vec::new();
-    for (name, value) in fields {
-        block.push(0);
-        for text in [name, value] {
-            block.push(text.len().min(127) as u8);
-            if let Some(mut rest) = text.len().checked_sub(127) {
-                while rest >= 128 {
-                    block.push(rest as u8 | 128);
-                    rest >>= 7;
-                }
-                block.push(rest as u8);
-            }
-            block.extend_from_slice(text.as_bytes());
-        }
-    }
-    block
+    fields.iter().flat_map(|(name, value)| [vec![0], hpack_string(name), hpack_string(value)].concat()).collect()
 }
 
 /// An administrator's connection, to which the stricter limits on unauthenticated ones do not apply.
@@ -102,12 +62,12 @@ impl Client {
 
     fn wait_for(&mut self, kind: u8, stream: u32) -> Vec<u8> {
         loop {
-            let next = read_frame(&mut self.tls).expect("a frame");
+            let (next, payload) = read_frame(&mut self.tls).expect("a frame");
             if (next.kind, next.stream) == (WINDOW_UPDATE, 0) {
-                self.granted += u32::from_be_bytes(*next.payload.first_chunk().expect("an increment")) as usize;
+                self.granted += u32::from_be_bytes(*payload.first_chunk().expect("an increment")) as usize;
             }
             if (next.kind, next.stream) == (kind, stream) {
-                return next.payload;
+                return payload;
             }
         }
     }
@@ -233,9 +193,9 @@ fn backend_with_zero_frame_size_is_dropped() {
         tls.read_exact(&mut [0; PREFACE.len()])?;
         tls.write_all(&frame(SETTINGS, 0, 0, &[0, 5, 0, 0, 0, 0]))?;
         loop {
-            let next = read_frame(&mut tls)?;
+            let (next, payload) = read_frame(&mut tls)?;
             if next.kind == GOAWAY {
-                return sender.send(next.payload[7]).map_err(io::Error::other);
+                return sender.send(payload[7]).map_err(io::Error::other);
             }
         }
     });
@@ -252,7 +212,7 @@ fn backend_framing_headers_stay_consistent() {
         tls.read_exact(&mut [0; PREFACE.len()])?;
         tls.write_all(&[frame(SETTINGS, 0, 0, &[]), frame(SETTINGS, 1, 0, &[])].concat())?;
         loop {
-            let Frame { kind: HEADERS, stream, payload } = read_frame(&mut tls)? else { continue };
+            let (Header { kind: HEADERS, stream, .. }, payload) = read_frame(&mut tls)? else { continue };
             // Only the test's requests are this long. The server's own checks get a sound response.
             let extra = if payload.len() > 1000 { sent.lock().expect("not poisoned").clone() } else { Vec::new() };
             tls.write_all(&frame(HEADERS, END_HEADERS, stream, &[vec![OK], extra].concat()))?;
