@@ -112,7 +112,7 @@ struct Process {
 impl Process {
     fn start(program: &Path, arguments: &[String], folder: PathBuf, flags: &str) -> Process {
         let log = std::fs::File::create(folder.join("log")).expect("a log");
-        let mut command = crate::server::isolated(program);
+        let mut command = crate::isolated(program);
         let child =
             command.args(arguments).env("KUBE_APISERVER_TEST_FLAGS", flags).stdout(Stdio::null()).stderr(log).spawn();
         Process { child: child.expect("the program starts"), folder }

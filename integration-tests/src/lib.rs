@@ -13,6 +13,7 @@ mod collector;
 pub mod crd;
 mod envtest;
 mod etcd;
+mod isolation;
 mod kubelet;
 mod logs;
 mod polling;
@@ -33,12 +34,13 @@ pub use client::{
 pub use collector::{Collected, Collector};
 pub use envtest::{Assets, Environment};
 pub use etcd::Etcd;
+pub use isolation::isolated;
 pub use kubelet::Kubelet;
 pub use logs::complete_lines;
 pub use polling::{poll, wait_for};
 pub use proxy::Proxy;
 pub use server::{
-    Server, binary, built, client_path, etcd_binary, free_port, isolated, kubectl_path, own_address, with_each_kubectl,
+    Server, binary, built, client_path, etcd_binary, free_port, kubectl_path, own_address, with_each_kubectl,
     with_socket,
 };
 pub use tokens::{Issuer, Mood, TokenKey, claims, current};

@@ -1,7 +1,6 @@
 //! The server under test, as a process.
 
 use std::{
-    ffi::OsStr,
     fs::File,
     net::TcpListener,
     os::fd::OwnedFd,
@@ -17,23 +16,8 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Reply, raw, send},
-    poll, scratch,
+    isolated, poll, scratch,
 };
-
-/// Prepares a command that inherits none of the variables that configure outbound clients or add flags.
-pub fn isolated(program: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new(program);
-    command.env_remove("KUBE_APISERVER_TEST_FLAGS");
-    // The bounds on memory are then the same on every machine.
-    command.env("GOMEMLIMIT", "4GiB");
-    for (name, _) in std::env::vars_os() {
-        let upper = name.to_string_lossy().to_uppercase();
-        if upper.ends_with("_PROXY") || upper.starts_with("OTEL_") || upper.contains("HTTP2") {
-            command.env_remove(name);
-        }
-    }
-    command
-}
 
 /// Prepares a command that runs a program with a listening socket, as systemd does. Its standard input is in use.
 pub fn with_socket(program: &Path, socket: &TcpListener) -> Command {

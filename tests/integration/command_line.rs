@@ -7,13 +7,11 @@ use std::{
     process::{Child, Command, Output, Stdio},
 };
 
+use crate::isolation::isolated;
+
 fn server(folder: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kube-apiserver"));
+    let mut command = isolated(env!("CARGO_BIN_EXE_kube-apiserver"));
     command.current_dir(folder).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // A proxy in the contributor's environment would add a line to the output.
-    for name in ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"] {
-        command.env_remove(name);
-    }
     command
 }
 
@@ -200,7 +198,7 @@ fn logging_starts_on_a_terminal() {
 ours, theirs = os.openpty()
 subprocess.run(sys.argv[1:], stderr=theirs, timeout=120)
 sys.stdout.buffer.write(os.read(ours, 4096))";
-    let mut python = Command::new("python3");
+    let mut python = isolated("python3");
     python.args(["-c", ON_TERMINAL, env!("CARGO_BIN_EXE_kube-apiserver"), "--data-dir=/dev/null/data"]);
     let output = python.stdin(Stdio::null()).output().expect("runs");
     let shown = text(&output.stdout);

@@ -3,6 +3,8 @@
 
 mod api;
 mod conformance;
+#[path = "../../../../integration-tests/src/isolation.rs"]
+pub mod isolation;
 mod linear;
 mod process;
 mod same_as_etcd;

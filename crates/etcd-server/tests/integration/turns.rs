@@ -1,11 +1,11 @@
 //! Tests that locks and elections have one holder at a time, in request order, both here and in etcd.
 
-use std::{future::Future, process::Command, time::Duration};
+use std::{future::Future, time::Duration};
 
 use etcd_client::{Client, LockOptions, ProclaimOptions, ResignOptions};
 use tokio::time::timeout;
 
-use crate::support::Process;
+use crate::{isolation::isolated, support::Process};
 
 /// A timeout longer than any expected operation.
 const LONG: Duration = Duration::from_secs(60);
@@ -148,7 +148,7 @@ async fn etcdctl_stands_in_the_same_queue() {
     let process = Process::own(folder.path()).await;
     let mut first = client(&process.url()).await;
     let held = first.lock("name", None).await.unwrap();
-    let mut waits = Command::new("etcdctl")
+    let mut waits = isolated("etcdctl")
         .env("ETCDCTL_API", "3")
         .args([&format!("--endpoints={}", process.url()), "lock", "name", "echo", "mine"])
         .stdout(std::process::Stdio::piped())

@@ -1,10 +1,10 @@
 //! Runs the benchmark's commands at a tiny size, so that they keep working.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 /// Runs `bench` against the debug server, and returns its Markdown.
 fn bench(arguments: &str, charts: &Path) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    let mut command = integration_tests::isolated(env!("CARGO_BIN_EXE_bench"));
     command.args(arguments.split(' ')).arg("--server").arg(integration_tests::binary()).arg("--out").arg(charts);
     let output = command.output().expect("bench runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
