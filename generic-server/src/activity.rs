@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
@@ -29,6 +30,20 @@ pub(crate) struct Activity {
     changed: Notify,
     request_timeout: Duration,
     guest: Option<Guest>,
+    /// Shared with each [`Chunk`], so its reference count tells whether one is left.
+    unsent: Arc<()>,
+}
+
+/// A part of a response. hyper drops it once it is written, which can be long after it has dropped the body.
+struct Chunk {
+    data: Bytes,
+    _unsent: Arc<()>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
 }
 
 struct State {
@@ -88,7 +103,13 @@ impl Activity {
             unseen: true,
             body: None,
         };
-        Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
+        Arc::new(Activity {
+            state: Mutex::new(state),
+            changed: Notify::new(),
+            request_timeout,
+            guest,
+            unsent: Arc::default(),
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -179,13 +200,19 @@ impl Activity {
         self.state().buffered_at.is_some_and(|at| at.elapsed() < self.request_timeout + GRACE)
     }
 
-    /// Waits until only long-running responses are open, and the others have had time to leave the buffers.
-    pub(crate) async fn only_streams(&self) {
+    /// Returns whether hyper may still hold a part of a response. Long-running ones that are still open do not count.
+    pub(crate) fn has_unsent(&self) -> bool {
+        let state = self.state();
+        Arc::strong_count(&self.unsent) > 1 || (state.has_streamed && state.lasting == 0)
+    }
+
+    /// Waits until only long-running responses are open, and the others have left the buffers.
+    pub(crate) async fn only_streams(&self, is_sending: impl Fn() -> bool) {
         let has_only_streams = || {
             let state = self.state();
             state.lasting > 0 && state.open == state.lasting && state.since.elapsed() >= LINGER
         };
-        while !has_only_streams() {
+        while !has_only_streams() || is_sending() {
             tokio::time::sleep(LINGER).await;
         }
     }
@@ -208,6 +235,11 @@ impl InUse {
         let mut state = self.usage.state();
         state.pending -= usize::from(std::mem::take(&mut self.is_pending));
         state.since = Instant::now();
+    }
+
+    /// Counts a part of the response as unsent until it is dropped, unless the response is long-running.
+    pub(crate) fn track(&self, data: Bytes) -> Bytes {
+        if self.lasts { data } else { Bytes::from_owner(Chunk { data, _unsent: Arc::clone(&self.usage.unsent) }) }
     }
 
     /// Marks the response as a stream that its client may pause for any time.
@@ -296,9 +328,9 @@ mod tests {
         let usage = Activity::new(true, TIMEOUT, None);
         let (mut watch, list) = (usage.begin(), usage.begin());
         watch.lasts();
-        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_err());
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams(|| false)).await.is_err());
         drop(list);
-        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_ok());
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams(|| false)).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

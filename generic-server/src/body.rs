@@ -43,7 +43,7 @@ const LINE_FEED: Bytes = Bytes::from_static(b"\n");
 pub struct Body {
     kind: Kind,
     /// A guard that keeps the connection in use while the body exists.
-    _in_use: Option<InUse>,
+    in_use: Option<InUse>,
     /// Request state held until the body has been sent.
     _kept: Option<Box<dyn Any + Send>>,
     observer: Option<Box<dyn Observer>>,
@@ -82,13 +82,13 @@ impl Kind {
 
 impl Body {
     fn of(kind: Kind) -> Self {
-        Self { kind, _in_use: None, _kept: None, observer: None }
+        Self { kind, in_use: None, _kept: None, observer: None }
     }
 
     /// Keeps a connection in use until the body is fully consumed or dropped.
     #[must_use]
     pub(crate) fn used_by(self, in_use: InUse) -> Self {
-        Self { _in_use: Some(in_use), ..self }
+        Self { in_use: Some(in_use), ..self }
     }
 
     /// Creates an empty body.
@@ -172,8 +172,8 @@ impl Body {
     /// Compresses the body as it is consumed. A proxied body is left unchanged.
     #[must_use]
     pub fn gzip(self) -> Self {
-        let Body { kind, _in_use, _kept, observer } = self;
-        Self { _in_use, _kept, observer, ..Self::gzipped(kind) }
+        let Body { kind, in_use, _kept, observer } = self;
+        Self { in_use, _kept, observer, ..Self::gzipped(kind) }
     }
 
     fn gzipped(kind: Kind) -> Self {
@@ -315,7 +315,10 @@ impl http_body::Body for Body {
             (Poll::Ready(Some(Err(_))), observer) => observer.take().into_iter().for_each(Observer::aborted),
             _ => {}
         }
-        next
+        match &self.in_use {
+            Some(in_use) => next.map_ok(|frame| frame.map_data(|data| in_use.track(data))),
+            None => next,
+        }
     }
 
     fn is_end_stream(&self) -> bool {

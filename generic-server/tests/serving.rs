@@ -19,7 +19,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use net::http2::{DATA, END_HEADERS, END_STREAM, HEADER_LEN, HEADERS, Header, SETTINGS};
+use net::http2::{DATA, END_HEADERS, END_STREAM, GOAWAY, HEADER_LEN, HEADERS, Header, SETTINGS};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
@@ -704,20 +704,54 @@ async fn late_response_waits_for_its_reader_only_if_it_is_a_stream() {
     }
 }
 
+async fn send_frame(client: &mut TlsStream<TcpStream>, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> bool {
+    let frame = [&Header::new(payload.len(), kind, flags, stream).encode(), payload].concat();
+    client.write_all(&frame).await.is_ok() && client.flush().await.is_ok()
+}
+
+async fn read_frame(client: &mut TlsStream<TcpStream>) -> Option<(Header, Vec<u8>)> {
+    let mut header = [0; HEADER_LEN];
+    client.read_exact(&mut header).await.ok()?;
+    let header = Header::parse(&header).expect("a header");
+    let mut payload = vec![0; header.length];
+    client.read_exact(&mut payload).await.expect("a whole frame");
+    Some((header, payload))
+}
+
+async fn update_window(client: &mut TlsStream<TcpStream>) -> bool {
+    const WINDOW_UPDATE: u8 = 8;
+    send_frame(client, WINDOW_UPDATE, 0, 0, &(1_u32 << 16).to_be_bytes()).await
+}
+
+/// Begins HTTP/2 with a stream window of 1 GiB, and sends `GET /`.
+async fn send_get(client: &mut TlsStream<TcpStream>) {
+    client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("written");
+    assert!(send_frame(client, SETTINGS, 0, 0, &[0, 4, 0x40, 0, 0, 0]).await);
+    assert!(send_frame(client, HEADERS, END_HEADERS | END_STREAM, 1, b"\x82\x87\x84\x01\x09localhost").await);
+}
+
+#[tokio::test]
+async fn client_that_ignores_goaway_is_closed() {
+    let small = |_: Request<Incoming>| async { Response::new(Body::full("ok")) };
+    let authority = Authority::new("ca");
+    let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
+    let server = start(authority.options(), options, ShutdownOptions::default(), small);
+    let mut client = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    send_get(&mut client).await;
+    while read_frame(&mut client).await.expect("a frame").0.kind != GOAWAY {}
+    // It keeps sending, but never answers the ping.
+    for _ in 0..30 {
+        update_window(&mut client).await;
+        skip(Duration::from_millis(300)).await;
+    }
+    assert_eq!(server.lifecycle.open_connections(), 0);
+}
+
 #[tokio::test]
 async fn window_updates_after_goaway_cause_no_reset() {
     const SIZE: usize = 8 << 20;
     const PING: u8 = 6;
-    const WINDOW_UPDATE: u8 = 8;
     const ACK: u8 = 1;
-    async fn send(client: &mut TlsStream<TcpStream>, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> bool {
-        let frame = [&Header::new(payload.len(), kind, flags, stream).encode(), payload].concat();
-        client.write_all(&frame).await.is_ok() && client.flush().await.is_ok()
-    }
-    async fn update_window(client: &mut TlsStream<TcpStream>) -> bool {
-        send(client, WINDOW_UPDATE, 0, 0, &(1_u32 << 16).to_be_bytes()).await
-    }
-
     let large = |_: Request<Incoming>| async {
         let chunks = std::iter::repeat_n(Bytes::from(vec![0; 1 << 16]), SIZE >> 16).map(Ok::<_, std::io::Error>);
         Response::new(Body::stream(futures_util::stream::iter(chunks)))
@@ -726,19 +760,12 @@ async fn window_updates_after_goaway_cause_no_reset() {
     let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
     let server = start(authority.options(), options, ShutdownOptions::default(), large);
     let mut client = Client::default().connect(&server, &authority.certificate).await.expect("connects");
-    client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("written");
-    // The stream's window is 1 GiB. The request is `GET /` over HTTPS.
-    assert!(send(&mut client, SETTINGS, 0, 0, &[0, 4, 0x40, 0, 0, 0]).await);
-    assert!(send(&mut client, HEADERS, END_HEADERS | END_STREAM, 1, b"\x82\x87\x84\x01\x09localhost").await);
+    send_get(&mut client).await;
 
     let mut received = 0;
-    let mut header = [0; HEADER_LEN];
-    while client.read_exact(&mut header).await.is_ok() {
-        let header = Header::parse(&header).expect("a header");
-        let mut payload = vec![0; header.length];
-        client.read_exact(&mut payload).await.expect("a whole frame");
+    while let Some((header, payload)) = read_frame(&mut client).await {
         if header.kind == PING {
-            assert!(send(&mut client, PING, ACK, 0, &payload).await);
+            assert!(send_frame(&mut client, PING, ACK, 0, &payload).await);
         } else if header.kind == DATA {
             received += payload.len();
             assert!(update_window(&mut client).await, "reset after {received} bytes");
@@ -787,26 +814,52 @@ async fn shutdown_waits_for_buffered_http1_response() {
     assert_eq!(received.expect("no cut"), BUFFERED as u64);
 }
 
+/// Begins HTTP/2 with a window so small that flow control holds a response back, and the socket is never full.
+async fn with_small_window(stream: TlsStream<TcpStream>) -> hyper::client::conn::http2::SendRequest<Empty<Bytes>> {
+    let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+    let handshake = builder.initial_stream_window_size(65_535).handshake(TokioIo::new(stream));
+    let (client, connection) = handshake.await.expect("a handshake");
+    tokio::spawn(connection);
+    client
+}
+
+/// Pauses for four seconds, and then reads a body to its end.
+async fn read_late(body: Incoming) -> usize {
+    for _ in 0..10 {
+        skip(Duration::from_millis(400)).await;
+    }
+    body.collect().await.expect("no cut").to_bytes().len()
+}
+
 #[tokio::test]
 async fn goaway_waits_for_buffered_response_of_slow_client() {
     let authority = Authority::new("ca");
     let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
     let server = start(authority.options(), options, ShutdownOptions::default(), buffered);
     let stream = Client::default().connect(&server, &authority.certificate).await.expect("connects");
-    // With this window, flow control holds the response back, and the socket is never full.
-    let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
-    let handshake = builder.initial_stream_window_size(65_535).handshake(TokioIo::new(stream));
-    let (mut client, connection) = handshake.await.expect("a handshake");
-    tokio::spawn(connection);
+    let mut client = with_small_window(stream).await;
+    let body = client.send_request(get("/")).await.expect("a response").into_body();
+    skip(Duration::from_secs(30)).await;
+    assert_eq!(read_late(body).await, BUFFERED);
+}
 
-    let mut body = client.send_request(get("/")).await.expect("a response").into_body();
-    let mut received = 0;
-    while let Some(frame) = body.frame().await {
-        received += frame.expect("no cut").data_ref().map_or(0, Bytes::len);
-        // The first reads are fast, and show that the client is alive.
-        if (512 << 10..640 << 10).contains(&received) {
-            skip(Duration::from_secs(2)).await;
+#[tokio::test]
+async fn shutdown_waits_for_buffered_response_beside_stream() {
+    const SIZE: usize = 256 << 10;
+    let log_or_list = |request: Request<Incoming>| async move {
+        if request.uri().path() != "/log" {
+            return Response::new(Body::full(vec![0; SIZE]));
         }
-    }
-    assert_eq!(received, BUFFERED);
+        let mut log = Response::new(Body::stream(futures_util::stream::pending::<std::io::Result<Bytes>>()));
+        log.extensions_mut().insert(Lasting);
+        log
+    };
+    let authority = Authority::new("ca");
+    let server = start(authority.options(), ConnectionOptions::default(), ShutdownOptions::default(), log_or_list);
+    let stream = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    let mut client = with_small_window(stream).await;
+    let _log = client.send_request(get("/log")).await.expect("a response");
+    let list = client.send_request(get("/list")).await.expect("a response").into_body();
+    let ((), received) = tokio::join!(server.lifecycle.shutdown(), read_late(list));
+    assert_eq!(received, SIZE);
 }

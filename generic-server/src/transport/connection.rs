@@ -391,33 +391,33 @@ where
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(frames), service));
     let mut told = None;
-    loop {
+    let lingers = loop {
         tokio::select! {
             ended = turns.within(connection.as_mut(), &stream) => {
                 ended?;
-                // Boxed, so that a connection needs no room for its buffer until then.
-                Box::pin(lingering_close(stream.clone())).await;
-                return Ok(());
+                break true;
             }
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
-            () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
+            () = held_by_streams(&lifecycle, &usage, &congestion), if told.is_some() => break usage.may_be_reading(),
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
             } else if told.is_some() {
-                // Once the client has answered the GOAWAY's ping, the connection ends by itself when all is sent.
-                if !(usage.may_be_reading() && (congestion.is_blocked() || stream.has_read())) {
-                    return Ok(());
+                if !is_sending(&usage, &congestion) {
+                    break usage.may_be_reading();
                 }
             } else if usage.extend_for_stream() {
                 connection.as_mut().graceful_shutdown();
                 continue;
             },
         }
-        if told.replace(Instant::now()).is_none() {
-            stream.forget_reads();
-        }
+        told = Some(Instant::now());
         connection.as_mut().graceful_shutdown();
+    };
+    if lingers {
+        // Boxed, so that a connection needs no room for its buffer until then.
+        Box::pin(lingering_close(stream.clone())).await;
     }
+    Ok(())
 }
 
 async fn speak_http1<S, F>(
@@ -473,11 +473,11 @@ where
         tokio::select! {
             ended = connection.as_mut() => return ended.map_err(Into::into),
             () = closing(), if told.is_none() => {}
-            () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
+            () = held_by_streams(&lifecycle, &usage, &congestion), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
             } else if told.is_some() {
-                if !(usage.may_be_reading() && congestion.is_blocked()) {
+                if !is_sending(&usage, &congestion) {
                     return Ok(());
                 }
             } else if usage.extend_for_stream() {
@@ -490,11 +490,16 @@ where
     }
 }
 
+/// Returns whether closing the connection could cut off a response that its client still has time to read.
+fn is_sending(usage: &Activity, congestion: &Congestion) -> bool {
+    usage.may_be_reading() && (usage.has_unsent() || congestion.is_blocked())
+}
+
 /// Waits until a connection delays the shutdown only with streams that will not end.
-async fn held_by_streams(lifecycle: &Lifecycle, usage: &Activity) {
+async fn held_by_streams(lifecycle: &Lifecycle, usage: &Activity, congestion: &Congestion) {
     // Boxed, so that a connection needs no room for these until then.
     Box::pin(lifecycle.streams_overdue()).await;
-    Box::pin(usage.only_streams()).await;
+    Box::pin(usage.only_streams(|| is_sending(usage, congestion))).await;
 }
 
 async fn respond<S, F>(

@@ -27,8 +27,6 @@ struct Gathered<S> {
     written: usize,
     /// The error from flushing the last turn.
     failed: Option<io::Error>,
-    /// Whether a read has returned since `forget_reads`.
-    has_read: bool,
 }
 
 impl<S> Clone for Gather<S> {
@@ -39,21 +37,11 @@ impl<S> Clone for Gather<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
     pub(super) fn new(stream: S) -> Self {
-        let gathered = Gathered { stream, waiting: Vec::new(), written: 0, failed: None, has_read: false };
-        Gather(Arc::new(Mutex::new(gathered)))
+        Gather(Arc::new(Mutex::new(Gathered { stream, waiting: Vec::new(), written: 0, failed: None })))
     }
 
     fn inner(&self) -> MutexGuard<'_, Gathered<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns whether the client has sent anything since `forget_reads`.
-    pub(super) fn has_read(&self) -> bool {
-        self.inner().has_read
-    }
-
-    pub(super) fn forget_reads(&self) {
-        self.inner().has_read = false;
     }
 
     /// Ends a turn by sending the buffered data. On error, schedules another turn immediately, in which the next write
@@ -113,10 +101,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gather<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut inner = self.inner();
-        let read = inner.stream().poll_read(cx, buf);
-        inner.has_read |= read.is_ready();
-        read
+        self.inner().stream().poll_read(cx, buf)
     }
 }
 
