@@ -4,7 +4,7 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{scratch, server::free_port};
+use crate::{isolated, scratch, server::free_port};
 
 /// A running etcd (from PATH or `ETCD`) with its own data directory. It is killed on drop.
 pub struct Etcd {
@@ -73,7 +73,7 @@ impl Etcd {
     fn spawn(&mut self) {
         let binary = std::env::var("ETCD").unwrap_or_else(|_| "etcd".into());
         let (client, peer) = (self.url(), format!("http://127.0.0.1:{}", self.peer));
-        let child = Command::new(&binary)
+        let child = isolated(&binary)
             .arg("--data-dir")
             .arg(self.dir.path().join("data"))
             .arg("--name=m0")

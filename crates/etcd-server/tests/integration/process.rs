@@ -7,7 +7,7 @@ use etcd_client::{Client, WatchOptions};
 use crate::support::Process;
 
 fn run(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_etcd")).args(arguments).output().unwrap()
+    crate::isolation::isolated(env!("CARGO_BIN_EXE_etcd")).args(arguments).output().unwrap()
 }
 
 #[test]

@@ -10,6 +10,8 @@ mod encrypt;
 mod etcd;
 mod every_call;
 mod faulty;
+#[path = "../../../../integration-tests/src/isolation.rs"]
+pub mod isolation;
 mod model;
 mod restores;
 mod scratch;

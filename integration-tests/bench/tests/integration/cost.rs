@@ -1,6 +1,6 @@
 //! Runs the harness in `integration-tests/cost`. `COST_ARGS` has its options, as `make cost` sets them.
 
-use std::{env, process::Command};
+use std::env;
 
 use anyhow::Result;
 
@@ -10,7 +10,7 @@ use crate::counting_server;
 #[ignore = "needs PyYAML, openssl, user namespaces"]
 fn allocations_are_linear_in_the_request() -> Result<()> {
     let packages = format!("integration-tests:{}/.cache/kube-apiserver-tests/python", env::var("HOME")?);
-    let status = Command::new("python3")
+    let status = integration_tests::isolated("python3")
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
         .env("PYTHONPATH", packages)
         .args(["-B", "-m", "cost"])

@@ -1,7 +1,7 @@
 //! The etcd backend against a real kine on SQLite. `KINE` names its binary.
 
 use std::{
-    process::{Child, Command},
+    process::Child,
     sync::{Arc, Mutex},
 };
 
@@ -20,7 +20,7 @@ impl Kine {
     /// Starts a kine that compacts exactly as far as it is asked to.
     fn start() -> Kine {
         let (folder, port) = (crate::scratch::folder(), platform::reserve_port().unwrap());
-        let child = Command::new(std::env::var_os("KINE").expect("KINE is set"))
+        let child = crate::isolation::isolated(std::env::var_os("KINE").expect("KINE is set"))
             .args([&format!("--listen-address=127.0.0.1:{port}"), "--metrics-bind-address=0"])
             .args(["--compact-interval=0", "--compact-min-retain=0"])
             .env_clear()

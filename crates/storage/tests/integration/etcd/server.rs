@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct Certificates {
 fn spawn(folder: &Path, arguments: &[String]) -> Child {
     let binary = std::env::var("ETCD").unwrap_or_else(|_| "etcd".into());
     let log = std::fs::OpenOptions::new().create(true).append(true).open(folder.join("log")).unwrap();
-    Command::new(&binary)
+    crate::isolation::isolated(&binary)
         .args(arguments)
         .arg("--data-dir")
         .arg(folder.join("data"))
