@@ -415,7 +415,7 @@ where
     };
     if lingers {
         // Boxed, so that a connection needs no room for its buffer until then.
-        Box::pin(lingering_close(stream.clone())).await;
+        Box::pin(lingering_close(stream.clone(), stop)).await;
     }
     Ok(())
 }

@@ -7,34 +7,47 @@ use std::time::Duration;
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
-    time::timeout,
+    time::{Instant, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 /// How long a silent client keeps the socket. Go's server closes this long after its last frame.
 const SILENCE: Duration = Duration::from_secs(1);
-/// How long any client keeps it. Differs: a slow link needs more than Go's second to empty the send buffer.
+/// How long any client keeps it, except in a shutdown, which has its own deadline. Differs: a slow link needs more than
+/// Go's second to empty the send buffer.
 const LONGEST: Duration = Duration::from_secs(5);
 
 /// Discards what the client sends, until it closes its side or falls silent.
-pub(super) async fn lingering_close(mut stream: impl AsyncRead + Unpin) {
+pub(super) async fn lingering_close(mut stream: impl AsyncRead + Unpin, shutdown: &CancellationToken) {
     let mut discarded = [0; 1024];
-    let drain = async { while let Ok(Ok(1..)) = timeout(SILENCE, stream.read(&mut discarded)).await {} };
-    // The connection ends in any case.
-    let _ = timeout(LONGEST, drain).await;
+    let begun = Instant::now();
+    while let Ok(Ok(1..)) = timeout(SILENCE, stream.read(&mut discarded)).await {
+        if begun.elapsed() >= LONGEST && !shutdown.is_cancelled() {
+            break;
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use tokio::{
         io::{AsyncWriteExt as _, duplex},
-        time::{Instant, sleep},
+        time::sleep,
     };
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn lingers_only_while_client_sends() {
-        for (updates, closes, expected) in [(0, true, 0), (0, false, 1000), (4, true, 2000), (100, false, 5000)] {
+        let (serving, stopping) = (CancellationToken::new(), CancellationToken::new());
+        stopping.cancel();
+        for (updates, closes, shutdown, expected) in [
+            (0, true, &serving, 0),
+            (0, false, &serving, 1000),
+            (4, true, &serving, 2000),
+            (100, false, &serving, 5000),
+            (16, false, &stopping, 9000),
+        ] {
             let (mut client, server) = duplex(1024);
             tokio::spawn(async move {
                 for _ in 0..updates {
@@ -46,7 +59,7 @@ mod tests {
                 }
             });
             let begun = Instant::now();
-            lingering_close(server).await;
+            lingering_close(server, shutdown).await;
             assert_eq!(begun.elapsed().as_millis(), expected, "{updates} updates");
         }
     }
