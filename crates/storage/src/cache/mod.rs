@@ -36,6 +36,7 @@ mod sync;
 mod synced;
 mod text;
 mod unsent;
+mod waits;
 mod wakers;
 mod watcher;
 mod window;

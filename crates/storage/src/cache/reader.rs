@@ -28,8 +28,6 @@ use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
 /// The number of changes above which they are undone on a blocking thread.
 const MANY_CHANGES: usize = 1000;
-/// How often a waiting read requests progress from the store (same as upstream).
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The revision requirement of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +88,7 @@ impl CacheError {
 pub struct Cache {
     pub(super) shared: Arc<Shared>,
     pub(super) store: Arc<dyn Store>,
-    asking: ProgressRequests,
+    pub(super) asking: ProgressRequests,
     pub(super) history: Arc<History>,
     keeper: AbortHandle,
     /// A limit of one read at a time that may build a second tree of the whole resource.
@@ -307,30 +305,6 @@ impl Cache {
         Ok(self.in_time(at, Some(Listed::key(key)), &mut false).await?.part().get(key).cloned())
     }
 
-    /// Returns whether the cache is complete up to a revision of the store's current epoch.
-    fn has(&self, revision: Revision) -> bool {
-        !self.shared.epoch().is_over() && self.revision() >= revision
-    }
-
-    /// Prepares for a watch from a client's revision, which may come from another server that shares the store.
-    pub(super) async fn reach(&self, after: Revision) -> Result<(), CacheError> {
-        if self.store.delivered_revision().is_some() {
-            return Ok(());
-        }
-        if after > self.revision() {
-            // A revision that the store has not reached is from before a restore, and its watch would miss changes.
-            let current = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
-            if after <= current {
-                return Ok(());
-            }
-            let deadline = Instant::now() + self.shared.options.patience;
-            if self.store.guarantees().current_revisions || Box::pin(self.fresh(after, deadline)).await.is_err() {
-                return Err(CacheError::Expired { asked: after, oldest: current });
-            }
-        }
-        Ok(())
-    }
-
     /// Loads the first changes for a watch that a client starts before the window.
     pub(super) async fn begin_history(&self, after: Revision) -> Result<(), CacheError> {
         let load = async {
@@ -436,23 +410,6 @@ impl Cache {
         }
     }
 
-    /// Waits until the cache, or its listed part, has the current state of a remote store.
-    async fn catch_up(&self, listed: Option<Listed<'_>>) -> Result<Snapshot, CacheError> {
-        if let Some(listed) = listed
-            && let Some(current) = self.compare(listed).await?
-        {
-            return Ok(current);
-        }
-        let revision = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
-        // The answer may be the first sign of another client's write.
-        if let Some(listed) = listed.filter(|_| !self.has(revision))
-            && let Some(current) = self.compare(listed).await?
-        {
-            return Ok(current);
-        }
-        self.wait_for(revision, Instant::now() + self.shared.options.patience).await
-    }
-
     /// Reads from the store while the cache is not ready. If that fails too, the client retries.
     async fn read_unready(&self, at: ReadAt, listed: Option<Listed<'_>>) -> Result<Listing, CacheError> {
         let revision = match at {
@@ -468,43 +425,6 @@ impl Cache {
                 Err(CacheError::TooLarge { asked, current: found.part().revision() })
             }
             _ => Ok(found),
-        }
-    }
-
-    /// Waits until the cache is complete up to `revision`.
-    async fn wait_for(&self, revision: Revision, deadline: Instant) -> Result<Snapshot, CacheError> {
-        let begun = Instant::now();
-        let found = self.fresh(revision, deadline).await;
-        self.shared.counters.waited(begun.elapsed());
-        found
-    }
-
-    async fn fresh(&self, revision: Revision, deadline: Instant) -> Result<Snapshot, CacheError> {
-        loop {
-            let fresh = self.shared.fresh.notified();
-            tokio::pin!(fresh);
-            fresh.as_mut().enable();
-            if self.has(revision) {
-                return Ok(self.latest());
-            }
-            if self.phase() == Phase::Stopped {
-                return Err(CacheError::Stopped);
-            }
-            if Instant::now() >= deadline {
-                return Err(CacheError::TooLarge { asked: revision, current: self.revision() });
-            }
-            let ask = async {
-                if self.store.delivered_revision().is_none() {
-                    self.asking.progress(&*self.store, self.prefix()).await;
-                }
-                tokio::time::sleep(PROGRESS_INTERVAL).await;
-            };
-            // The answer to an earlier request may be enough, so a read never waits for its own turn to ask.
-            tokio::select! {
-                biased;
-                () = fresh => {}
-                _ = tokio::time::timeout_at(deadline, ask) => {}
-            }
         }
     }
 
