@@ -394,7 +394,7 @@ where
     let lingers = loop {
         tokio::select! {
             ended = turns.within(connection.as_mut(), &stream) => {
-                ended?;
+                ended.inspect_err(|_| stream.half_close())?;
                 break true;
             }
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}

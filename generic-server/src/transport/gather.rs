@@ -7,7 +7,7 @@ use std::{
     io::{self, IoSlice},
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
 };
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -52,6 +52,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
             inner.failed = Some(error);
             cx.waker().wake_by_ref();
         }
+    }
+
+    /// Closes the sending side, unless that would block. It may be called again.
+    pub(super) fn half_close(&self) {
+        // The connection ends in any case.
+        let _ = self.inner().stream().poll_shutdown(&mut Context::from_waker(Waker::noop()));
     }
 }
 
@@ -127,10 +133,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
         Poll::Ready(self.inner().take_error())
     }
 
+    /// Only flushes. The connection's owner decides when to call [`Gather::half_close`].
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut inner = self.inner();
-        ready!(inner.send(cx))?;
-        inner.stream().poll_shutdown(cx)
+        self.inner().send(cx)
     }
 }
 

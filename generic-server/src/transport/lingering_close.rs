@@ -6,25 +6,34 @@
 use std::time::Duration;
 
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
-/// How long a silent client keeps the socket. Go's server closes this long after its last frame.
+use super::gather::Gather;
+
+/// How long a client is silent before the server closes its own side. Node discards what its program has yet to read if
+/// that arrives together with the last GOAWAY. Differs: Go waits a second, which would delay every shutdown, and keep the
+/// places of anonymous connections taken.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long a silent client then keeps the socket. Go's server closes this long after its last frame.
 const SILENCE: Duration = Duration::from_secs(1);
 /// How long any client keeps it, except in a shutdown, which has its own deadline. Differs: a slow link needs more than
 /// Go's second to empty the send buffer.
 const LONGEST: Duration = Duration::from_secs(5);
 
 /// Discards what the client sends, until it closes its side or falls silent.
-pub(super) async fn lingering_close(mut stream: impl AsyncRead + Unpin, shutdown: &CancellationToken) {
+pub(super) async fn lingering_close(
+    mut stream: Gather<impl AsyncRead + AsyncWrite + Unpin>,
+    shutdown: &CancellationToken,
+) {
     let mut discarded = [0; 1024];
     let begun = Instant::now();
-    while let Ok(Ok(1..)) = timeout(SILENCE, stream.read(&mut discarded)).await {
-        if begun.elapsed() >= LONGEST && !shutdown.is_cancelled() {
-            break;
-        }
+    let has_time = || begun.elapsed() < LONGEST || shutdown.is_cancelled();
+    for silence in [PAUSE, SILENCE] {
+        while has_time() && matches!(timeout(silence, stream.read(&mut discarded)).await, Ok(Ok(1..))) {}
+        stream.half_close();
     }
 }
 
@@ -43,7 +52,7 @@ mod tests {
         stopping.cancel();
         for (updates, closes, shutdown, expected) in [
             (0, true, &serving, 0),
-            (0, false, &serving, 1000),
+            (0, false, &serving, 1100),
             (4, true, &serving, 2000),
             (100, false, &serving, 5000),
             (16, false, &stopping, 9000),
@@ -59,8 +68,28 @@ mod tests {
                 }
             });
             let begun = Instant::now();
-            lingering_close(server, shutdown).await;
+            lingering_close(Gather::new(server), shutdown).await;
             assert_eq!(begun.elapsed().as_millis(), expected, "{updates} updates");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn half_close_follows_a_pause_of_the_client() {
+        for (updates, expected) in [(0, 100), (4, 300)] {
+            let (mut client, server) = duplex(1024);
+            let mut server = Gather::new(server);
+            server.shutdown().await.expect("hyper ends with this");
+            let begun = Instant::now();
+            let read = async {
+                for _ in 0..updates {
+                    sleep(Duration::from_millis(50)).await;
+                    client.write_all(&[0; 13]).await.expect("the server reads");
+                }
+                assert_eq!(client.read(&mut [0]).await.expect("the end"), 0);
+                begun.elapsed().as_millis()
+            };
+            let serving = CancellationToken::new();
+            assert_eq!(tokio::join!(read, lingering_close(server, &serving)).0, expected, "{updates} updates");
         }
     }
 }
