@@ -10,12 +10,17 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::Instant,
+};
 
 /// The size of the buffer, in bytes: four full TLS records, as much as rustls takes in one write.
 const ROOM: usize = 64 * 1024;
 /// The initial buffer capacity, which is enough for most turns.
 const FIRST: usize = 4 * 1024;
+/// The least size of a bulk write, in bytes: a full frame of HTTP/2's default size.
+const BULK: usize = 16 * 1024;
 
 /// A stream that is flushed at the end of each turn. Clones share the stream.
 pub(super) struct Gather<S>(Arc<Mutex<Gathered<S>>>);
@@ -27,6 +32,7 @@ struct Gathered<S> {
     written: usize,
     /// The error from flushing the last turn.
     failed: Option<io::Error>,
+    last_bulk_write: Option<Instant>,
 }
 
 impl<S> Clone for Gather<S> {
@@ -37,7 +43,8 @@ impl<S> Clone for Gather<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
     pub(super) fn new(stream: S) -> Self {
-        Gather(Arc::new(Mutex::new(Gathered { stream, waiting: Vec::new(), written: 0, failed: None })))
+        let gathered = Gathered { stream, waiting: Vec::new(), written: 0, failed: None, last_bulk_write: None };
+        Gather(Arc::new(Mutex::new(gathered)))
     }
 
     fn inner(&self) -> MutexGuard<'_, Gathered<S>> {
@@ -52,6 +59,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
             inner.failed = Some(error);
             cx.waker().wake_by_ref();
         }
+    }
+
+    /// Returns when the stream last took [`BULK`] bytes or more of one turn.
+    pub(super) fn last_bulk_write(&self) -> Option<Instant> {
+        self.inner().last_bulk_write
     }
 
     /// Closes the sending side, unless that would block. It may be called again.
@@ -77,6 +89,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.written += written;
+        }
+        if self.written >= BULK {
+            self.last_bulk_write = Some(Instant::now());
         }
         self.written = 0;
         self.waiting.clear();

@@ -13,9 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::gather::Gather;
 
-/// How long a client is silent before the server closes its own side. Node discards what its program has yet to read if
-/// that arrives together with the last GOAWAY. Differs: Go waits a second, which would delay every shutdown, and keep the
-/// places of anonymous connections taken.
+/// How long a client is silent before the server closes its own side. Node then discards what its program has yet to
+/// read, so a client in the middle of a large response gets [`SILENCE`] instead. Differs: Go always waits that long, which
+/// would delay every shutdown, and keep the places of anonymous connections taken.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a silent client then keeps the socket. Go's server closes this long after its last frame.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -31,7 +31,8 @@ pub(super) async fn lingering_close(
     let mut discarded = [0; 1024];
     let begun = Instant::now();
     let has_time = || begun.elapsed() < LONGEST || shutdown.is_cancelled();
-    for silence in [PAUSE, SILENCE] {
+    let is_downloading = stream.last_bulk_write().is_some_and(|at| at.elapsed() < SILENCE);
+    for silence in [if is_downloading { SILENCE } else { PAUSE }, SILENCE] {
         while has_time() && matches!(timeout(silence, stream.read(&mut discarded)).await, Ok(Ok(1..))) {}
         stream.half_close();
     }
@@ -75,10 +76,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn half_close_follows_a_pause_of_the_client() {
-        for (updates, expected) in [(0, 100), (4, 300)] {
-            let (mut client, server) = duplex(1024);
+        for (bytes, idle, updates, expected) in
+            [(1000, 0, 0, 100), (1000, 0, 4, 300), (30_000, 0, 0, 1000), (30_000, 900, 4, 1200), (30_000, 1000, 0, 100)]
+        {
+            let (mut client, server) = duplex(65_536);
             let mut server = Gather::new(server);
+            let mut response = vec![0; bytes];
+            server.write_all(&response).await.expect("a response");
             server.shutdown().await.expect("hyper ends with this");
+            client.read_exact(&mut response).await.expect("the response");
+            sleep(Duration::from_millis(idle)).await;
             let begun = Instant::now();
             let read = async {
                 for _ in 0..updates {
@@ -89,7 +96,8 @@ mod tests {
                 begun.elapsed().as_millis()
             };
             let serving = CancellationToken::new();
-            assert_eq!(tokio::join!(read, lingering_close(server, &serving)).0, expected, "{updates} updates");
+            let (waited, ()) = tokio::join!(read, lingering_close(server, &serving));
+            assert_eq!(waited, expected, "{bytes} bytes, {idle} ms ago, then {updates} updates");
         }
     }
 }
