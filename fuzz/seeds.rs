@@ -122,6 +122,7 @@ fn main() -> std::io::Result<()> {
         seeds.push(("protobuf", chosen(object, &message)));
         seeds.push(("protobuf", protobuf::watch_frame("ADDED", &envelope)[4..].to_vec()));
         seeds.push(("protobuf", envelope));
+        seeds.push(("protobuf", br#"{"f:a":{".":{},"k:{\"name\":\"b\"}":{"f:c":{}}},"f:ab":{}}"#.to_vec()));
         seeds.push(("cbor", cbor::encode(object)));
         seeds.push(("cbor", chosen(object, &cbor::encode(object))));
         seeds.push(("types", chosen(object, &text)));

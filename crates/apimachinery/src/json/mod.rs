@@ -1,6 +1,7 @@
 //! JSON as Kubernetes reads and writes it: the grammar and error messages of sigs.k8s.io/json, and Go's escapes and
 //! number formats.
 
+pub(crate) mod canonical;
 mod decode;
 mod depth;
 mod encode;

@@ -19,6 +19,36 @@ pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
     pos
 }
 
+/// Returns the offset of the first byte from `pos` that the encoder escapes or that is not ASCII, or the end of input.
+#[inline(always)]
+pub(super) fn special_end(bytes: &[u8], mut pos: usize) -> usize {
+    while pos < bytes.len() {
+        let lane = u8x16::new(window(bytes, pos));
+        // One bit tells `"` from `&`, and `<` from `>`.
+        let paired = equal(lane | u8x16::new([4; 16]), b'&') | equal(lane | u8x16::new([2; 16]), b'>');
+        let stops = bits(controls(lane) | paired | equal(lane, b'\\') | lane);
+        if stops != 0 {
+            return pos + stops.trailing_zeros() as usize;
+        }
+        pos += 16;
+    }
+    bytes.len()
+}
+
+/// Returns the first offset below `len` at which the texts from `a` and from `b` differ.
+#[inline(always)]
+pub(super) fn first_difference(bytes: &[u8], a: usize, b: usize, len: usize) -> Option<usize> {
+    let mut at = 0;
+    while at < len {
+        let same = bits(u8x16::new(window(bytes, a + at)).cmp_eq(u8x16::new(window(bytes, b + at))));
+        if same != 0xffff {
+            return Some(at + same.trailing_ones() as usize).filter(|at| *at < len);
+        }
+        at += 16;
+    }
+    None
+}
+
 /// Returns the end of the object or list that begins at `start`, or `None` if it has none or one of its strings has a
 /// control character. Nothing else is validated.
 #[inline(never)] // keeps the skipping of strings and numbers cheap

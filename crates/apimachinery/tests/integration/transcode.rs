@@ -113,6 +113,102 @@ fn every_type_is_transcoded_as_it_is_encoded() {
     assert!(compared > 2400, "{compared}");
 }
 
+/// Returns an object's JSON as it is stored, with its kind and apiVersion first.
+fn with_head(api_version: &str, kind: &str, value: &Value) -> Vec<u8> {
+    let mut rest = value.clone();
+    rest.make_object().retain(|name, _| name != "kind" && name != "apiVersion");
+    let (rest, head) = (json::encode(&rest), format!(r#"{{"kind":"{kind}","apiVersion":"{api_version}""#));
+    [head.as_bytes(), if rest.len() > 2 { b"," } else { b"" }, &rest[1..]].concat()
+}
+
+impl Dice {
+    /// Changes one place of a value in a way that protobuf may not hold.
+    fn disturb(&mut self, value: &mut Value) {
+        let odd = ["null", "{}", "[]", "0", "-1", "false", "\"\"", "2147483648", "\"1000m\"", "\"60m\"", "\"AB==\""];
+        let times = ["0001-01-01T00:00:00Z", "2026-11-27T23:08:00.5Z", "2026-11-27T23:08:00+00:00"];
+        if let Some(members) = value.as_object_mut().filter(|members| !members.is_empty() && self.below(8) > 0) {
+            let name = members.keys().nth(self.below(members.len())).expect("an index").clone();
+            match self.below(10) {
+                0 => drop(members.remove(&name)),
+                1 => drop(members.insert("unknown", 1)),
+                _ => self.disturb(members.entry(&name)),
+            }
+        } else if let Some(items) = value.as_array_mut().filter(|items| !items.is_empty() && self.below(8) > 0) {
+            let index = self.below(items.len());
+            self.disturb(&mut items[index]);
+        } else if value.as_str().is_some_and(|text| text.ends_with('Z')) {
+            *value = self.pick(&times).into();
+        } else {
+            *value = json::decode(self.pick(&odd).as_bytes()).expect("JSON");
+        }
+    }
+}
+
+#[test]
+fn lossless_result_decodes_to_its_input() {
+    let (mut dice, mut accepted, mut declined) = (Dice(4), 0, 0);
+    for kind in builtin::kinds().iter().filter(|kind| protobuf::has_message(kind.id)) {
+        let api_version = format!("{}/{}", kind.group, kind.version);
+        let text_of = |value: &Value| with_head(api_version.trim_start_matches('/'), kind.kind, value);
+        let round_trip = |text: &[u8]| {
+            let encoded = protobuf::encode(&json::decode(text).expect("JSON")).ok()?;
+            Some((protobuf::decode(&encoded).ok()?, encoded))
+        };
+        for (depth, percent) in [(2, 100), (3, 60), (5, 30)] {
+            let generated = text_of(&dice.value(builtin::schema(kind.id), depth, percent));
+            let Some((settled, _)) = round_trip(&generated) else { continue };
+            for turn in 0..20 {
+                let mut value = settled.clone();
+                if turn > 0 {
+                    dice.disturb(&mut value);
+                }
+                let text = text_of(&value);
+                let Some(transcoded) = protobuf::transcode_lossless(&text) else {
+                    declined += 1;
+                    continue;
+                };
+                let (read, encoded) = round_trip(&text).expect("what is transcoded can be read");
+                assert!(transcoded == encoded && text_of(&read) == text, "{}", text.escape_ascii());
+                accepted += 1;
+            }
+        }
+    }
+    assert!(accepted > 2000 && declined > 2000, "{accepted} and {declined}");
+}
+
+#[test]
+fn stored_field_set_is_read_as_if_parsed() {
+    let id = builtin::by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ManagedFieldsEntry").expect("a definition");
+    let long = "f:a-name-of-more-than-sixteen-bytes";
+    let parts =
+        [".", "f:a", "f:", "!", "#", "]", r#"\""#, r#"k:{\"a\":1}"#, long, "<", "é", r"\\", r"\u0041", "\u{7f}"];
+    fn set(dice: &mut Dice, parts: &[&str], depth: usize) -> String {
+        let member = |dice: &mut Dice| {
+            let name: String = (0..dice.below(3)).map(|_| dice.pick(parts)).collect();
+            format!(r#""{name}":{}"#, set(dice, parts, depth - 1))
+        };
+        let members: Vec<_> = (0..dice.below(depth + 1)).map(|_| member(dice)).collect();
+        format!("{{{}}}", members.join(","))
+    }
+    let (mut dice, mut copied) = (Dice(5), 0);
+    for _ in 0..20_000 {
+        let kinds = dice.pick(&[9, parts.len()]);
+        let mut text = set(&mut dice, &parts[..kinds], 3).into_bytes();
+        if dice.below(10) == 0 {
+            text.insert(dice.below(text.len() + 1), dice.pick(b" \"\\{},1\xff"));
+        }
+        let (mut raw, mut message) = (Vec::new(), Vec::new());
+        protobuf::wire::put_bytes(&mut raw, protobuf::wire::key(1, protobuf::wire::BYTES), &text);
+        protobuf::wire::put_bytes(&mut message, protobuf::wire::key(7, protobuf::wire::BYTES), &raw);
+        let read = protobuf::decode_raw(id, &message).ok().and_then(|entry| entry.get("fieldsV1").cloned());
+        let parsed = json::decode(&text).ok();
+        assert_eq!(read.as_ref().map(json::encode), parsed.as_ref().map(json::encode), "{}", text.escape_ascii());
+        copied += usize::from(read.as_ref().and_then(Value::as_object).is_some_and(Map::is_stored));
+        assert_eq!(read, parsed);
+    }
+    assert!(copied > 2000, "{copied}");
+}
+
 #[test]
 fn stored_order_is_transcoded() {
     let value = json::decode(POD.as_bytes()).expect("JSON");

@@ -53,6 +53,19 @@ pub fn decode_sent(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
     bare(Decoder { is_request: true, ..Decoder::new() }, id, raw)
 }
 
+/// Decodes a bare message.
+pub(super) fn decode_message(plan: &'static Plan, bytes: &[u8]) -> Result<Value, Fault> {
+    Decoder::new().message(plan, bytes, 0)
+}
+
+/// Decodes a field that holds one value of a member.
+pub(super) fn decode_field(member: &'static Member, field: &[u8]) -> Result<Value, Fault> {
+    let (mut decoder, mut reader) = (Decoder::new(), Reader::new(field, ""));
+    let (_, wire) = reader.key()?.ok_or_else(|| Box::new(ProtoError::UnexpectedEof))?;
+    decoder.value(member, wire, &mut reader, 0)?;
+    Ok(decoder.stacks.values.pop().unwrap_or_default())
+}
+
 fn bare(mut decoder: Decoder, id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
     let plan = plan_of(id)?;
     let rewritten = (plan.message == "Secret").then(|| secret::with_binary_data(raw)).flatten();
@@ -62,7 +75,7 @@ fn bare(mut decoder: Decoder, id: TypeId, raw: &[u8]) -> Result<Value, ProtoErro
 pub(super) struct Decoder {
     parts: usize,
     max_depth: usize,
-    is_request: bool,
+    pub(super) is_request: bool,
     /// The values and entries of all unfinished messages, lists and maps, innermost last.
     stacks: Lent,
     /// Map entries not contiguous with the map's first ones, with the map's index on the value stack.

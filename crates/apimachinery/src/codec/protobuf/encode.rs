@@ -55,6 +55,11 @@ pub(super) fn put_absent(out: &mut Vec<u8>, key: u32, member: &'static Member) -
     Encoder::new().field(key, member, None, out)
 }
 
+/// Appends a bare message in which no member is set.
+pub(super) fn put_empty(out: &mut Vec<u8>, plan: &'static Plan) -> Result<(), ProtoError> {
+    Encoder::new().message(plan, &Value::Null, out)
+}
+
 /// Appends one value of a member, with its key.
 pub(super) fn put_value(out: &mut Vec<u8>, key: u32, member: &'static Member, value: &Value) -> Result<(), ProtoError> {
     Encoder { found: Vec::new() }.value(key, member, value, out)
@@ -193,7 +198,7 @@ impl<'v> Encoder<'v> {
 
 pub(super) const KEY_1: u32 = key(1, BYTES);
 const KEY_2: u32 = key(2, BYTES);
-const KEY_3: u32 = key(3, BYTES);
+pub(super) const KEY_3: u32 = key(3, BYTES);
 
 /// Appends the content of a message whose JSON form is not an object of its fields.
 fn special(kind: Kind, member: &Member, value: &Value, out: &mut Vec<u8>) -> Result<(), ProtoError> {

@@ -1,5 +1,7 @@
 //! The envelope: `k8s\0` followed by a runtime.Unknown that identifies the type of the enclosed message.
 
+use std::convert::Infallible;
+
 use super::{
     ProtoError,
     wire::{BYTES, Reader, key, put_bytes, put_message},
@@ -87,4 +89,15 @@ pub fn wrap<E>(
     put_bytes(out, key(3, BYTES), b"");
     put_bytes(out, key(4, BYTES), b"");
     Ok(())
+}
+
+/// Returns an envelope around the parts of a message.
+pub(super) fn enveloped(api_version: &str, kind: &str, parts: &[&[u8]]) -> Vec<u8> {
+    let len: usize = parts.iter().map(|part| part.len()).sum();
+    let mut out = Vec::with_capacity(len + api_version.len() + kind.len() + 24);
+    let Ok(()) = wrap(&mut out, api_version, kind, |out| {
+        parts.iter().for_each(|part| out.extend_from_slice(part));
+        Ok::<_, Infallible>(())
+    });
+    out
 }

@@ -1,9 +1,10 @@
 //! The tables that the transcoder needs for a message, derived from its plan.
 
-use std::ops::Range;
+use std::{ops::Range, sync::OnceLock};
 
 use super::{
     encode::put_absent,
+    lossless::Implied,
     plan::{Fields, Holds, MAX_MEMBERS, Member, Plan},
 };
 use crate::json::simd::window;
@@ -22,6 +23,7 @@ pub(super) struct Layout {
     /// Where each slot starts in `zeros`, and where the last one ends.
     pub(super) zeros_at: [u16; MAX_MEMBERS + 1],
     pub(super) slots: usize,
+    implied: OnceLock<Option<Implied>>,
 }
 
 /// A member, and where it goes.
@@ -51,8 +53,14 @@ impl Layout {
     }
 
     fn new(plan: &'static Plan) -> Option<Box<Layout>> {
-        let zeros_at = [0; MAX_MEMBERS + 1];
-        let mut layout = Layout { entries: Vec::new(), embedded: Vec::new(), zeros: Vec::new(), zeros_at, slots: 0 };
+        let mut layout = Layout {
+            entries: Vec::new(),
+            embedded: Vec::new(),
+            zeros: Vec::new(),
+            zeros_at: [0; MAX_MEMBERS + 1],
+            slots: 0,
+            implied: OnceLock::new(),
+        };
         layout.add(plan, &plan.fields)?;
         layout.entries.sort_by_key(|entry| &entry.member.name);
         layout.zeros.extend([0; CHUNK]);
@@ -83,6 +91,12 @@ impl Layout {
         self.slots += 1;
         *self.zeros_at.get_mut(self.slots)? = u16::try_from(self.zeros.len()).ok()?;
         Some(())
+    }
+
+    /// Returns the members that the decoder adds to this plan's messages.
+    #[inline]
+    pub(super) fn implied(&self, plan: &'static Plan) -> Option<&Implied> {
+        self.implied.get_or_init(|| Implied::of(plan, self)).as_ref()
     }
 
     /// Returns the bytes of `zeros` that these slots hold.

@@ -6,11 +6,13 @@
 //! [`encode()`] takes a parsed object. [`transcode()`] writes the same bytes straight from stored JSON.
 
 mod decode;
+mod edit;
 mod encode;
 mod envelope;
 mod frame;
 mod layout;
 mod list;
+mod lossless;
 mod names;
 mod plan;
 mod scalar;
@@ -23,12 +25,13 @@ mod unknown;
 pub mod wire;
 
 pub use decode::{decode, decode_as, decode_raw, decode_sent};
+pub use edit::{with_resource_version, without_member};
 pub use encode::{encode, encode_as, encode_raw, message_of};
 pub use envelope::{Envelope, MAGIC, envelope, wrap};
 pub use frame::{read_frame, watch_event, watch_frame};
 pub use list::{item_len, list_frame, put_item};
 pub use plan::has_message;
-pub use transcode::{transcode, transcode_message, transcode_raw};
+pub use transcode::{transcode, transcode_lossless, transcode_message, transcode_raw};
 pub use unknown::unknown_fields;
 
 /// A protobuf decoding or encoding error, with upstream's message where one exists.

@@ -13,7 +13,12 @@ use super::{
     scalar::{duration, int_or_string, quantity, strings, text, time},
     wire::{BYTES, Reader, VARINT},
 };
-use crate::{Value, json, meta::TimeForm, schema::ShortForm};
+use crate::{
+    Value,
+    json::{self, canonical},
+    meta::TimeForm,
+    schema::ShortForm,
+};
 
 impl Decoder {
     /// Decodes a special message; `old` is null on the first occurrence. Times are replaced rather than merged, as in
@@ -46,6 +51,14 @@ impl Decoder {
             None => Ok(old),
             Some([]) => Ok(Value::Null),
             Some(inner) if inner.starts_with(MAGIC) => self.enveloped(inner, depth),
+            // A reader of the store only copies field sets, which are half of a pod.
+            Some(text)
+                if kind == Kind::Raw
+                    && !self.is_request
+                    && let Some(set) = canonical::decode_field_set(text) =>
+            {
+                Ok(set)
+            }
             Some(text) => Ok(match json::decode(text).map_err(ProtoError::from)? {
                 Value::Object(members) if kind == Kind::Extension => json::verbatim::keep(members, text).into(),
                 value => value,

@@ -7,15 +7,16 @@
 use std::{cell::Cell, ops::Range};
 
 use super::{
-    encode::{KEY_1, put_int, put_int_or_string, put_timestamp, put_value},
-    envelope::wrap,
+    encode::{KEY_1, KEY_3, put_int, put_int_or_string, put_timestamp, put_value},
+    envelope::enveloped,
     layout::{CHUNK, Entry, Layout},
+    lossless::{decodes_to, is_dropped},
     plan::{Kind, MAX_MEMBERS, Many, Member, Plan, Target},
     wire::{self, put_bytes, put_message, put_varint},
 };
 use crate::{
     Value,
-    json::{self, scan, simd::plain_end},
+    json::{self, canonical, scan, simd::plain_end},
     meta::{Quantity, TimeForm, Timestamp},
     schema::TypeId,
 };
@@ -23,7 +24,7 @@ use crate::{
 /// The maximum nesting of messages. Only schemas of custom resources go deeper.
 const DEPTH: usize = 24;
 /// The capacity in bytes up to which a thread keeps each buffer.
-const KEPT: usize = 32 << 10;
+const KEPT: usize = 128 << 10;
 
 /// Returns what [`encode`](super::encode()) returns for the object in `json`, several times faster than parsing it.
 ///
@@ -34,14 +35,22 @@ const KEPT: usize = 32 << 10;
 /// for map keys with escapes, for very deep nesting, and for whatever cannot be encoded. Parse and encode such input.
 pub fn transcode(json: &[u8]) -> Option<Vec<u8>> {
     let (api_version, kind) = (scan::text(json, &["apiVersion"])?, scan::text(json, &["kind"])?);
-    with_message(Target::of_api_version(&api_version, &kind)?.plan()?, json, |message| {
-        let mut out = Vec::with_capacity(message.len() + api_version.len() + kind.len() + 24);
-        let written = wrap(&mut out, &api_version, &kind, |out| {
-            out.extend_from_slice(message);
-            Ok::<_, ()>(())
-        });
-        written.ok().map(|()| out)
-    })?
+    let plan = Target::of_api_version(&api_version, &kind)?.plan()?;
+    with_message(plan, json, |message| enveloped(&api_version, &kind, &[message]))
+}
+
+/// Like [`transcode`], but returns `None` unless the result decodes to an object with the very same JSON.
+///
+/// The input must be what [`json::encode`] writes, except that it begins with its kind and apiVersion.
+pub fn transcode_lossless(json: &[u8]) -> Option<Vec<u8>> {
+    let mut input = Input::<true>::new(json)?;
+    input.eat(b"{\"kind\":\"").then_some(())?;
+    let kind = input.plain()?;
+    input.eat(b",\"apiVersion\":\"").then_some(())?;
+    let api_version = input.plain()?;
+    let more = input.go_on(b'}')?;
+    let plan = Target::of_api_version(api_version, kind)?.plan()?;
+    input.rest_of_document(plan, more, |message| enveloped(api_version, kind, &[message]))
 }
 
 /// Like [`transcode`], but lends the message without an envelope to `take`.
@@ -56,21 +65,16 @@ pub fn transcode_raw(id: TypeId, json: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn with_message<T>(plan: &'static Plan, json: &[u8], take: impl FnOnce(&[u8]) -> T) -> Option<T> {
-    thread_local! {
-        static BUFFERS: Cell<Vec<Open>> = const { Cell::new(Vec::new()) };
-    }
-    let mut input = Input { text: str::from_utf8(json).ok()?, pos: 0 };
-    let mut buffers = BUFFERS.take();
-    buffers.resize_with(1 + DEPTH, Open::default);
-    let (whole, open) = buffers.split_first_mut()?;
-    whole.bytes.clear();
-    let done = input.message(plan, None, &mut whole.bytes, open).filter(|()| input.rest().trim_ascii().is_empty());
-    let taken = done.map(|()| take(&whole.bytes));
-    for buffer in buffers.iter_mut().filter(|buffer| buffer.bytes.capacity() > KEPT) {
-        buffer.bytes = Vec::new();
-    }
-    BUFFERS.set(buffers);
-    taken
+    Input::<false>::new(json)?.document(plan, take)
+}
+
+/// Lends `take` the bare message of an object, if that decodes to the very same JSON.
+pub(super) fn with_lossless_message<T>(plan: &'static Plan, json: &[u8], take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    Input::<true>::new(json)?.document(plan, take)
+}
+
+thread_local! {
+    static BUFFERS: Cell<Vec<Open>> = const { Cell::new(Vec::new()) };
 }
 
 /// The fields of a message whose end has not been read.
@@ -131,32 +135,70 @@ impl Open {
 }
 
 /// A cursor over JSON. After any method has returned `None`, the output is to be discarded.
-struct Input<'a> {
+///
+/// If it is `LOSSLESS`, it also declines whatever would not be decoded to the same text.
+struct Input<'a, const LOSSLESS: bool> {
     text: &'a str,
     pos: usize,
 }
 
-impl<'a> Input<'a> {
-    /// Reads an object as a message. `open` has a buffer for it and for each level below.
-    fn message(&mut self, plan: &'static Plan, key: Option<u32>, out: &mut Vec<u8>, open: &mut [Open]) -> Option<()> {
+impl<'a, const LOSSLESS: bool> Input<'a, LOSSLESS> {
+    fn new(json: &'a [u8]) -> Option<Self> {
+        Some(Input { text: str::from_utf8(json).ok()?, pos: 0 })
+    }
+
+    /// Reads the whole input, and lends its message to `take`.
+    fn document<T>(mut self, plan: &'static Plan, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        let more = self.begin(b'{', b'}')?;
+        self.rest_of_document(plan, more, take)
+    }
+
+    /// Like [`Input::document`], from a member on, or from the end if there are no `more`.
+    fn rest_of_document<T>(mut self, plan: &'static Plan, more: bool, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        let mut buffers = BUFFERS.take();
+        buffers.resize_with(1 + DEPTH, Open::default);
+        let (whole, open) = buffers.split_first_mut()?;
+        whole.bytes.clear();
+        let done = self.members(plan, None, more, &mut whole.bytes, open);
+        let taken = done.filter(|()| self.rest().trim_ascii().is_empty()).map(|()| take(&whole.bytes));
+        for buffer in buffers.iter_mut().filter(|buffer| buffer.bytes.capacity() > KEPT) {
+            buffer.bytes = Vec::new();
+        }
+        BUFFERS.set(buffers);
+        taken
+    }
+
+    /// Reads the rest of an object as a message. `open` has a buffer for it and for each level below.
+    fn members(
+        &mut self,
+        plan: &'static Plan,
+        key: Option<u32>,
+        mut more: bool,
+        out: &mut Vec<u8>,
+        open: &mut [Open],
+    ) -> Option<()> {
         let (layout, (own, below)) = (Layout::of(plan)?, open.split_first_mut()?);
         own.bytes.clear();
         own.filled = 0;
-        let mut next = 0;
-        let mut more = self.begin(b'{', b'}')?;
+        let (mut next, mut null) = (0, 0u64);
         while more {
             self.expect(b'"')?;
             if let Some(index) = layout.find(self.rest(), next) {
                 let entry = &layout.entries[index];
-                if own.filled & 1 << entry.slot != 0 {
+                if own.filled & 1 << entry.slot != 0 || LOSSLESS && index < next {
                     return None;
                 }
                 (self.pos, next) = (self.pos + entry.label.len(), index + 1);
-                if !self.eat(b"null") {
-                    let start = own.bytes.len();
+                if self.eat(b"null") {
+                    null |= 1 << entry.slot;
+                } else {
+                    let (start, text) = (own.bytes.len(), self.pos);
                     self.field(entry, &mut own.bytes, below)?;
                     own.fill(entry.slot, start);
+                    self.require(|| !is_dropped(entry.member, &self.text.as_bytes()[text..self.pos]))?;
                 }
+            } else if LOSSLESS {
+                return None;
             } else {
                 self.plain()?;
                 self.expect(b':')?;
@@ -164,8 +206,17 @@ impl<'a> Input<'a> {
             }
             more = self.go_on(b'}')?;
         }
+        self.require(|| {
+            layout.implied(plan).is_some_and(|it| null & !it.null == 0 && it.present & !(own.filled | null) == 0)
+        })?;
         own.close(layout, key, out);
         Some(())
+    }
+
+    /// Checks a condition for decoding to the same text, if that is asked for.
+    #[inline(always)]
+    fn require(&self, condition: impl FnOnce() -> bool) -> Option<()> {
+        (!LOSSLESS || condition()).then_some(())
     }
 
     #[inline]
@@ -211,7 +262,10 @@ impl<'a> Input<'a> {
         match (&member.kind, self.peek()?) {
             (Kind::Text, b'"') => self.string(key, out),
             (Kind::Message(target), b'{') => match target.plan() {
-                Some(plan) => self.message(plan, Some(key), out, open),
+                Some(plan) => {
+                    let more = self.begin(b'{', b'}')?;
+                    self.members(plan, Some(key), more, out, open)
+                }
                 None => self.other(key, member, b'{', out),
             },
             (_, first) => self.other(key, member, first, out),
@@ -223,20 +277,26 @@ impl<'a> Input<'a> {
         match (member.kind, first) {
             (Kind::Bool, b't') => self.eat(b"true").then(|| put_int(out, key, 1)),
             (Kind::Bool, b'f') => self.eat(b"false").then(|| put_int(out, key, 0)),
-            (Kind::Int32 | Kind::Int, b'0'..=b'9') => self.natural().map(|int| put_int(out, key, int)),
+            (Kind::Int32, b'0'..=b'9') => self.natural_32().map(|int| put_int(out, key, int)),
+            (Kind::Int, b'0'..=b'9') => self.natural().map(|int| put_int(out, key, int)),
             (Kind::Time, b'"') => self.time(key, TimeForm::Seconds, out),
             (Kind::MicroTime, b'"') => self.time(key, TimeForm::Micros, out),
             (Kind::Quantity, b'"') => self.quantity(key, out),
             (Kind::IntOrString, b'0'..=b'9') => {
-                nest(out, key, |out| put_int_or_string(out, &Value::Int(self.natural()?)))
+                nest(out, key, |out| put_int_or_string(out, &Value::Int(self.natural_32()?)))
             }
-            (Kind::Raw | Kind::Extension, b'{') => {
-                let text = self.skip()?;
-                put_head(out, key, 1 + wire::varint_len(text.len()) + text.len());
-                put_bytes(out, KEY_1, text);
-                Some(())
+            (Kind::IntOrString, b'"') => nest(out, key, |out| {
+                put_int(out, wire::key(1, wire::VARINT), 1);
+                put_int(out, wire::key(2, wire::VARINT), 0);
+                self.string(KEY_3, out)
+            }),
+            (Kind::Raw, b'{') if LOSSLESS => self.field_set().map(|text| put_raw(out, key, text)),
+            (Kind::Raw | Kind::Extension, b'{') if !LOSSLESS => self.skip().map(|text| put_raw(out, key, text)),
+            _ => {
+                let (start, text) = (out.len(), self.skip()?);
+                put_value(out, key, member, &json::decode(text).ok()?).ok()?;
+                self.require(|| decodes_to(member, &out[start..], text))
             }
-            _ => put_value(out, key, member, &json::decode(self.skip()?).ok()?).ok(),
         }
     }
 
@@ -292,7 +352,9 @@ impl<'a> Input<'a> {
 
     fn time(&mut self, key: u32, form: TimeForm, out: &mut Vec<u8>) -> Option<()> {
         self.pos += 1;
-        let time = Timestamp::parse(self.plain()?, form).ok()?;
+        let text = self.plain()?;
+        let time = Timestamp::parse(text, form).ok()?;
+        self.require(|| time != Timestamp::ZERO && time.text(form) == text)?;
         nest(out, key, |out| {
             put_timestamp(out, time, form);
             Some(())
@@ -303,11 +365,13 @@ impl<'a> Input<'a> {
         self.pos += 1;
         let text = self.plain()?;
         nest(out, key, |out| {
-            match is_plain_quantity(text.as_bytes()) {
-                true => put_bytes(out, KEY_1, text.as_bytes()),
-                false => put_bytes(out, KEY_1, Quantity::parse(text.trim()).ok()?.text().as_bytes()),
+            if is_plain_quantity(text.as_bytes()) {
+                put_bytes(out, KEY_1, text.as_bytes());
+                return Some(());
             }
-            Some(())
+            let written = Quantity::parse(text.trim()).ok()?.text();
+            put_bytes(out, KEY_1, written.as_bytes());
+            self.require(|| written == text)
         })
     }
 
@@ -319,6 +383,20 @@ impl<'a> Input<'a> {
             self.pos += 1;
         }
         Some(int)
+    }
+
+    /// Like [`Input::natural`], for a field of which the decoder keeps 32 bits.
+    fn natural_32(&mut self) -> Option<i64> {
+        let int = self.natural()?;
+        self.require(|| i32::try_from(int).is_ok()).map(|()| int)
+    }
+
+    /// Reads a field set as the JSON encoder writes it, and returns its text.
+    fn field_set(&mut self) -> Option<&'a [u8]> {
+        let rest = self.rest();
+        let (len, _) = canonical::field_set(rest)?;
+        self.pos += len;
+        Some(&rest[..len])
     }
 
     /// Reads the rest of a string that has no escapes.
@@ -390,6 +468,12 @@ fn is_plain_quantity(text: &[u8]) -> bool {
     let (digits, unit) = text.split_at(text.iter().take_while(|b| b.is_ascii_digit()).count());
     matches!(digits, [b'1'..=b'9', rest @ ..] if rest.len() < 3)
         && matches!(unit, [] | [b'm' | b'k' | b'M' | b'G'] | [b'K' | b'M' | b'G' | b'T', b'i'])
+}
+
+/// Appends a message that holds JSON text.
+fn put_raw(out: &mut Vec<u8>, key: u32, text: &[u8]) {
+    put_head(out, key, 1 + wire::varint_len(text.len()) + text.len());
+    put_bytes(out, KEY_1, text);
 }
 
 /// Appends a field whose content `write` produces.

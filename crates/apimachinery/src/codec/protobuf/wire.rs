@@ -29,6 +29,11 @@ impl<'a> Reader<'a> {
         self.bytes.is_empty()
     }
 
+    /// Returns the number of bytes that are left.
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Reads the next field's number and wire type; `None` at the end.
     #[inline(always)] // so that the parts stay in registers: this is the hottest loop of all reading
     pub(super) fn key(&mut self) -> Result<Option<(u32, u8)>, Fault> {

@@ -9,9 +9,9 @@ use super::{
 };
 use crate::{
     Map, Str, Value,
-    json::{self, write_quoted},
+    json::{self, canonical::Encoded, write_quoted},
     schema::ListType,
-    value::{MAX_DEFERRED_DEPTH, Source},
+    value::MAX_DEFERRED_DEPTH,
 };
 
 /// Returns the node that holds a value's own field and all fields below it.
@@ -29,7 +29,7 @@ pub(super) fn whole_node(value: &Value, ty: Type<'_>) -> Result<Value, String> {
         0 => leaf(),
         _ if writer.depth >= MAX_DEFERRED_DEPTH => json::decode_own(&text),
         // Copied, because shrinking the buffer costs more.
-        values => Value::Object(Map::deferred(Encoded { text: text.as_str().into(), values })),
+        values => Encoded::value(&text, values),
     })
 }
 
@@ -99,29 +99,5 @@ impl Writer {
         }
         self.out.extend_from_slice(b":{}");
         Ok(())
-    }
-}
-
-/// A node with children, as JSON.
-struct Encoded {
-    text: Box<str>,
-    values: usize,
-}
-
-impl Source for Encoded {
-    fn text(&self) -> &str {
-        &self.text
-    }
-
-    fn values(&self) -> usize {
-        self.values
-    }
-
-    fn schema(&self) -> usize {
-        0
-    }
-
-    fn parse(&self) -> Vec<(Str, Value)> {
-        std::mem::take(json::decode_own(&self.text).make_object()).into_entries()
     }
 }
