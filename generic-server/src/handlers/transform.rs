@@ -418,6 +418,7 @@ impl View {
         let form = match (form, self.accepted.media, self.accepted.pretty) {
             (_, _, true) => return None,
             (Form::Whole, Media::Json, _) => 0,
+            (Form::Whole, Media::Protobuf, _) => FormId::PROTOBUF.0,
             (Form::Whole, media, _) => 1 + media as u32,
             (Form::Metadata { beta }, media, _) => 8 + media as u32 * 2 + u32::from(beta),
             _ => return None,

@@ -7,6 +7,7 @@ mod lagging;
 mod late;
 mod lists;
 mod pods;
+mod protobuf_storage;
 mod rbac;
 mod rows;
 mod served;

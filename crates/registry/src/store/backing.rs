@@ -13,6 +13,7 @@ use storage::{
 };
 
 use super::{
+    codec::StoredForm,
     encoded::{Encoded, Form, ProtobufIfLarge, smaller},
     metrics::Measured,
 };
@@ -35,8 +36,8 @@ pub struct Backing {
 }
 
 impl Backing {
-    /// Returns the store for one resource's keys.
-    pub(super) fn store_of(&self, row: &Resource) -> Arc<dyn Store> {
+    /// Returns the store for one resource's keys, whose values `reader` reads.
+    pub(super) fn store_of(&self, row: &Resource, reader: &Arc<StoredForm>) -> Arc<dyn Store> {
         let placement = &self.settings.placement;
         let store = placement.other(GrRef::new(&row.group, &row.plural)).unwrap_or(&self.store);
         let measured = Arc::new(Measured::new(store.clone(), row));
@@ -51,7 +52,7 @@ impl Backing {
             false if self.settings.features.enabled(CBOR) => Form::Cbor,
             false => return store,
         };
-        Arc::new(Encoded { store, form })
+        Arc::new(Encoded { store, form, reader: reader.clone() })
     }
 }
 

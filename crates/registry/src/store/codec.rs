@@ -6,10 +6,11 @@
 //!
 //! A built-in object is [normalized](Normalizer) before it is stored, and [sealed](Seal). A custom resource is sealed if
 //! it fits its schema, and the seal names that schema. Values without an intact seal are normalized, or pruned and
-//! defaulted, on their way into the cache.
+//! defaulted, on their way into the cache. So is protobuf, unless it is one of this server's [`OwnWrites`].
 
 mod malformed;
 mod normalize;
+mod own_writes;
 mod seal;
 mod summary;
 
@@ -28,7 +29,7 @@ use apimachinery::{
 use bytes::{BufMut, Bytes, BytesMut};
 use storage::{
     Revision,
-    cache::{Decode, DecodeError, Decoded, Fields, Labels},
+    cache::{Decode, DecodeError, Decoded, Fields, Labels, Previous},
     encrypt,
     limits::MAX_VALUE,
 };
@@ -36,6 +37,7 @@ use storage::{
 pub(super) use self::seal::edition;
 use self::{
     normalize::{Normalizer, read_untyped},
+    own_writes::OwnWrites,
     seal::Seal,
     summary::{InFlight, Summary},
 };
@@ -60,6 +62,7 @@ pub struct StoredForm {
     has_read_encrypted: AtomicBool,
     custom: Option<Custom>,
     in_flight: InFlight,
+    pub(super) own_writes: OwnWrites,
 }
 
 /// The state needed to read stored custom resources.
@@ -99,6 +102,7 @@ impl StoredForm {
             has_read_encrypted: AtomicBool::new(false),
             custom: None,
             in_flight: InFlight::default(),
+            own_writes: OwnWrites::default(),
         }
     }
 
@@ -191,6 +195,11 @@ impl StoredForm {
     fn sealed(&self, seal: &Seal, mut json: Vec<u8>, object: &Value, metadata_end: usize) -> Bytes {
         seal.append(&mut json);
         self.in_flight.put(json, Summary::of_tree(&self.fields, object, metadata_end))
+    }
+
+    /// Returns whether these are bytes of [`StoredForm::encode_normalized`] that readers need not parse.
+    pub(super) fn is_sealed(&self, json: &[u8]) -> bool {
+        self.seal.as_ref().is_some_and(|seal| seal.open(json).is_some())
     }
 
     /// Decodes served bytes for a write that changes a part of them. A built-in object is parsed only as far as it is
@@ -288,11 +297,12 @@ impl StoredForm {
         Ok(match self.any_seal().is_some() && self.is_own(stored) {
             true if let Some(decoded) = self.read_in_flight(stored, revision) => decoded.bytes,
             true => self.read_form(stored.trim_ascii_end(), revision)?.bytes,
-            false => self.read(stored, revision)?.bytes,
+            false => self.read(stored, revision, &|| None)?.bytes,
         })
     }
 
-    fn read(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
+    /// Reads any stored value. `previous` may return the served JSON of another state of the object.
+    fn read(&self, stored: &[u8], revision: Revision, previous: Previous<'_>) -> Result<Decoded, DecodeError> {
         if let Some(decoded) = self.read_in_flight(stored, revision) {
             return Ok(decoded);
         }
@@ -303,8 +313,35 @@ impl StoredForm {
         };
         match verbatim {
             Some(json) => self.read_form(json, revision),
-            None => self.read_form(&self.rewrite(stored)?, revision),
+            None => {
+                let object = self.rewrite(stored, previous)?;
+                let (json, metadata_end) = json_after(self.head_of(&object), &object, false);
+                match Summary::of_tree(&self.fields, &object, metadata_end) {
+                    Some(summary) => Ok(self.served(&json, summary, revision)),
+                    None => self.read_form(&json, revision),
+                }
+            }
         }
+    }
+
+    /// Like [`StoredForm::read`], and notes what the cache's users must learn about the value.
+    fn read_for_cache(
+        &self,
+        key: &str,
+        stored: &[u8],
+        revision: Revision,
+        previous: Previous<'_>,
+    ) -> Result<Decoded, DecodeError> {
+        let (decoded, is_replaced) = text::noting_replacement(|| self.read(stored, revision, previous));
+        if is_replaced {
+            tracing::warn!(key, "stored object has text that is not valid UTF-8, serving it with U+FFFD");
+        }
+        if let (Some(custom), Ok(decoded)) = (&self.custom, &decoded)
+            && let Some(version) = custom.versions.iter().find(|version| decoded.bytes.starts_with(&version.sent))
+        {
+            version.is_read.store(true, Relaxed);
+        }
+        decoded
     }
 
     /// Reads a value that this form has just sealed.
@@ -336,8 +373,8 @@ impl StoredForm {
     }
 
     /// Normalizes bytes from another writer (protobuf, CBOR, a different member order or version, an embedded
-    /// resourceVersion, other defaults) to this form.
-    fn rewrite(&self, stored: &[u8]) -> Result<Bytes, DecodeError> {
+    /// resourceVersion, other defaults).
+    fn rewrite(&self, stored: &[u8], previous: Previous<'_>) -> Result<Value, DecodeError> {
         if let Some(why) = encrypt::broken(stored) {
             return Err(DecodeError(why.to_owned()));
         }
@@ -349,7 +386,7 @@ impl StoredForm {
         }
         let Some(custom) = &self.custom else {
             self.has_read_unsealed.store(true, Relaxed);
-            return Ok(self.encode(&self.normalizer.read(stored)?));
+            return self.normalizer.read(stored, previous);
         };
         let written = read_untyped(stored)?;
         let mut object = written.clone();
@@ -362,7 +399,7 @@ impl StoredForm {
             let found = format!("{api_version} {kind}");
             return Err(DecodeError(format!("found {found:?}, expected {} {}", self.api_version, self.kind)));
         }
-        Ok(self.encode(&object))
+        Ok(object)
     }
 }
 
@@ -389,16 +426,25 @@ impl Custom {
 
 impl Decode for StoredForm {
     fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
-        let (decoded, is_replaced) = text::noting_replacement(|| self.read(value, revision));
-        if is_replaced {
-            tracing::warn!(key, "stored object has text that is not valid UTF-8, serving it with U+FFFD");
-        }
-        if let (Some(custom), Ok(decoded)) = (&self.custom, &decoded)
-            && let Some(version) = custom.versions.iter().find(|version| decoded.bytes.starts_with(&version.sent))
+        self.read_for_cache(key, value, revision, &|| None)
+    }
+
+    fn decode_event(
+        &self,
+        key: &str,
+        value: &Bytes,
+        revision: Revision,
+        previous: Previous<'_>,
+    ) -> Result<(Decoded, Option<Bytes>), DecodeError> {
+        if value.starts_with(protobuf::MAGIC)
+            && let Some(json) = self.own_writes.take(value)
         {
-            version.is_read.store(true, Relaxed);
+            // What the store holds is not what readers see.
+            self.has_read_unsealed.store(true, Relaxed);
+            let decoded = self.read(&json, revision, previous)?;
+            return Ok((decoded, protobuf::with_resource_version(value, revision).map(Bytes::from)));
         }
-        decoded
+        Ok((self.read_for_cache(key, value, revision, previous)?, None))
     }
 
     fn may_compress(&self) -> bool {
@@ -415,7 +461,7 @@ pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> 
 /// the metadata's last byte.
 fn json_after(head: &[u8], object: &Value, with_revision: bool) -> (Vec<u8>, usize) {
     /// The capacity in bytes of each thread's buffer. Copying from it is much cheaper than measuring or growing.
-    const KEPT: usize = 32 << 10;
+    const KEPT: usize = 128 << 10;
     thread_local! {
         static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
     }

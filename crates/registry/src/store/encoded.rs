@@ -11,6 +11,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use storage::{Error, Expect, KeyValue, Layer, Range, RangeResult, Revision, Store, limits::MAX_VALUE};
 
+use super::codec::StoredForm;
+
 /// The storage encoding of objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
@@ -49,6 +51,22 @@ impl Form {
 pub(super) struct Encoded {
     pub(super) store: Arc<dyn Store>,
     pub(super) form: Form,
+    /// What reads the resource's values.
+    pub(super) reader: Arc<StoredForm>,
+}
+
+impl Encoded {
+    /// Encodes an object's JSON. If the reader would only turn the result back into that JSON, it is told so.
+    fn encode(&self, json: Bytes) -> Result<Bytes, Error> {
+        if self.form == Form::Protobuf
+            && self.reader.is_sealed(&json)
+            && let Some(encoded) = protobuf::transcode_lossless(&json).map(Bytes::from)
+        {
+            self.reader.own_writes.add(encoded.clone(), json);
+            return Ok(encoded);
+        }
+        self.form.encode(&json)
+    }
 }
 
 #[async_trait]
@@ -74,7 +92,12 @@ impl Layer for Encoded {
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
-        self.store.put(key, self.form.encode(&value)?, expect, ttl).await
+        let value = self.encode(value)?;
+        let written = self.store.put(key, value.clone(), expect, ttl).await;
+        if written.is_err() {
+            self.reader.own_writes.take(&value);
+        }
+        written
     }
 
     async fn put_series(
@@ -147,7 +170,8 @@ mod tests {
 
     async fn check(form: Form, text: &'static [u8], read: impl FnOnce(&[u8]) -> Value) {
         let inner: Arc<dyn Store> = Memory::new();
-        let store: Arc<dyn Store> = Arc::new(Encoded { store: inner.clone(), form });
+        let reader = Arc::new(StoredForm::new(&crate::testing::config_maps(), &[]));
+        let store: Arc<dyn Store> = Arc::new(Encoded { store: inner.clone(), form, reader });
         inner.put("/c", Bytes::from_static(text), Expect::Absent, None).await.expect("it is written");
         assert!(store.is_stale("/c").await.expect("it is there"));
         let (found, _) = store.get("/c").await.expect("it is there");

@@ -114,13 +114,14 @@ impl Lister {
     }
 
     fn with_form(row: Resource, form: StoredForm, versions: Vec<Resource>, backing: &Backing) -> Arc<Self> {
+        let form = Arc::new(form);
         Arc::new(Lister {
             prefix: format!("{}/{}/", backing.root, row.storage_path).into(),
-            store: backing.store_of(&row),
+            store: backing.store_of(&row, &form),
             series: Mutex::new(Some(metrics::owner(&row))),
             row: Arc::new(row),
             cache: OnceLock::new(),
-            form: Arc::new(form),
+            form,
             settings: backing.settings.clone(),
             versions: if versions.len() > 1 { versions } else { Vec::new() },
             conversion_calls: Arc::default(),

@@ -18,6 +18,8 @@ pub struct FormId(pub u32);
 impl FormId {
     /// The JSON that the cache always holds.
     pub const JSON: FormId = FormId(0);
+    /// The whole object as protobuf, in the version of that JSON.
+    pub const PROTOBUF: FormId = FormId(3);
 }
 
 /// An object's alternate forms. Takes two words until the first is built.
@@ -171,11 +173,17 @@ impl FormBudget {
         id: FormId,
         make: impl FnOnce(&Object) -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        let (key, limit) = ((object.serial(), id), self.limit / RECENT_SHARE);
         if let Some(bytes) = self.find(object, id) {
             return Ok(bytes);
         }
         let bytes = make(object)?;
+        self.keep_recent(object, id, &bytes);
+        Ok(bytes)
+    }
+
+    /// Keeps a form until newer ones displace it.
+    pub(super) fn keep_recent(&self, object: &Object, id: FormId, bytes: &Bytes) {
+        let (key, limit) = ((object.serial(), id), self.limit / RECENT_SHARE);
         if bytes.len() <= limit / 4 {
             let mut recent = self.recent.lock();
             let replaced = recent.oldest_first.insert(key, Form::new(id, bytes.clone()));
@@ -186,7 +194,6 @@ impl FormBudget {
                 recent.bytes -= oldest.bytes.len();
             }
         }
-        Ok(bytes)
     }
 
     fn count(&self, object: &Arc<Object>, id: FormId, size: usize) {

@@ -57,7 +57,7 @@ pub use follow::{Followed, Follower};
 pub use index::Term;
 pub use listing::Listing;
 pub use metrics::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
-pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object};
+pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object, Previous};
 pub use packed_strings::{Fields, Labels};
 pub use reader::{Cache, CacheError, ReadAt};
 pub use snapshot::Snapshot;

@@ -26,12 +26,27 @@ pub trait Decode: Send + Sync + 'static {
     /// Decodes the value of `key` as written at `revision`.
     fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError>;
 
+    /// Like [`Decode::decode`], for a change that a watch has delivered. It may also return the object's
+    /// [protobuf](FormId::PROTOBUF) at this revision, which the cache then keeps briefly for the change's watchers.
+    fn decode_event(
+        &self,
+        key: &str,
+        value: &Bytes,
+        revision: Revision,
+        _previous: Previous<'_>,
+    ) -> Result<(Decoded, Option<Bytes>), DecodeError> {
+        Ok((self.decode(key, value, revision)?, None))
+    }
+
     /// Returns whether a large cache may hold objects as deltas from others in their namespace. The time to read an
     /// object then depends slightly on its neighbors, and a deleted object's JSON may stay in memory as their base.
     fn may_compress(&self) -> bool {
         false
     }
 }
+
+/// Returns the JSON that the cache holds for an earlier state of the same key, if any.
+pub type Previous<'a> = &'a dyn Fn() -> Option<Bytes>;
 
 /// A decoded value.
 #[derive(Clone, Debug, Default)]

@@ -16,9 +16,9 @@ use super::{
     CacheOptions,
     change::Change,
     compression::Backlog,
-    encodings::FormBudget,
+    encodings::{FormBudget, FormId},
     metrics::{Counters, Latencies},
-    object::{Broken, CacheEntry, Decode, DecodeError, Object},
+    object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object},
     past::PastSnapshots,
     snapshot::{Snapshot, Tree},
     sync::{AtomicU64, Mutex, Ordering, RwLock},
@@ -186,8 +186,35 @@ impl Shared {
         revision: Revision,
         create_revision: Revision,
     ) -> CacheEntry {
-        let decoded = catch_unwind(AssertUnwindSafe(|| self.decode.decode(&key, value, revision)))
-            .unwrap_or_else(|_| Err(DecodeError("the decoder panicked".into())));
+        let decoded = caught(|| self.decode.decode(&key, value, revision));
+        self.entry_from(decoded, key, value, revision, create_revision)
+    }
+
+    /// Like [`Shared::entry`], for the value of a watch event.
+    fn entry_of_event(&self, key: Arc<str>, value: &Bytes, event: &Event) -> CacheEntry {
+        let previous = || {
+            let previous = self.latest.read().get(&key)?.object()?.clone();
+            Some(previous.json())
+        };
+        let (decoded, protobuf) = match caught(|| self.decode.decode_event(&key, value, event.revision, &previous)) {
+            Ok((decoded, protobuf)) => (Ok(decoded), protobuf),
+            Err(error) => (Err(error), None),
+        };
+        let entry = self.entry_from(decoded, key, value, event.revision, event.create_revision);
+        if let (Some(object), Some(protobuf)) = (entry.object(), protobuf) {
+            self.forms.keep_recent(object, FormId::PROTOBUF, &protobuf);
+        }
+        entry
+    }
+
+    fn entry_from(
+        &self,
+        decoded: Result<Decoded, DecodeError>,
+        key: Arc<str>,
+        value: &Bytes,
+        revision: Revision,
+        create_revision: Revision,
+    ) -> CacheEntry {
         match decoded {
             Ok(decoded) => {
                 let namespaced = self.options.namespaced;
@@ -285,8 +312,7 @@ impl Shared {
             events.iter().map(|event| latest.tree().shared_key(&event.key)).collect()
         };
         let entry = |(event, key): (&Event, Arc<str>)| {
-            let value = event.value.as_ref();
-            let entry = value.map(|value| self.entry(key.clone(), value, event.revision, event.create_revision));
+            let entry = event.value.as_ref().map(|value| self.entry_of_event(key.clone(), value, event));
             (key, entry)
         };
         events.iter().zip(keys).map(entry).collect()
@@ -330,6 +356,11 @@ impl Shared {
         self.counters.wakeups.add(woken);
         woken
     }
+}
+
+/// Runs a decoder, and turns its panic into an error.
+fn caught<T>(decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, DecodeError> {
+    catch_unwind(AssertUnwindSafe(decode)).unwrap_or_else(|_| Err(DecodeError("the decoder panicked".into())))
 }
 
 /// Advances a snapshot by events, and returns their changes.

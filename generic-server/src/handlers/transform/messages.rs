@@ -29,11 +29,7 @@ impl View {
         columns: bool,
     ) -> Result<Bytes, Status> {
         let encoded = self.encode_one(json, columns)?;
-        if self.media() == Media::Protobuf
-            && let Ok(envelope) = protobuf::envelope(&encoded)
-        {
-            self.note_len(object, envelope.raw.len());
-        }
+        self.note_len_of(object, &encoded);
         if let Some(form) = self.bulk_form() {
             object.offer_form(form, &encoded);
         }
@@ -49,10 +45,13 @@ impl View {
         columns: bool,
     ) -> Result<Bytes, Status> {
         let encode = |object: &Object| self.encode_cached(object, json, columns);
-        match self.shared_form() {
-            Some(form) => lister.cache().recent_form(object, form, encode),
-            None => encode(object),
+        let Some(form) = self.shared_form() else { return encode(object) };
+        let encoded = lister.cache().recent_form(object, form, encode)?;
+        // The cache may have had it from the store.
+        if self.noted_len(object).is_none() {
+            self.note_len_of(object, &encoded);
         }
+        Ok(encoded)
     }
 
     /// Returns the cached object that has these very bytes, if its encoding in this view is shared.
@@ -98,6 +97,14 @@ impl View {
     pub(super) fn note_len(&self, object: &Object, len: usize) {
         if let (Some(note), Ok(len)) = (self.note(), u32::try_from(len)) {
             object.set_note(note, len);
+        }
+    }
+
+    fn note_len_of(&self, object: &Object, encoded: &[u8]) {
+        if self.media() == Media::Protobuf
+            && let Ok(envelope) = protobuf::envelope(encoded)
+        {
+            self.note_len(object, envelope.raw.len());
         }
     }
 

@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use super::{schema, variant};
 use crate::{
     Str, Value, json,
-    schema::{ListType, Schema, Shape},
+    schema::{ListType, Schema, Shape, stored::is_normalized},
 };
 
 /// Returns the release of a type that differs between releases, or of a collection of one.
@@ -31,6 +31,9 @@ pub fn widened(of: &Schema) -> &Schema {
 /// Returns a value without its foreign fields, or `None` if it has none.
 pub fn without(of: &Schema, value: &Value) -> Option<Value> {
     release_of(of)?;
+    if is_normalized(of.resolve(), value) {
+        return None;
+    }
     let mut rest = None;
     if let Shape::List(items) = &of.shape {
         for (index, item) in value.as_array()?.iter().enumerate() {

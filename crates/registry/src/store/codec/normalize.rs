@@ -8,7 +8,7 @@ use std::sync::{
 
 use apimachinery::{
     Str, Value,
-    codec::{cbor, protobuf},
+    codec::{cbor, protobuf, scan},
     meta::GvkRef,
     schema,
     schema::{
@@ -16,7 +16,7 @@ use apimachinery::{
         builtin::{Scheme, foreign},
     },
 };
-use storage::cache::DecodeError;
+use storage::cache::{DecodeError, Previous};
 
 use crate::resource::{Conversion, Converter, Resource, Strategy};
 
@@ -25,6 +25,9 @@ const EXTENSIONS: &str = "extensions";
 
 /// A version that upstream has forgotten, but which differs from its successor only in name.
 const RENAMED: &str = "autoscaling/v2beta2";
+
+/// The size of protobuf from which a comparison with the previous state is worth trying, in bytes.
+const LARGE_ENOUGH: usize = 2048;
 
 /// The rules for reading one resource's stored objects.
 pub(super) struct Normalizer {
@@ -81,8 +84,8 @@ impl Normalizer {
     }
 
     /// Decodes, converts and defaults a stored value, and hides its [`foreign`] fields.
-    pub(super) fn read(&self, stored: &[u8]) -> Result<Value, DecodeError> {
-        let whole = self.read_whole(stored)?;
+    pub(super) fn read(&self, stored: &[u8], previous: Previous<'_>) -> Result<Value, DecodeError> {
+        let whole = self.read_with_previous_spec(stored, previous).map_or_else(|| self.read_whole(stored), Ok)?;
         let Some(object) = self.typed.then(|| foreign::without(&self.stored.schema, &whole)).flatten() else {
             return Ok(whole);
         };
@@ -114,6 +117,24 @@ impl Normalizer {
         }
         self.default(&mut object);
         Ok(object)
+    }
+
+    /// Like [`Normalizer::read_whole`], for protobuf that has exactly the spec of the object's previous state. That spec
+    /// is normalized already, so its text is copied, as in a patch. Most writes of large objects change only the status.
+    fn read_with_previous_spec(&self, stored: &[u8], previous: Previous<'_>) -> Option<Value> {
+        if !self.typed || stored.len() < LARGE_ENOUGH || !stored.starts_with(protobuf::MAGIC) {
+            return None;
+        }
+        let of_spec = &self.built_in_type()?.as_object()?.field("spec")?.schema;
+        if protobuf::envelope(stored).ok()?.api_version != self.stored.api_version {
+            return None;
+        }
+        let previous = previous()?;
+        let spec = scan::field(&previous, &["spec"])?;
+        let (mut object, ..) = self.decode(&protobuf::without_member(stored, "spec", spec)?).ok()?;
+        object.make_object().insert("spec", schema::decode_stored(of_spec, spec).ok()?);
+        self.default(&mut object);
+        Some(object)
     }
 
     /// Decodes a value that does not fit its type. It does afterwards, if values that are out of range were the reason.

@@ -1,0 +1,214 @@
+//! With protobuf storage, each shortcut gives the bytes that the way through a tree gives.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use apimachinery::{
+    Value,
+    codec::{json, protobuf},
+    compatibility::NEWEST,
+    object,
+    schema::{self, Shape, builtin},
+};
+use bytes::Bytes;
+use proptest::{
+    strategy::{Strategy as _, ValueTree as _},
+    test_runner::TestRunner,
+};
+use registry::{
+    Backing, Lister, Registry, RegistrySettings, StoredForm,
+    admission::Chain,
+    features::{GateState, OLDEST, Versions},
+    resource::Resource,
+};
+use storage::{
+    Expect, Memory, Store,
+    cache::{Decode as _, Decoded, Fields, FormId, Labels},
+};
+
+use crate::typed::typed;
+
+/// Calls `check` with generated objects of every stored kind, in each version that the server can emulate.
+fn for_each_kind(mut check: impl FnMut(&Resource, &mut dyn FnMut() -> Value)) {
+    let (mut runner, mut generators) = (TestRunner::deterministic(), BTreeMap::new());
+    for emulated in OLDEST..=NEWEST {
+        let versions = Versions::emulating(emulated);
+        let features = GateState::new(versions, &BTreeMap::new()).unwrap().features();
+        let rows = kube_core::resources_as(&RegistrySettings { versions, features, ..RegistrySettings::default() });
+        for row in rows.iter().filter(|row| row.is_stored() && row.is_storage_version()) {
+            let Shape::Ref(id) = row.schema.shape else { panic!("{} is not built in", row.kind) };
+            let objects = generators.entry(id).or_insert_with(|| typed(builtin::schema(id), 4));
+            check(row, &mut || {
+                let generated = objects.new_tree(&mut runner).unwrap().current();
+                let (mut object, _) = schema::decode(&row.schema, generated).unwrap();
+                schema::normalize_empty(&row.schema, &mut object);
+                object.set(&["kind"], &row.kind);
+                object.set(&["apiVersion"], row.api_version());
+                object.set(&["metadata", "name"], "a");
+                object
+            });
+        }
+    }
+}
+
+fn parts(decoded: Decoded) -> (String, Labels, Fields) {
+    (String::from_utf8(decoded.bytes.into()).unwrap(), decoded.labels, decoded.fields)
+}
+
+fn through_tree(json: &[u8]) -> Bytes {
+    protobuf::encode(&schema::raw::decode(json).unwrap()).unwrap().into()
+}
+
+#[test]
+fn own_write_is_what_others_read() {
+    let (mut recognized, mut all) = (0, 0);
+    for_each_kind(|row, generate| {
+        let (writer, replica) = (StoredForm::new(row, &[]), StoredForm::new(row, &[]));
+        for _ in 0..6 {
+            let json = writer.encode_normalized(&mut generate());
+            all += 1;
+            let Some(stored) = protobuf::transcode_lossless(&json) else { continue };
+            recognized += 1;
+            assert!(stored == through_tree(&json), "{}", json.escape_ascii());
+            let read = replica.decode("key", &stored.clone().into(), 7).unwrap();
+            assert!(protobuf::with_resource_version(&stored, 7) == protobuf::transcode(&read.bytes), "{}", row.kind);
+            assert_eq!(parts(writer.decode("key", &json, 7).unwrap()), parts(read));
+        }
+    });
+    assert!(recognized * 10 > all * 9, "{recognized} of {all}");
+}
+
+#[test]
+fn previous_spec_is_what_decoding_gives() {
+    let mut compared = 0;
+    for_each_kind(|row, generate| {
+        if row.schema.as_object().unwrap().field("spec").is_none() {
+            return;
+        }
+        let form = StoredForm::new(row, &[]);
+        let mut old = generate();
+        old.set(&["metadata", "annotations", "padding"], "x".repeat(2048));
+        // Another server may have stored it without defaults.
+        let undefaulted = Bytes::from(protobuf::encode(&old).unwrap());
+        let previous = form.decode("key", &undefaulted, 6).unwrap().bytes;
+        let spec = json::decode(&previous).unwrap().get("spec").cloned();
+        for spec in [spec.clone(), spec, old.get("spec").cloned(), generate().get("spec").cloned()] {
+            let mut new = generate();
+            new.set(&["metadata", "annotations", "padding"], "y".repeat(2048));
+            new.set(&["spec"], spec);
+            let stored = Bytes::from(protobuf::encode(&new).unwrap());
+            let (shortcut, _) = form.decode_event("key", &stored, 7, &|| Some(previous.clone())).unwrap();
+            let mut sides = [shortcut, form.decode("key", &stored, 7).unwrap()].map(parts);
+            // A device taint's default is the current time.
+            if sides[0].0.contains("timeAdded") {
+                sides.iter_mut().for_each(|(json, ..)| json.retain(|c| !c.is_ascii_digit()));
+            }
+            assert_eq!(sides[0], sides[1]);
+            let spec = apimachinery::codec::scan::field(&previous, &["spec"]).unwrap_or_default();
+            compared += usize::from(protobuf::without_member(&stored, "spec", spec).is_some());
+        }
+    });
+    assert!(compared > 300, "{compared}");
+}
+
+const KEY: &str = "/registry/pods/default/a";
+
+/// Returns a pod that is large enough for every shortcut, as a client would send it.
+fn pod() -> Value {
+    let text = r#"{"kind":"Pod","apiVersion":"v1","metadata":{"name":"a","namespace":"default","uid":"u","generation":1},
+        "spec":{"containers":[{"name":"c","image":"i"}],"volumes":[{"name":"v","emptyDir":{}}]},
+        "status":{"phase":"Pending","qosClass":"BestEffort"}}"#;
+    let mut pod = json::decode(text.as_bytes()).unwrap();
+    pod.set(&["metadata", "annotations", "padding"], "x".repeat(2048));
+    pod
+}
+
+/// Starts two replicas that store pods as protobuf, on a store that has this one.
+async fn replicas(stored: &Value) -> (Arc<Memory>, [Arc<Registry>; 2]) {
+    let store = Memory::new();
+    store.put(KEY, protobuf::encode(stored).unwrap().into(), Expect::Absent, None).await.unwrap();
+    let row = kube_core::resources().into_iter().find(|row| row.plural == "pods").unwrap();
+    let mut settings = RegistrySettings::default();
+    settings.placement.protobuf = true;
+    let backing = Backing { store: store.clone(), encryption: None, root: "/registry".into(), settings };
+    let replicas =
+        [(); 2].map(|()| Arc::new(Registry::new(Lister::start(row.clone(), &backing), Arc::new(Chain::default()))));
+    for replica in &replicas {
+        replica.ready().await.unwrap();
+    }
+    (store, replicas)
+}
+
+async fn set_message(registry: &Arc<Registry>, message: &str) {
+    let edit = |pod: &Value| {
+        let mut pod = pod.clone();
+        pod.set(&["status", "message"], message);
+        Ok(pod)
+    };
+    registry.edit("default", "a", "status", edit).await.unwrap();
+}
+
+/// Returns the cached JSON, and the protobuf that came with it.
+fn cached(registry: &Registry) -> (Bytes, Option<Bytes>) {
+    let snapshot = registry.cache().synced().unwrap();
+    let object = snapshot.get(KEY).unwrap().object().unwrap();
+    (object.json(), registry.cache().kept_form(object, FormId::PROTOBUF))
+}
+
+async fn stored(store: &Memory) -> (Value, u64) {
+    let found = store.get(KEY).await.unwrap().0.unwrap();
+    (protobuf::decode(&found.value).unwrap(), found.mod_revision)
+}
+
+#[tokio::test]
+async fn writer_keeps_its_protobuf_for_watchers() {
+    let (_store, [writer, follower]) = replicas(&pod()).await;
+    for message in ["one", "two"] {
+        set_message(&writer, message).await;
+        let (json, kept) = cached(&writer);
+        assert_eq!(kept, Some(through_tree(&json)));
+        assert_eq!(cached(&follower), (json, None));
+    }
+}
+
+#[tokio::test]
+async fn hidden_field_survives_updates() {
+    let mut newer = pod();
+    newer.set(&["spec", "volumes"], vec![object! { "name" => "v", "emptyDir" => object! { "mode" => 448 } }]);
+    let (store, replicas) = replicas(&newer).await;
+    for (turn, message) in ["one", "two", "three", "four"].into_iter().enumerate() {
+        set_message(&replicas[turn / 2], message).await;
+        let (whole, _) = stored(&store).await;
+        assert_eq!(whole.str_at(&["status", "message"]), Some(message));
+        assert_eq!(whole.at(&["spec", "volumes"]), newer.at(&["spec", "volumes"]));
+        let served = json::decode(&cached(&replicas[0]).0).unwrap();
+        assert_eq!(served.at(&["spec", "volumes"]), pod().at(&["spec", "volumes"]));
+        assert_eq!(cached(&replicas[0]), cached(&replicas[1]));
+    }
+}
+
+#[tokio::test]
+async fn hidden_field_beside_known_spec_is_noticed() {
+    let (store, [writer, follower]) = replicas(&pod()).await;
+    set_message(&writer, "one").await;
+    let (mut newer, revision) = stored(&store).await;
+    let health = vec![object! { "name" => "v", "lastTransitionTime" => "2026-01-02T03:04:05Z" }];
+    newer.set(&["status", "volumeHealth"], health.clone());
+    store.put(KEY, protobuf::encode(&newer).unwrap().into(), Expect::Revision(revision), None).await.unwrap();
+    assert_eq!(json::decode(&cached(&follower).0).unwrap().at(&["status", "volumeHealth"]), None);
+    set_message(&follower, "two").await;
+    assert_eq!(stored(&store).await.0.at(&["status", "volumeHealth"]), Some(&health.into()));
+}
+
+#[tokio::test]
+async fn no_op_update_rewrites_old_value_once() {
+    let mut old = pod();
+    old.set(&["status", "message"], "same");
+    let (store, [writer, _]) = replicas(&old).await;
+    let (before, first) = stored(&store).await;
+    assert_eq!(before.at(&["spec", "dnsPolicy"]), None);
+    set_message(&writer, "same").await;
+    let (after, second) = stored(&store).await;
+    assert!(second > first && after.str_at(&["spec", "dnsPolicy"]) == Some("ClusterFirst"));
+    set_message(&writer, "same").await;
+    assert_eq!(stored(&store).await.1, second);
+}
