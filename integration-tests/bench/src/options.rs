@@ -17,8 +17,8 @@ bench run [OPERATION...]   Measures operations on one server. By default, all of
                              binding pod-validated (a create under three webhooks) pod-mutated (under three more)
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
                              operations baseline backup guards pods nodes crds owners
-bench patches [TARGET...]  Patches large pods under ten watchers, at --pod-rate [100] and then at full speed. By default,
-                           on all servers: embedded etcd go
+bench patches [TARGET...]  Starts on large pods, and patches them under ten watchers, at --pod-rate [100] and then at
+                           full speed. By default, on all servers: embedded etcd protobuf go
 bench versions             Reads --count custom resources [10000] in another version, with and without a webhook
 bench proxy [TARGET...]    Proxies to an aggregated server. By default, through all: embedded go nginx
 bench bounds [PART...]     Measures at half and ten times a bound, or at the size --count. By default, all parts:
@@ -28,7 +28,7 @@ bench neighbors [PART...]  Measures bystanders beside a greedy or slow party. By
                              slow, or some of: paused-watches paused-logs webhook-stall slow-handshake silent-dns
                                queued-uploads
                              embedded etcd go
-bench serial [PART...]     Measures the stores' threads and tasks. By default, all parts: writes etcd gets
+bench serial [PART...]     Measures the stores' threads and tasks. By default, all parts: writes etcd gets patches
 bench scale [PART...]      Runs a full-size cluster on one server. The parts use three replicas on etcd instead:
                              replicas (that cluster with add-ons, drains and restarts)
                              concurrency (each kind of request alone, and with --in-flight at once)
@@ -46,23 +46,28 @@ bench in-process           Compares control planes in one process with server pr
   --go PATH            The Go kube-apiserver. Without it, `cluster`, `patches` and `simulation` leave Go out
   --kubeconform PATH   kubeconform. Without it, `validate` leaves that part out
   --etcd PATH          etcd [etcd]
-  --target NAME        For `run` and `scale`: embedded, etcd or go [embedded; scale's parts: etcd]
+  --target NAME        For `run` and `scale`: embedded, etcd, protobuf (etcd with that storage) or go [embedded; scale's
+                       parts: etcd]
   --flag FLAG          One more flag for the servers. Can be repeated
   --nodes N            [100; serial: 256; scale: 5000]
   --pods N             [1000; patches: 10000; serial, scale: 150000]
-  --pod-noise BYTES    For `run` and `scale`: adds text to each pod that no other has. From 5000, pods share too little
-                       to be compressed [0]
-  --workloads N        For `run` and `scale`: the pods have this many owners and templates, at most one for a node [1]
+  --pod-noise BYTES    For `run`, `scale` and `patches`: adds text to each pod that no other has. From 5000, or 50000
+                       for `patches`, pods share too little to be compressed [0]
+  --workloads N        For the same: the pods have this many owners and templates, at most one for a node [1; patches:
+                       100, whatever the nodes]
   --seconds S          The length of a measurement [1.5; serial: 5; neighbors, patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
-  --in-flight N        Concurrent requests [16; scale: 200; serial: 256; neighbors: 400]
+  --in-flight N        Concurrent requests [16; patches: 32; scale: 200; serial: 256; neighbors: 400]
   --out DIR            Where charts go [.]
 run:
   --wrap COMMAND       Runs the server under a command, such as valgrind. Its working directory is temporary
   --before COMMAND     A shell command to run before each measurement. It has $PID and $OPERATION
   --attach COMMAND     One that runs during it, and then gets SIGINT, such as 'perf record -g -p $PID'
   --after COMMAND      One to run after it
+patches:
+  --replicas N         The replicas on etcd. All but the first only follow its writes [1]
+  --previous PATH      Another build of this project's server, to measure beside it
 cluster (and --rounds for `serial`, `simulation` and `validate`):
   --rounds N           [3]
   --curve-seconds S    A curve ends before the size that would take one server past this time [45]
@@ -83,12 +88,16 @@ scale (and --node-watches for the `nodes` curve):
   --etcd-delay-ms N    For its parts: the delay of a round trip to etcd [replicas: 2; concurrency: 20]
 ";
 
+/// The title of the Go server.
+const GO: &str = "Go + etcd";
+
 /// The parsed command line. `USAGE` describes the fields.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) command: String,
     pub(crate) operands: Vec<String>,
     server: Option<String>,
+    previous: Option<String>,
     pub(crate) go: Option<String>,
     pub(crate) kubeconform: Option<String>,
     etcd: String,
@@ -116,6 +125,7 @@ pub(crate) struct Options {
     pub(crate) churn: Option<u32>,
     pub(crate) renewals: usize,
     pub(crate) node_watches: usize,
+    pub(crate) replicas: usize,
     pub(crate) members: usize,
     pub(crate) etcd_delay: Option<Duration>,
 }
@@ -133,12 +143,15 @@ impl Options {
         Options {
             pod_rate: if command == "patches" { 100 } else { 200 },
             in_flight: match command.as_str() {
+                "patches" => 32,
                 "scale" => 200,
                 "serial" => 256,
                 "neighbors" => 400,
                 _ => 16,
             },
+            variety: Variety { workloads: if command == "patches" { 100 } else { 1 }, noise: 0 },
             command,
+            replicas: 1,
             etcd: "etcd".into(),
             members: 3,
             nodes,
@@ -179,7 +192,8 @@ impl Options {
         }
         ensure!(!options.command.is_empty(), "missing command\n\n{USAGE}");
         ensure!(options.nodes > 0 && options.pods >= options.nodes, "there must be a node, and a pod for each node");
-        ensure!(options.variety.workloads <= options.nodes, "there must be a node for each workload");
+        let has_nodes = options.command == "patches" || options.variety.workloads <= options.nodes;
+        ensure!(has_nodes, "there must be a node for each workload");
         ensure!(!has_seconds || options.turnovers.is_none(), "give either --seconds or --turnovers");
         Ok(options)
     }
@@ -189,6 +203,8 @@ impl Options {
         let positive = || anyhow::Ok(value.parse::<std::num::NonZeroU32>()?.get());
         match name {
             "server" => self.server = Some(value),
+            "previous" => self.previous = Some(value),
+            "replicas" => self.replicas = positive()? as usize,
             "go" => self.go = Some(value),
             "kubeconform" => self.kubeconform = Some(value),
             "etcd" => self.etcd = value,
@@ -254,12 +270,13 @@ impl Options {
         Ok(target)
     }
 
-    /// Returns the server `embedded`, `etcd` or `go`.
+    /// Returns the server `embedded`, `etcd`, `protobuf` or `go`.
     pub(crate) fn named(&self, name: &str) -> Result<Target> {
         let (title, flag, binary) = match name {
             "embedded" => ("Ours, embedded", "--server", &self.server),
             "etcd" => ("Ours + etcd", "--server", &self.server),
-            "go" => ("Go + etcd", "--go", &self.go),
+            "protobuf" => ("Ours + etcd, protobuf", "--server", &self.server),
+            "go" => (GO, "--go", &self.go),
             _ => anyhow::bail!("unknown target {name:?}"),
         };
         let binary = binary.clone().ok_or_else(|| anyhow::anyhow!("missing {flag}"))?;
@@ -267,7 +284,22 @@ impl Options {
         let command = self.wrap.iter().cloned().chain([binary]).collect();
         let etcd = (name != "embedded").then(|| self.etcd.clone());
         let watch_lists = name != "go" || reports_progress(&self.etcd)?;
-        Ok(Target { title, command, etcd, flags: self.flags.clone(), watch_lists })
+        let mut flags = self.flags.clone();
+        if name == "protobuf" {
+            flags.push("--storage-media-type=application/vnd.kubernetes.protobuf".into());
+        }
+        Ok(Target { title, command, etcd, flags, watch_lists })
+    }
+
+    /// Returns a server with its title, and then the same as `--previous` has it, unless it is the Go server.
+    pub(crate) fn with_previous(&self, target: Target) -> Result<Vec<(String, Target)>> {
+        let mut all = vec![(target.title.to_owned(), target.clone())];
+        if let Some(previous) = self.previous.as_ref().filter(|_| target.title != GO) {
+            let binary = std::path::absolute(previous)?.to_string_lossy().into_owned();
+            let command = self.wrap.iter().cloned().chain([binary]).collect();
+            all.push((format!("{}, previous build", target.title), Target { command, ..target }));
+        }
+        Ok(all)
     }
 
     /// Prints the versions of the Go server and of etcd, if the Go server takes part.

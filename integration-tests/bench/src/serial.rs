@@ -14,7 +14,9 @@ use crate::{
     load::Limit,
     operation::Operation,
     options::Options,
+    patches::Load,
     pprof::Profile,
+    process::Process,
     report::{count, figure, median, table},
     scale::percentiles,
     server::Target,
@@ -27,11 +29,13 @@ const THREADS: [&str; 3] = ["storage-writer", "storage-deliver", "storage-settle
 /// A function on the stack of each task of the etcd store. The first reads and writes a member's connection, the second
 /// opens its streams, and the third decodes a resource's changes and updates its cache.
 const TASKS: [&str; 3] = ["H2ClientFuture", "storage::etcd::dial::Dialer::open", "storage::etcd::watch::open"];
+/// The most pods of the part `patches`.
+const LARGE_PODS: usize = 10_000;
 /// The pause between the gets whose latency is measured.
 const GET_PAUSE: Duration = Duration::from_millis(5);
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
-    options.check_parts(&["writes", "etcd", "gets"])?;
+    options.check_parts(&["writes", "etcd", "gets", "patches"])?;
     let target = with_many_streams(options.named("embedded")?);
     if options.selects("writes") {
         writes(&target, options).await?;
@@ -41,6 +45,9 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     }
     if options.selects("gets") {
         gets(&target, options).await?;
+    }
+    if options.selects("patches") {
+        patches(options).await?;
     }
     Ok(())
 }
@@ -107,6 +114,40 @@ async fn etcd_tasks(target: &Target, options: &Options) -> Result<()> {
         rows.push(row);
     }
     table(&["Write on etcd", "Per second", "Connection %", "New streams %", "Decoder %"], rows);
+    Ok(())
+}
+
+/// Measures each part's time for a patch of `bench patches`, in microseconds.
+async fn patches(options: &Options) -> Result<()> {
+    let time = options.time * u32::try_from(options.rounds)?;
+    let (limit, mut rows) = (Limit::time(time).in_flight(options.in_flight), Vec::new());
+    let micros = |cpu: Duration, patches: usize| figure(cpu.as_secs_f64() * 1e6 / patches as f64);
+    let pods = options.pods.min(LARGE_PODS);
+
+    let load = Load::start(&with_many_streams(options.named("embedded")?), pods, 1, options.variety).await?;
+    let process = &load.cluster.server.process;
+    let before = THREADS.map(|name| process.thread_cpu(name));
+    let patches = load.run(limit).await?;
+    for (name, before) in THREADS.into_iter().zip(before) {
+        rows.push(vec!["Embedded".to_owned(), name.to_owned(), micros(process.thread_cpu(name)? - before?, patches)]);
+    }
+    drop(load);
+
+    let load = Load::start(&with_many_streams(options.named("protobuf")?), pods, 2, options.variety).await?;
+    let (server, request) =
+        (&load.cluster.server, Request::get(format!("/debug/pprof/profile?seconds={}", time.as_secs())));
+    let profile = async |replica| Profile::parse(&server.admin()?.at(server.port_of(replica)).call(&request).await?);
+    let before: Vec<_> = server.replicas().map(Process::cpu).collect();
+    let (patches, of_writer, of_follower) = tokio::try_join!(load.run(limit), profile(0), profile(1))?;
+    let replicas =
+        [("etcd, the writer", of_writer, &TASKS[..]), ("etcd, a follower", of_follower, &[TASKS[0], TASKS[2]])];
+    for ((process, before), (title, profile, tasks)) in server.replicas().zip(before).zip(replicas) {
+        let cpu = process.cpu()? - before?;
+        for task in tasks {
+            rows.push(vec![title.to_owned(), (*task).to_owned(), micros(cpu.mul_f64(profile.share(task)?), patches)]);
+        }
+    }
+    table(&["Store", "Thread or task", "µs for a patch of a large pod"], rows);
     Ok(())
 }
 

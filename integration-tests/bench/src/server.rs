@@ -134,6 +134,10 @@ impl Server {
         [&self.process].into_iter().chain(&self.others)
     }
 
+    pub(crate) fn port_of(&self, replica: usize) -> u16 {
+        self.balancer.ports[replica]
+    }
+
     fn spawn(&self, replica: usize) -> Result<Process> {
         spawn(&self.target, &self.arguments, self.directory(), self.balancer.ports[replica])
     }

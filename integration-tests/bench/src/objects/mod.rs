@@ -33,6 +33,11 @@ pub(crate) fn uid_of(object: &[u8]) -> Result<String> {
     Ok(Object::decode(protobuf::envelope(object)?.raw)?.metadata.uid)
 }
 
+/// Returns the resourceVersion of an object in protobuf.
+pub(crate) fn version_of(object: &[u8]) -> Result<String> {
+    Ok(Object::decode(protobuf::envelope(object)?.raw)?.metadata.resource_version)
+}
+
 /// Returns a time that differs for each `tick`, so that no write is without effect, however fast they follow.
 fn time(tick: usize) -> String {
     (jiff::Timestamp::constant(1_780_000_000, 0) + jiff::SignedDuration::from_secs(tick as i64)).to_string()

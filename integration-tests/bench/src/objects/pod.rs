@@ -75,27 +75,16 @@ impl Template {
         (0..variety.workloads).map(template).collect()
     }
 
-    /// A pod with two init containers and a sidecar, which is about 9 kB of protobuf once it is created.
-    pub(crate) fn with_sidecars() -> Result<Self> {
-        let fields = ["metadata.name", "metadata.namespace", "spec.nodeName", "status.podIP"];
-        let variable = |i: usize| match fields.get(i) {
-            Some(path) => json!({"name": format!("FIELD_{i}"), "valueFrom": {"fieldRef": {"fieldPath": path}}}),
-            None => json!({"name": format!("SETTING_{i}"), "value": format!("value-of-setting-{i}")}),
+    /// A pod with eight containers for each workload, which names its node. It is about 30 kB of protobuf once it runs.
+    pub(crate) fn large(variety: Variety) -> Result<Vec<Self>> {
+        let template = |workload| {
+            let volume = |v| json!({"name": format!("files-{v}"), "configMap": {"name": format!("app{workload}-{v}")}});
+            let mut pod = of_workload(workload);
+            pod["spec"] = json!({"nodeName": NODE, "containers": large_containers(workload),
+                "volumes": (0..3).map(volume).collect::<Value>()});
+            Ok(Template { workload, ..Template::new(pod, variety.noise)? })
         };
-        let container = |name: &str, variables: usize| {
-            json!({"name": name, "image": IMAGE, "env": (0..variables).map(variable).collect::<Value>(),
-                "command": ["/bin/web", name], "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}},
-                "volumeMounts": [{"name": "settings", "mountPath": "/etc/web"}, {"name": "keys", "mountPath": "/etc/keys"}]})
-        };
-        let pairs = |count| (0..count).map(|i| (format!("web.example.com/key-{i}"), format!("value-{i}")));
-        let mut pod = minimal();
-        pod["metadata"]["labels"] = pairs(9).collect();
-        pod["metadata"]["annotations"] = pairs(10).collect();
-        pod["spec"] = json!({"nodeSelector": {"kubernetes.io/os": "linux"},
-            "initContainers": [container("migrate", 7), container("warm-up", 7)],
-            "containers": [container("web", 10), container("proxy", 10)],
-            "volumes": [{"name": "settings", "configMap": {"name": "web"}}, {"name": "keys", "secret": {"secretName": "web"}}]});
-        Template::new(pod, 0)
+        (0..variety.workloads).map(template).collect()
     }
 
     fn new(mut pod: Value, noise: usize) -> Result<Self> {
@@ -163,6 +152,27 @@ fn of_workload(workload: usize) -> Value {
     pod
 }
 
+fn large_containers(workload: usize) -> Vec<Value> {
+    let app = &format!("app{workload}");
+    let probe = |path| json!({"httpGet": {"path": path, "port": "http"}, "periodSeconds": 5});
+    let mount = |v| json!({"name": format!("files-{v}"), "mountPath": format!("/etc/{app}/{v}"), "readOnly": true});
+    let container = |c: usize| {
+        let variable = |e: usize| match e % 4 {
+            0 => json!({"name": format!("FIELD_{e}"), "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}),
+            _ => json!({"name": format!("SETTING_{c}_{e}"), "value": format!("https://{app}-{e}.svc.example:8443")}),
+        };
+        json!({"name": format!("part-{c}"), "image": format!("registry.example.com/{app}/part-{c}:2.{workload}.0"),
+            "args": ["serve", format!("--name={app}"), "--log-format=json"],
+            "ports": [{"name": format!("port-{c}"), "containerPort": 8000 + c}],
+            "livenessProbe": probe("/live"), "readinessProbe": probe("/ready"),
+            "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "256Mi"}},
+            "securityContext":
+                {"allowPrivilegeEscalation": false, "runAsNonRoot": true, "capabilities": {"drop": ["ALL"]}},
+            "env": (0..12).map(variable).collect::<Value>(), "volumeMounts": (0..3).map(mount).collect::<Value>()})
+    };
+    (0..8).map(container).collect()
+}
+
 impl Pod {
     pub(crate) fn name(&self) -> String {
         format!("{}-{:08}", owner_of(self.workload), self.number)
@@ -188,6 +198,20 @@ impl Pod {
             "status": {"$setElementOrder/conditions": order_of(&CONDITIONS), "conditions": conditions,
                 "containerStatuses": [self.container_status()], "hostIP": host, "hostIPs": [{"ip": host}],
                 "phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "startTime": time}})
+    }
+
+    /// Like [`Pod::started`], for a pod of [`Template::large`].
+    pub(crate) fn large_started(&self) -> Value {
+        let status = |(c, container): (usize, Value)| {
+            json!({"name": container["name"], "image": container["image"], "imageID": container["image"],
+                "containerID": format!("containerd://{}", digest(8 * self.number + c)), "ready": true, "started": true,
+                "restartCount": 0, "resources": container["resources"], "volumeMounts": container["volumeMounts"],
+                "state": {"running": {"startedAt": time(0)}}})
+        };
+        let mut patch = self.started();
+        patch["status"]["containerStatuses"] =
+            large_containers(self.workload).into_iter().enumerate().map(status).collect();
+        patch
     }
 
     /// Returns the status patch that reports a change of readiness.

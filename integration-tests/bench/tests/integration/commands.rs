@@ -46,6 +46,15 @@ fn patches_reach_all_watchers() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn patches_reach_all_replicas() {
+    let arguments = "patches protobuf --replicas=2 --pods=3 --workloads=2 --seconds=0.05 --count=4";
+    let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
+    let row = markdown.lines().find(|line| line.starts_with("| Ours + etcd, protobuf | ")).unwrap();
+    assert_eq!(row.matches(" + ").count(), 5, "{markdown}");
+}
+
+#[test]
 #[ignore = "slow"]
 fn flood_spares_bystanders() {
     let arguments = "neighbors gzip embedded --count=100 --in-flight=8 --seconds=1";
