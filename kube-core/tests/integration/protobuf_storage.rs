@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::{
     Value,
-    codec::{json, protobuf},
+    codec::{
+        json,
+        protobuf::{self, wire},
+        scan,
+    },
     compatibility::NEWEST,
     object,
     schema::{self, Shape, builtin},
@@ -23,12 +27,14 @@ use registry::{
 use storage::{
     Expect, Memory, Store,
     cache::{Decode as _, Decoded, Fields, FormId, Labels},
+    encrypt::{Encryption, EncryptionRules},
 };
 
 use crate::typed::typed;
 
-/// Calls `check` with generated objects of every stored kind, in each version that the server can emulate.
-fn for_each_kind(mut check: impl FnMut(&Resource, &mut dyn FnMut() -> Value)) {
+/// Calls `check` for every stored kind, in each version that the server can emulate. It gets a function that generates
+/// objects of the kind, with the fields of a release.
+fn for_each_kind(mut check: impl FnMut(&Resource, &mut dyn FnMut(u32) -> Value, u32)) {
     let (mut runner, mut generators) = (TestRunner::deterministic(), BTreeMap::new());
     for emulated in OLDEST..=NEWEST {
         let versions = Versions::emulating(emulated);
@@ -36,16 +42,18 @@ fn for_each_kind(mut check: impl FnMut(&Resource, &mut dyn FnMut() -> Value)) {
         let rows = kube_core::resources_as(&RegistrySettings { versions, features, ..RegistrySettings::default() });
         for row in rows.iter().filter(|row| row.is_stored() && row.is_storage_version()) {
             let Shape::Ref(id) = row.schema.shape else { panic!("{} is not built in", row.kind) };
-            let objects = generators.entry(id).or_insert_with(|| typed(builtin::schema(id), 4));
-            check(row, &mut || {
+            let mut generate = |release| {
+                let id = builtin::in_release(id, release);
+                let objects = generators.entry(id).or_insert_with(|| typed(builtin::schema(id), 4));
                 let generated = objects.new_tree(&mut runner).unwrap().current();
-                let (mut object, _) = schema::decode(&row.schema, generated).unwrap();
-                schema::normalize_empty(&row.schema, &mut object);
+                let (mut object, _) = schema::decode(builtin::schema(id), generated).unwrap();
+                schema::normalize_empty(builtin::schema(id), &mut object);
                 object.set(&["kind"], &row.kind);
                 object.set(&["apiVersion"], row.api_version());
                 object.set(&["metadata", "name"], "a");
                 object
-            });
+            };
+            check(row, &mut generate, versions.binary());
         }
     }
 }
@@ -61,10 +69,10 @@ fn through_tree(json: &[u8]) -> Bytes {
 #[test]
 fn own_write_is_what_others_read() {
     let (mut recognized, mut all) = (0, 0);
-    for_each_kind(|row, generate| {
+    for_each_kind(|row, generate, release| {
         let (writer, replica) = (StoredForm::new(row, &[]), StoredForm::new(row, &[]));
         for _ in 0..6 {
-            let json = writer.encode_normalized(&mut generate());
+            let json = writer.encode_normalized(&mut generate(release));
             all += 1;
             let Some(stored) = protobuf::transcode_lossless(&json) else { continue };
             recognized += 1;
@@ -77,37 +85,72 @@ fn own_write_is_what_others_read() {
     assert!(recognized * 10 > all * 9, "{recognized} of {all}");
 }
 
+/// Returns an object's protobuf as it is, and as other writers may have stored it.
+fn stored_forms(object: &Value) -> Vec<Vec<u8>> {
+    let plain = protobuf::encode(object).unwrap();
+    let envelope = protobuf::envelope(&plain).unwrap();
+    let followed_by = |number, content: &[u8]| {
+        let mut stored = Vec::new();
+        let written = protobuf::wrap(&mut stored, envelope.api_version, envelope.kind, |message| {
+            message.extend_from_slice(envelope.raw);
+            wire::put_bytes(message, wire::key(number, wire::BYTES), content);
+            Ok::<_, ()>(())
+        });
+        written.map(|()| stored).unwrap()
+    };
+    let (unknown_field, repeated_spec) = (followed_by(999, b"x"), followed_by(2, b""));
+    let is_accent = |at: &usize| plain[*at..].starts_with("é".as_bytes());
+    let invalid_text = (0..plain.len()).filter(is_accent).take(3).map(|at| {
+        let mut damaged = plain.clone();
+        damaged[at] = 0xff;
+        damaged
+    });
+    invalid_text.chain([plain.clone(), unknown_field, repeated_spec]).collect()
+}
+
 #[test]
 fn previous_spec_is_what_decoding_gives() {
     let mut compared = 0;
-    for_each_kind(|row, generate| {
+    for_each_kind(|row, generate, release| {
         if row.schema.as_object().unwrap().field("spec").is_none() {
             return;
         }
         let form = StoredForm::new(row, &[]);
-        let mut old = generate();
-        old.set(&["metadata", "annotations", "padding"], "x".repeat(2048));
-        // Another server may have stored it without defaults.
-        let undefaulted = Bytes::from(protobuf::encode(&old).unwrap());
-        let previous = form.decode("key", &undefaulted, 6).unwrap().bytes;
-        let spec = json::decode(&previous).unwrap().get("spec").cloned();
-        for spec in [spec.clone(), spec, old.get("spec").cloned(), generate().get("spec").cloned()] {
-            let mut new = generate();
-            new.set(&["metadata", "annotations", "padding"], "y".repeat(2048));
-            new.set(&["spec"], spec);
-            let stored = Bytes::from(protobuf::encode(&new).unwrap());
-            let (shortcut, _) = form.decode_event("key", &stored, 7, &|| Some(previous.clone())).unwrap();
-            let mut sides = [shortcut, form.decode("key", &stored, 7).unwrap()].map(parts);
-            // A device taint's default is the current time.
-            if sides[0].0.contains("timeAdded") {
-                sides.iter_mut().for_each(|(json, ..)| json.retain(|c| !c.is_ascii_digit()));
+        // It lacks defaults, and may have fields that this release hides.
+        let old = generate(NEWEST);
+        let previous = form.decode("key", &protobuf::encode(&old).unwrap().into(), 6).unwrap().bytes;
+        let served = json::decode(&previous).unwrap();
+        for (spec_of, release) in
+            [(&served, release), (&served, NEWEST), (&old, release), (&generate(release), release)]
+        {
+            let mut new = generate(release);
+            new.set(&["metadata", "annotations", "padding"], "x".repeat(2048));
+            new.set(&["spec"], spec_of.get("spec").cloned());
+            for stored in stored_forms(&new).into_iter().map(Bytes::from) {
+                let shortcut = form.decode_event("key", &stored, 7, &|| Some(previous.clone())).map(|(it, _)| it);
+                let mut sides = [shortcut, form.decode("key", &stored, 7)].map(|side| side.map(parts));
+                // A device taint's default is the current time.
+                for (json, ..) in sides.iter_mut().flatten().filter(|(json, ..)| json.contains("timeAdded")) {
+                    json.retain(|c| !c.is_ascii_digit());
+                }
+                assert_eq!(sides[0], sides[1]);
+                let spec = scan::field(&previous, &["spec"]).unwrap_or_default();
+                compared += usize::from(protobuf::without_member(&stored, "spec", spec).is_some());
             }
-            assert_eq!(sides[0], sides[1]);
-            let spec = apimachinery::codec::scan::field(&previous, &["spec"]).unwrap_or_default();
-            compared += usize::from(protobuf::without_member(&stored, "spec", spec).is_some());
         }
     });
-    assert!(compared > 300, "{compared}");
+    assert!(compared > 1000, "{compared}");
+}
+
+#[test]
+fn unchanged_spec_is_not_decoded() {
+    let form = StoredForm::new(&pods(), &[]);
+    let stored = Bytes::from(protobuf::encode(&pod()).unwrap());
+    // No cache holds a container without defaults, so this one shows where the result's comes from.
+    let previous = Bytes::from(json::encode(&protobuf::decode(&stored).unwrap()));
+    let (read, _) = form.decode_event("key", &stored, 7, &|| Some(previous.clone())).unwrap();
+    let containers = |json| scan::field(json, &["spec", "containers"]);
+    assert_eq!(containers(&read.bytes), containers(&previous));
 }
 
 const KEY: &str = "/registry/pods/default/a";
@@ -122,20 +165,30 @@ fn pod() -> Value {
     pod
 }
 
-/// Starts two replicas that store pods as protobuf, on a store that has this one.
-async fn replicas(stored: &Value) -> (Arc<Memory>, [Arc<Registry>; 2]) {
+fn pods() -> Resource {
+    kube_core::resources().into_iter().find(|row| row.plural == "pods").unwrap()
+}
+
+/// Starts two replicas that store pods as encrypted protobuf, on a store that has this one. Returns that store's
+/// decrypted side.
+async fn replicas(stored: &Value) -> (Arc<dyn Store>, [Arc<Registry>; 2]) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let configuration = "{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{resources: \
+                         [pods], providers: [{aesgcm: {keys: [{name: a, secret: YWFhYWFhYWFhYWFhYWFhYQ==}]}}]}]}";
+    std::fs::write(&file, format!("# YAML\n{configuration}")).unwrap();
+    let encryption = Encryption::load(file.path(), EncryptionRules { kms_v1: false, reload: false }).unwrap();
     let store = Memory::new();
-    store.put(KEY, protobuf::encode(stored).unwrap().into(), Expect::Absent, None).await.unwrap();
-    let row = kube_core::resources().into_iter().find(|row| row.plural == "pods").unwrap();
+    let decrypted = encryption.wrap(store.clone(), "", "pods");
+    decrypted.put(KEY, protobuf::encode(stored).unwrap().into(), Expect::Absent, None).await.unwrap();
     let mut settings = RegistrySettings::default();
     settings.placement.protobuf = true;
-    let backing = Backing { store: store.clone(), encryption: None, root: "/registry".into(), settings };
+    let backing = Backing { store, encryption: Some(encryption), root: "/registry".into(), settings };
     let replicas =
-        [(); 2].map(|()| Arc::new(Registry::new(Lister::start(row.clone(), &backing), Arc::new(Chain::default()))));
+        [(); 2].map(|()| Arc::new(Registry::new(Lister::start(pods(), &backing), Arc::new(Chain::default()))));
     for replica in &replicas {
         replica.ready().await.unwrap();
     }
-    (store, replicas)
+    (decrypted, replicas)
 }
 
 async fn set_message(registry: &Arc<Registry>, message: &str) {
@@ -154,7 +207,7 @@ fn cached(registry: &Registry) -> (Bytes, Option<Bytes>) {
     (object.json(), registry.cache().kept_form(object, FormId::PROTOBUF))
 }
 
-async fn stored(store: &Memory) -> (Value, u64) {
+async fn stored(store: &Arc<dyn Store>) -> (Value, u64) {
     let found = store.get(KEY).await.unwrap().0.unwrap();
     (protobuf::decode(&found.value).unwrap(), found.mod_revision)
 }
