@@ -22,7 +22,8 @@ pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
     let address = socket.as_ref().map(TcpListener::local_addr).transpose().context("LISTEN_FDS")?;
     let activated = address.map(|address| activation::with_address(flags, address)).transpose()?;
     let flags = activated.as_ref().unwrap_or(flags);
-    let config = instance::read_config(flags, |config| logging::start(&config.logging))?;
+    let config = instance::read_config(flags, |config| logging::start(&config.logging));
+    let config = config.inspect_err(|_| logging::finish())?;
     if let Some(added) = added {
         tracing::info!(flags = %added, "added the flags in {VARIABLE}");
     }

@@ -19,16 +19,25 @@ use crate::{
         PluginOptions, PodSecuritySettings, TolerationSettings, build_plugin,
     },
     groups::apiserverinternal::StorageVersionPublisher,
-    server::{BuildError, CoreOptions, KubeCore, Reloads, build_reloading},
+    server::{BuildError, CoreOptions, KubeCore, Reloads, build_with_authorities},
 };
 
 /// Builds the server.
 ///
 /// # Errors
 /// See [`BuildError`].
-#[deprecated(note = "use `build_reloading`")]
+#[deprecated(note = "use `build_with_authorities`")]
 pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
     build_reloading(options, Reloads::default())
+}
+
+/// Builds the server, which follows changes of CAs.
+///
+/// # Errors
+/// See [`BuildError`].
+#[deprecated(note = "use `build_with_authorities`")]
+pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result<KubeCore, BuildError> {
+    build_with_authorities(options, reloads, None)
 }
 
 impl StorageVersionPublisher {

@@ -36,13 +36,13 @@ mod validation;
 pub mod workload_pods;
 
 #[allow(deprecated, reason = "released")]
-pub use compat::build;
+pub use compat::{build, build_reloading};
 pub use compatible::{resources_as, resources_for, resources_of};
 pub use groups::{
     coordination::{LeadershipTimers, server_name},
     resources,
 };
-pub use server::{BuildError, CoreOptions, KubeCore, Reloads, build_reloading};
+pub use server::{BuildError, CoreOptions, KubeCore, Reloads, build_with_authorities};
 
 /// The label of an object whose owner was lost to damage, and the annotation with its references to such owners.
 pub const LOST_OWNER: &str = "kube-apiserver/lost-owner";

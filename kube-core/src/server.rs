@@ -102,11 +102,15 @@ pub enum BuildError {
     Kubelets(#[from] ClientError),
 }
 
-/// Builds the server, which follows changes of CAs.
+/// Builds the server, which follows changes of CAs. With `own`, it withdraws replaced ones from aggregated servers.
 ///
 /// # Errors
 /// See [`BuildError`].
-pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result<KubeCore, BuildError> {
+pub fn build_with_authorities(
+    options: CoreOptions<'_>,
+    reloads: Reloads<'_>,
+    own: Option<authentication::OwnAuthorities>,
+) -> Result<KubeCore, BuildError> {
     let CoreOptions { backing, listers, admission, authorizer, table, .. } = options;
     let settings = &options.service_accounts;
     let plain = Registries::new(listers, admission);
@@ -142,7 +146,7 @@ pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result
     let mut tasks = vec![
         namespaces::system_namespaces(registry("", "namespaces").clone()),
         admission::system_classes(registry("scheduling.k8s.io", "priorityclasses").clone()),
-        authentication::publish(config_maps, reloads.trust.unwrap_or_else(|| watch::channel(options.trust).1)),
+        authentication::publish(config_maps, reloads.trust.unwrap_or_else(|| watch::channel(options.trust).1), own),
         service_accounts::track(config_maps),
         rbac::bootstrap(&registries),
     ];

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use backup::PendingFiles;
 use configuration::{config::ServerConfig, flags::Parsed, pem_files::PemFiles};
 use generic_server::{
     ApiServer,
@@ -40,8 +41,26 @@ const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 /// Go's clients give up on a handshake after ten seconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Validates the flags, and logs their warnings after `start_logging`.
+/// Validates the flags, and logs their warnings after `start_logging`. If the configuration names generated files that
+/// are missing, it generates those first.
 pub fn read_config(flags: &Parsed, start_logging: impl FnOnce(&ServerConfig)) -> Result<ServerConfig> {
+    let Some(pending) = PendingFiles::find(flags) else { return validate(flags, start_logging) };
+    start_logging(pending.config());
+    generate(&pending)?;
+    validate(flags, |_| ())
+}
+
+fn generate(pending: &PendingFiles) -> Result<()> {
+    let (config, environment) = (pending.config(), Environment::default());
+    let _lock = open_data_dir(config, &environment)?;
+    for path in pending.paths() {
+        tracing::warn!("{} is missing, so it is generated anew", path.display());
+    }
+    pending.generate_keys()?;
+    certificates(config, &environment).map(drop)
+}
+
+fn validate(flags: &Parsed, start_logging: impl FnOnce(&ServerConfig)) -> Result<ServerConfig> {
     let pem_files = PemFiles::check(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
     let config = ServerConfig::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
     start_logging(&config);
@@ -84,20 +103,7 @@ impl Files {
     fn open(config: &ServerConfig, environment: &Environment) -> Result<Self> {
         environment.step(chain::continuous::schedule_encryptor(config))?;
         chain::continuous::validate(config, environment)?;
-        let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
-        let acquire =
-            || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
-        let probe = || writable_with_space(&store, true).context("--data-dir");
-        let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
-        // An unfinished restore or migration is the better explanation of a missing store.
-        let is_migrating = data.join(chain::stores::MIGRATING).exists();
-        if environment.step(backup::refuse_interrupted_restore(data))?.is_some() && !is_migrating {
-            environment.step(backup::require_store(config))?;
-        }
-        let keys = backup::KeyReview::new(config);
-        if !environment.is_dry_run() && !config.is_read_only {
-            keys.save(data);
-        }
+        let lock = open_data_dir(config, environment)?;
         let pki = certificates(config, environment)?;
         let load = || Tls::load(pki.tls.clone()).context("cannot load the TLS configuration");
         let tls = environment.step((!is_unset(&pki.tls.default.certificate)).then(load).transpose())?.flatten();
@@ -108,6 +114,25 @@ impl Files {
         let report = environment.step(ReportFile::new(config, environment))?.flatten();
         Ok(Files { lock, pki, tls, socket, report })
     }
+}
+
+/// Locks the data directory of an embedded store, and notices what it has lost.
+fn open_data_dir(config: &ServerConfig, environment: &Environment) -> Result<Option<DataDirLock>> {
+    let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
+    let acquire =
+        || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
+    let probe = || writable_with_space(&store, true).context("--data-dir");
+    let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
+    // An unfinished restore or migration is the better explanation of a missing store.
+    let is_migrating = data.join(chain::stores::MIGRATING).exists();
+    if environment.step(backup::refuse_interrupted_restore(data))?.is_some() && !is_migrating {
+        environment.step(backup::require_store(config))?;
+    }
+    let keys = backup::KeyReview::new(config);
+    if !environment.is_dry_run() && !config.is_read_only {
+        keys.save(data);
+    }
+    Ok(lock)
 }
 
 /// Loads the certificates, and generates those that are missing.

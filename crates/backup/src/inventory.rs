@@ -10,12 +10,20 @@ use std::{
 };
 
 use anyhow::Result;
+use pki::{ROOT_KEYS, RootKey};
 use serde::{Deserialize, Serialize};
 
 use super::{
     STORE,
     keys::{KeyFile, KeyPair},
 };
+
+/// Returns the fingerprints of the CAs of clients and front proxies that the store is known to have been served with.
+pub fn recorded_authorities(data_dir: &Path) -> BTreeSet<String> {
+    let Inventory { keys, mut replaced, .. } = Inventory::load(data_dir);
+    replaced.extend(ROOT_KEYS.iter().filter(|key| key.is_ca()).filter_map(|key| keys.get(key.private).cloned()));
+    replaced
+}
 
 /// The keys and files that a store was last served with.
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
@@ -27,6 +35,9 @@ pub(super) struct Inventory {
     pub(super) keys: BTreeMap<String, String>,
     /// The keys that a start did not find. What has taken their place does not count.
     pub(super) lost: BTreeSet<String>,
+    /// The fingerprints of the replaced CAs of clients and front proxies.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    replaced: BTreeSet<String>,
     /// The hashes of each flag's files.
     pub(super) files: BTreeMap<String, BTreeSet<String>>,
     /// Whether this was read from a file.
@@ -59,6 +70,15 @@ impl Inventory {
     pub(super) fn save_or_warn(&self, data_dir: &Path) {
         if let Err(error) = self.save(data_dir) {
             tracing::warn!(%error, "cannot record which keys belong to the store; the next start tries again");
+        }
+    }
+
+    /// Notes that a key was replaced on purpose.
+    pub(super) fn forget(&mut self, key: &RootKey) {
+        self.lost.remove(key.private);
+        let old = self.keys.remove(key.private);
+        if key.is_ca() && !key.is_optional() {
+            self.replaced.extend(old);
         }
     }
 

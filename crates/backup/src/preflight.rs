@@ -1,6 +1,6 @@
 //! Notices what a data directory has lost, before a start would make it anew.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Result, bail};
 use configuration::{
@@ -76,6 +76,9 @@ impl KeyReview {
                 names.join(", ")
             );
         }
+        if !is_embedded {
+            warn_of_published(config, &pairs);
+        }
         let has_own_key = pairs.iter().any(|pair| pair.private.fingerprint().is_some() && !known.is_lacking(pair));
         let mut next = known.clone();
         // Damage stops the start with an error of its own.
@@ -98,6 +101,24 @@ impl KeyReview {
     }
 }
 
+/// Warns of each CA that was replaced on etcd. It stays published, because another replica may still need it.
+fn warn_of_published(config: &ServerConfig, pairs: &[KeyPair]) {
+    // Without an inventory, the last start's flags tell a deleted CA from one that was never made.
+    let last = Record::read(&config.data_dir).ok().flatten();
+    let used = last.map(|last| KeyPair::needed(&last.parsed(), &BTreeMap::new())).unwrap_or_default();
+    for pair in pairs.iter().filter(|pair| pair.key.is_ca() && pair.damage().is_none()) {
+        let is_deleted = pair.is_absent() && used.iter().any(|old| old.key.private == pair.key.private);
+        if is_deleted || pair.key.has_another_issued(&config.pki()) {
+            tracing::warn!(
+                "{} was replaced or removed, but aggregated servers still trust the old CA. Once every replica runs \
+                 with the new one, run `kubectl -n kube-system delete configmap extension-apiserver-authentication`; \
+                 the servers create it anew",
+                config.data_dir.join(pair.key.private).display()
+            );
+        }
+    }
+}
+
 /// Warns of a key that is not the store's, and notes in `next` whether it was lost or replaced on purpose.
 fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: bool, data_dir: &Path) {
     let (name, signed) = (pair.key.private, pair.key.signed);
@@ -116,8 +137,7 @@ fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: 
             tracing::warn!("{public} is missing; {maker} makes it anew from its key. If you provided it, put it back");
         }
     } else if is_replaced {
-        next.keys.remove(name);
-        next.lost.remove(name);
+        next.forget(pair.key);
         tracing::warn!(
             "{private} was replaced or removed since the last start, and {signed} depend on the old key. If that is \
              not intended, put it back with {public}, and restart"

@@ -48,6 +48,11 @@ pub(super) enum Reference {
     Directory(PathBuf),
 }
 
+/// Returns whether a flag's file can name further files.
+pub(super) fn may_refer(flag: &str) -> bool {
+    REFERRING_FLAGS.contains(&flag)
+}
+
 /// Returns what the content of a flag's file at `path` refers to.
 pub(super) fn find(record: &Record, flag: &str, path: &Path, content: &[u8]) -> Vec<Reference> {
     let mut found = Vec::new();
@@ -82,7 +87,7 @@ fn visit(
     content: &[u8],
     each: &mut dyn FnMut(Kind, PathBuf, &mut Value),
 ) -> Option<Value> {
-    let mut document = REFERRING_FLAGS.contains(&flag).then(|| read_document(content).ok())??;
+    let mut document = may_refer(flag).then(|| read_document(content).ok())??;
     let mut pending = vec![("", "", &mut document)];
     while let Some((parent, name, value)) = pending.pop() {
         match value {

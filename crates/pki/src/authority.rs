@@ -51,6 +51,16 @@ impl Authority {
         Self::ensure_as(folder, file, &params(subject(common_name, None), pass.now + LIFETIME), pass)
     }
 
+    /// Like [`Authority::ensure`], for the cluster's CA.
+    pub(super) fn ensure_for_cluster(folder: &Folder, pass: Pass) -> Result<Self, PkiError> {
+        Self::ensure(folder, "ca", "kubernetes", pass)
+    }
+
+    /// Like [`Authority::ensure`], for the CA of front proxies.
+    pub(super) fn ensure_for_front_proxies(folder: &Folder, pass: Pass) -> Result<Self, PkiError> {
+        Self::ensure(folder, "front-proxy-ca", "front-proxy-ca", pass)
+    }
+
     /// Like [`Authority::ensure`], for the CA of Services, which can vouch only for servers.
     pub(super) fn ensure_for_services(folder: &Folder, pass: Pass) -> Result<Self, PkiError> {
         let mut params = params(subject(x509::SERVICE_CA_NAME, None), pass.now + SERVICE_CA_LIFETIME);

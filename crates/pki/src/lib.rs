@@ -11,6 +11,7 @@ mod leaf;
 mod lock;
 mod pass;
 mod renewal;
+mod replacement;
 mod revocations;
 mod root_keys;
 mod service;
@@ -190,7 +191,7 @@ impl Pki {
     }
 
     fn generate_with_ca(&mut self, options: &Options, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
-        let ca = Authority::ensure(folder, "ca", "kubernetes", pass)?;
+        let ca = Authority::ensure_for_cluster(folder, pass)?;
         self.own_ca = Some(ca.certificate_path());
         if !is_unset(&self.server_ca) && is_unset(&self.client_ca) {
             self.loopback = self.serve_loopback(folder, &ca, pass)?;
@@ -234,7 +235,7 @@ impl Pki {
     }
 
     fn generate_front_proxy(&mut self, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
-        let ca = Authority::ensure(folder, "front-proxy-ca", "front-proxy-ca", pass)?;
+        let ca = Authority::ensure_for_front_proxies(folder, pass)?;
         let allowed_names = &mut self.request_header.allowed_names;
         if is_unset(&self.front_proxy_ca) {
             self.front_proxy_ca = ca.certificate_path();

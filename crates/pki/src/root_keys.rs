@@ -19,6 +19,16 @@ pub struct RootKey {
     pub signed: &'static str,
     /// The sets of flags that each make it unnecessary.
     replaced_by: &'static [&'static [&'static str]],
+    pub(super) role: Role,
+}
+
+/// What a key signs.
+#[derive(Debug)]
+pub(super) enum Role {
+    Cluster,
+    FrontProxies,
+    Tokens,
+    Services,
 }
 
 /// The keys that a start generates.
@@ -28,12 +38,14 @@ pub static ROOT_KEYS: [RootKey; 3] = [
         public: "pki/ca.crt",
         signed: "issued kubeconfigs and the renewal of certificates",
         replaced_by: &[&["tls-cert-file", "client-ca-file", "kubelet-client-certificate"]],
+        role: Role::Cluster,
     },
     RootKey {
         private: "pki/front-proxy-ca.key",
         public: "pki/front-proxy-ca.crt",
         signed: "requests to aggregated servers",
         replaced_by: &[&["requestheader-client-ca-file", "proxy-client-cert-file"]],
+        role: Role::FrontProxies,
     },
     RootKey {
         private: "pki/sa.key",
@@ -44,6 +56,7 @@ pub static ROOT_KEYS: [RootKey; 3] = [
             &["service-account-key-file"],
             &["service-account-signing-endpoint"],
         ],
+        role: Role::Tokens,
     },
 ];
 
@@ -53,6 +66,7 @@ pub static SERVICE_CA: RootKey = RootKey {
     public: SERVICE_CA_CERTIFICATE,
     signed: "renewals of Services' certificates",
     replaced_by: &[],
+    role: Role::Services,
 };
 
 impl RootKey {

@@ -91,6 +91,7 @@ mod releases;
 mod reloads;
 mod remote_objects;
 mod repeated_applies;
+mod replaced_keys;
 mod request_memory;
 mod restricted;
 mod reviews;

@@ -15,10 +15,10 @@ use generic_server::{
     pipeline::{Authentication, AuthenticationMetrics},
 };
 use kube_core::{
-    groups::authentication::ClusterAuthenticationInfo,
+    groups::authentication::{ClusterAuthenticationInfo, OwnAuthorities},
     service_accounts::{ExternalSigner, KeySource, Keys, TokenSettings},
 };
-use pki::Pki;
+use pki::{Pki, ROOT_KEYS};
 use registry::features::FeatureGate;
 pub(super) use tokens::bearer_tokens;
 use tokio::sync::SetOnce;
@@ -84,6 +84,17 @@ pub(crate) fn authorities(
         ..ClusterAuthenticationInfo::default()
     };
     Authorities::follow((&pki.client_ca, &pki.front_proxy_ca), trust, cancel, environment)
+}
+
+/// Returns the CAs in the data directory, if the server may withdraw their predecessors from aggregated servers. On
+/// etcd, another replica may still need those.
+pub(super) fn own_authorities(config: &ServerConfig, environment: &Environment) -> Option<OwnAuthorities> {
+    if config.storage.etcd.is_some() || environment.is_dry_run() {
+        return None;
+    }
+    let certificates = ROOT_KEYS.iter().filter(|key| key.is_ca()).map(|key| config.data_dir.join(key.public));
+    let files: Vec<_> = certificates.filter_map(|path| std::fs::read(path).ok()).collect();
+    Some(OwnAuthorities::new(&files, backup::recorded_authorities(&config.data_dir)))
 }
 
 /// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.

@@ -73,7 +73,7 @@ impl Assembly<'_> {
             flow_control: access.flow_control.as_ref(),
         };
         let reloads = kube_core::Reloads { trust: Some(self.authorities.trust.clone()), kubelet_ca };
-        let core = kube_core::build_reloading(options, reloads);
+        let core = kube_core::build_with_authorities(options, reloads, identity::own_authorities(config, environment));
         Ok((core.map_err(|why| anyhow::anyhow!("cannot load the kubelet client certificate or CA: {why}"))?, keys))
     }
 

@@ -1,6 +1,10 @@
 //! Publishes the data that aggregated servers need to authenticate clients as this server does: the client and front
 //! proxy CAs, and the user identity headers. All API servers merge it into the ConfigMap
 //! `kube-system/extension-apiserver-authentication`, preserving each other's entries except for expired certificates.
+//!
+//! Differs: a server that has its store to itself also withdraws its own CAs once they are replaced.
+
+mod own_authorities;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -11,6 +15,7 @@ use apimachinery::{
     object,
 };
 use generic_server::tasks::{Task, TaskContext, TaskResult};
+pub use own_authorities::OwnAuthorities;
 use registry::Registry;
 use storage::cache::{Everything, Scope};
 use tokio::sync::watch;
@@ -45,9 +50,13 @@ pub struct ClusterAuthenticationInfo {
 }
 
 /// Keeps the config map up to date.
-pub(crate) fn task(config_maps: &Arc<Registry>, trust: watch::Receiver<ClusterAuthenticationInfo>) -> Task {
+pub(crate) fn task(
+    config_maps: &Arc<Registry>,
+    trust: watch::Receiver<ClusterAuthenticationInfo>,
+    own: Option<OwnAuthorities>,
+) -> Task {
     let config_maps = config_maps.clone();
-    let run = move |cx| keep(config_maps.clone(), trust.clone(), cx);
+    let run = move |cx| keep(config_maps.clone(), trust.clone(), own.clone(), cx);
     Task::new("start-cluster-authentication-info-controller", run)
         .after("start-system-namespaces-controller")
         .best_effort()
@@ -56,6 +65,7 @@ pub(crate) fn task(config_maps: &Arc<Registry>, trust: watch::Receiver<ClusterAu
 async fn keep(
     config_maps: Arc<Registry>,
     mut trust: watch::Receiver<ClusterAuthenticationInfo>,
+    own: Option<OwnAuthorities>,
     cx: TaskContext,
 ) -> TaskResult {
     let place = Scope::Object { namespace: Some(Str::new_static(NAMESPACE)), name: Str::new_static(NAME) };
@@ -72,40 +82,52 @@ async fn keep(
             return Ok(());
         }
         let current = trust.borrow_and_update().clone();
-        publish(&config_maps, &current).await?;
+        publish(&config_maps, &current, own.as_ref()).await?;
         cx.ready();
     }
 }
 
-async fn publish(config_maps: &Arc<Registry>, trust: &ClusterAuthenticationInfo) -> TaskResult {
+async fn publish(
+    config_maps: &Arc<Registry>,
+    trust: &ClusterAuthenticationInfo,
+    own: Option<&OwnAuthorities>,
+) -> TaskResult {
     let now = Timestamp::now().seconds();
+    let updated = |config_map: &Value| -> Result<Value, String> {
+        let mut config_map = config_map.clone();
+        if let Some(own) = own {
+            own.withdraw_replaced(&mut config_map, trust);
+        }
+        let data = trust.joined(config_map.at(&["data"]).unwrap_or(&Value::Null), now)?;
+        config_map.set(&["data"], data);
+        Ok(config_map)
+    };
     let snapshot = config_maps.cache().synced()?;
     let current = snapshot.get(&config_maps.key(NAMESPACE, NAME)).and_then(|entry| entry.object());
     let Some(current) = current else {
         let config_map = object! {
             "kind" => "ConfigMap", "apiVersion" => "v1",
             "metadata" => object! { "name" => NAME, "namespace" => NAMESPACE },
-            "data" => trust.joined(&Value::Null, now)?,
         };
-        return match config_maps.create_as_server(config_map).await {
+        return match config_maps.create_as_server(updated(&config_map)?).await {
             Ok(_) => Ok(()),
             Err(status) if status.is_already_exists() => Ok(()), // another server won; an event follows
             Err(status) => Err(status.into()),
         };
     };
     let current = config_maps.decode(&current.json())?;
-    let data = current.at(&["data"]).unwrap_or(&Value::Null);
-    if trust.joined(data, now)? == *data {
+    let next = updated(&current)?;
+    if next == current {
         return Ok(());
     }
-    let edit = |config_map: &Value| {
-        let mut config_map = config_map.clone();
-        let data = trust.joined(config_map.at(&["data"]).unwrap_or(&Value::Null), now);
-        config_map.set(&["data"], data.map_err(Status::internal_error)?);
-        Ok(config_map)
-    };
+    let edit = |config_map: &Value| updated(config_map).map_err(Status::internal_error);
     match config_maps.edit(NAMESPACE, NAME, "", edit).await {
-        Ok(_) => Ok(()),
+        Ok(_) => {
+            if let Some(own) = own {
+                own.report(&current, &next, trust);
+            }
+            Ok(())
+        }
         Err(status) if status.is_not_found() => Ok(()), // concurrently deleted; an event follows too
         Err(status) => Err(status.into()),
     }

@@ -1,0 +1,267 @@
+//! The replacement of a generated key: what aggregated servers then trust, and configuration that names its files.
+
+use std::{fs, os::unix::fs::symlink};
+
+use integration_tests::{Authority, Etcd, Server, binary, isolated};
+use serde_json::{Value, json};
+
+const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+const CLIENTS: &str = "client-ca-file";
+const PROXIES: &str = "requestheader-client-ca-file";
+const STEP: &str = "kubectl -n kube-system delete configmap extension-apiserver-authentication";
+
+fn path(server: &Server, name: &str) -> String {
+    server.data().join("pki").join(name).display().to_string()
+}
+
+fn read(server: &Server, name: &str) -> String {
+    fs::read_to_string(path(server, name)).expect("a file")
+}
+
+/// Stops the server, and deletes generated files.
+fn delete(server: &mut Server, names: &[&str]) {
+    server.terminate();
+    for name in names {
+        fs::remove_file(path(server, name)).expect("removed");
+    }
+}
+
+fn run_with(server: &mut Server, flags: &[String]) {
+    server.terminate();
+    server.set_arguments(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+    server.run();
+}
+
+/// Runs a subcommand, and returns whether it succeeded, and its output.
+fn command(server: &Server, arguments: &[&str]) -> (bool, String) {
+    let output = isolated(binary()).args(arguments).arg("--data-dir").arg(server.data()).output().expect("it runs");
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn patch(server: &Server, patch: &Value) {
+    assert_eq!(server.request("PATCH", MAP, Some(patch)).status, 200);
+}
+
+/// Checks which CAs are published, in any order. A server is ready only after it has published its own.
+#[track_caller]
+fn assert_published(server: &Server, key: &str, expected: &[&str]) {
+    let map = server.request("GET", MAP, None).json();
+    let bundle = map["data"][key].as_str().expect("a bundle");
+    assert_eq!(bundle.matches("BEGIN").count(), expected.len(), "{key}: {}", server.log());
+    assert!(expected.iter().all(|ca| bundle.contains(ca)), "{key}: {}", server.log());
+}
+
+/// Leaves the ConfigMap as a release without the annotation would have, and stops the server.
+fn strip_annotation(server: &mut Server) {
+    server.made(
+        "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies",
+        json!({"metadata": {"name": "strip"}, "spec": {
+            "matchConstraints": {"resourceRules": [
+                {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["UPDATE"]}]},
+            "reinvocationPolicy": "Never",
+            "mutations": [{"patchType": "JSONPatch", "jsonPatch": {
+                "expression": "[JSONPatch{op: 'add', path: '/metadata/annotations', value: {'a': 'b'}}]"}}],
+        }}),
+    );
+    server.made(
+        "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings",
+        json!({"metadata": {"name": "strip"}, "spec": {"policyName": "strip"}}),
+    );
+    let is_stripped =
+        || server.request("PATCH", MAP, Some(&json!({}))).json()["metadata"]["annotations"] == json!({"a": "b"});
+    server.in_the_end("the policy applies", is_stripped);
+    server.terminate();
+    server.set_arguments(&["--disable-admission-plugins=MutatingAdmissionPolicy"]);
+}
+
+#[test]
+fn replaced_ca_is_withdrawn_once() {
+    let mut server = Server::start();
+    let (old, other) = (read(&server, "ca.crt"), Authority::new("kubernetes").pem());
+    patch(&server, &json!({"data": {CLIENTS: format!("{old}{other}")}}));
+    // A start that fails after it has made the new key must not lose the removal.
+    delete(&mut server, &["ca.crt", "ca.key"]);
+    let taken = std::net::TcpListener::bind(("127.0.0.1", server.port())).unwrap();
+    assert!(server.run_in_vain().contains("cannot listen"));
+    drop(taken);
+    server.run();
+    let new = read(&server, "ca.crt");
+    assert_published(&server, CLIENTS, &[&other, &new]);
+    assert!(server.log().contains("removed a replaced CA") && !server.log().contains(STEP), "{}", server.log());
+
+    patch(&server, &json!({"data": {CLIENTS: format!("{old}{new}")}}));
+    delete(&mut server, &["front-proxy-ca.crt", "front-proxy-ca.key"]);
+    server.run();
+    assert_published(&server, CLIENTS, &[&old, &new]);
+    assert_published(&server, PROXIES, &[&read(&server, "front-proxy-ca.crt")]);
+}
+
+#[test]
+fn replaced_ca_stays_while_a_flag_trusts_it() {
+    let mut server = Server::start();
+    let (old, bundle) = (read(&server, "front-proxy-ca.crt"), server.dir().join("proxies.pem"));
+    fs::write(&bundle, &old).unwrap();
+    delete(&mut server, &["front-proxy-ca.crt", "front-proxy-ca.key"]);
+    run_with(&mut server, &[format!("--{PROXIES}={}", bundle.display())]);
+    assert_published(&server, PROXIES, &[&old]);
+    run_with(&mut server, &[]);
+    assert_published(&server, PROXIES, &[&read(&server, "front-proxy-ca.crt")]);
+}
+
+#[test]
+fn renewed_or_unused_ca_stays() {
+    let mut server = Server::start();
+    let (first, other, file) = (read(&server, "ca.crt"), Authority::new("other").pem(), server.dir().join("ca.pem"));
+    delete(&mut server, &["ca.crt"]);
+    server.run();
+    let second = read(&server, "ca.crt");
+    fs::write(&file, &other).unwrap();
+    run_with(&mut server, &[format!("--{CLIENTS}={}", file.display())]);
+    assert_published(&server, CLIENTS, &[&first, &second, &other]);
+    // Every certificate of a key goes with it. That of a flag stays, as upstream.
+    delete(&mut server, &["ca.crt", "ca.key"]);
+    run_with(&mut server, &[]);
+    assert_published(&server, CLIENTS, &[&other, &read(&server, "ca.crt")]);
+}
+
+#[test]
+fn restored_store_loses_the_replaced_ca() {
+    let mut server = Server::start();
+    let (old, backup) = (read(&server, "ca.crt"), server.dir().join("backup.tar").display().to_string());
+    assert!(command(&server, &["backup", &backup]).0);
+    let restore = |server: &mut Server| {
+        server.terminate();
+        assert!(command(server, &["restore", &backup, "--force"]).0);
+    };
+    restore(&mut server);
+    delete(&mut server, &["ca.crt", "ca.key"]);
+    server.run();
+    assert_published(&server, CLIENTS, &[&read(&server, "ca.crt")]);
+    restore(&mut server);
+    server.run();
+    assert_published(&server, CLIENTS, &[&old]);
+}
+
+#[test]
+fn upgrade_withdraws_a_known_ca_and_warns_of_others() {
+    let mut server = Server::start();
+    let (old, earlier) = (read(&server, "ca.crt"), Authority::new("kubernetes").pem());
+    patch(&server, &json!({"data": {CLIENTS: format!("{earlier}{old}")}}));
+    strip_annotation(&mut server);
+    delete(&mut server, &["ca.crt", "ca.key"]);
+    server.run();
+    assert_published(&server, CLIENTS, &[&earlier, &read(&server, "ca.crt")]);
+    assert_eq!(server.log().matches(STEP).count(), 1, "{}", server.log());
+    server.terminate();
+    server.run();
+    assert!(!server.log().contains(STEP), "{}", server.log());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn replica_only_warns() {
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    let flags = [
+        format!("--etcd-servers={}", etcd.url()),
+        format!("--kubelet-certificate-authority={}", path(&server, "ca.crt")),
+    ];
+    let warnings = |server: &mut Server, flags: &[String]| {
+        run_with(server, flags);
+        server.log().matches(STEP).count()
+    };
+    assert_eq!(warnings(&mut server, &flags[..1]), 0);
+    let old = ["ca.crt", "ca.key"].map(|name| (name, read(&server, name)));
+    delete(&mut server, &["ca.crt", "ca.key"]);
+    assert_eq!(warnings(&mut server, &flags), 1);
+    assert_published(&server, CLIENTS, &[&old[0].1, &read(&server, "ca.crt")]);
+    assert_eq!(warnings(&mut server, &flags), 0);
+
+    // The other replicas get a copy of the new pair.
+    server.terminate();
+    for (name, content) in &old {
+        fs::write(path(&server, name), content).unwrap();
+    }
+    assert_eq!(warnings(&mut server, &flags), 1);
+    assert_eq!(server.request("DELETE", MAP, None).status, 200);
+    server.in_the_end("it is created anew", || server.request("GET", MAP, None).status == 200);
+    assert_published(&server, CLIENTS, &[&old[0].1]);
+}
+
+#[test]
+fn configuration_may_name_deleted_files() {
+    let mut server = Server::start();
+    crate::service_certificates::issue(&server.data(), &server.dir().join("tls"), &[]).unwrap();
+    let (link, webhook) = (server.dir().join("link.crt"), server.dir().join("webhook.json"));
+    symlink("data/pki/front-proxy-ca.crt", &link).unwrap();
+    let cluster = json!({"server": "https://127.0.0.1:1", "certificate-authority": "data/pki/service-ca.crt"});
+    let user = json!({"client-certificate": "data/pki/admin.crt", "client-key": "data/pki/admin.key"});
+    let kubeconfig = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "a",
+        "clusters": [{"name": "a", "cluster": cluster}], "users": [{"name": "a", "user": user}],
+        "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+    });
+    fs::write(&webhook, kubeconfig.to_string()).unwrap();
+    let mut flags = Vec::from(
+        [
+            ("kubelet-certificate-authority", "ca.crt"),
+            ("root-ca-file", "../pki/ca.crt"),
+            ("service-account-key-file", "sa.pub"),
+            ("service-account-signing-key-file", "sa.key"),
+        ]
+        .map(|(flag, name)| format!("--{flag}={}", path(&server, name))),
+    );
+    flags.push(format!("--peer-ca-file={}", link.display()));
+    flags.push(format!("--authentication-token-webhook-config-file={}", webhook.display()));
+    run_with(&mut server, &flags);
+    for pair in [
+        ["ca.crt", "ca.key"],
+        ["front-proxy-ca.crt", "front-proxy-ca.key"],
+        ["service-ca.crt", "service-ca.key"],
+        ["sa.pub", "sa.key"],
+        ["sa.pub", "sa.key"],
+        ["admin.crt", "admin.key"],
+    ] {
+        let old = read(&server, pair[1]);
+        delete(&mut server, &pair);
+        let (is_fine, said) = command(&server, &["check"]);
+        assert!(is_fine && said.contains("a start generates it anew"), "{pair:?}: {said}");
+        assert!(!fs::exists(path(&server, pair[1])).unwrap());
+        server.run();
+        assert_ne!(read(&server, pair[1]), old);
+        assert!(server.log().matches("was replaced or removed").count() <= 1, "{}", server.log());
+        assert_published(&server, CLIENTS, &[&read(&server, "ca.crt")]);
+    }
+}
+
+#[test]
+fn other_missing_files_stop_the_start() {
+    let mut server = Server::prepare();
+    let ca = format!("--kubelet-certificate-authority={}", path(&server, "ca.crt"));
+    server.set_arguments(&[&ca]);
+    assert!(server.run_in_vain().contains("No such file"));
+    assert!(!server.data().exists());
+
+    run_with(&mut server, &[]);
+    delete(&mut server, &["ca.crt", "ca.key"]);
+    let (is_fine, said) = command(&server, &["check", &ca, &format!("--root-ca-file={}", path(&server, "ca.crt.old"))]);
+    assert!(!is_fine && said.contains("error: --root-ca-file") && !said.contains("error: --kubelet"), "{said}");
+    server.set_arguments(&[&ca, "--read-only", "--etcd-servers=http://127.0.0.1:1"]);
+    assert!(server.run_in_vain().contains("No such file"));
+    assert!(!fs::exists(path(&server, "ca.key")).unwrap());
+
+    // New keys must not hide the loss of all the old ones.
+    fs::remove_dir_all(server.data().join("pki")).unwrap();
+    run_with(&mut server, &[ca]);
+    run_with(&mut server, &[]);
+    assert!(server.log().contains("ca.key stands in for a lost key"), "{}", server.log());
+    assert_published(&server, CLIENTS, &[&read(&server, "ca.crt")]);
+
+    // A lost key is not generated under its certificate.
+    delete(&mut server, &["ca.key"]);
+    let signer = ["cert-file", "key-file"].into_iter().zip(["ca.crt", "ca.key"]);
+    let signer: Vec<_> =
+        signer.map(|(flag, name)| format!("--cluster-signing-{flag}={}", path(&server, name))).collect();
+    server.set_arguments(&[&signer[0], &signer[1]]);
+    assert!(server.run_in_vain().contains("ca.key"));
+    assert!(!fs::exists(path(&server, "ca.key")).unwrap());
+}

@@ -1,0 +1,87 @@
+//! Withdraws a replaced CA of the data directory from the ConfigMap for aggregated servers.
+//!
+//! An annotation of the ConfigMap lists the keys of the CAs that the data directory had. One write removes a CA and its
+//! entry in that list, so no crash or restore separates the two, and a CA that someone adds again stays.
+
+use std::collections::BTreeSet;
+
+use apimachinery::Value;
+use x509::pem::{Pem, encode_certificate};
+use x509_parser::parse_x509_certificate;
+
+use super::{CLIENT_CA, ClusterAuthenticationInfo, NAME, NAMESPACE, PROXY_CA};
+
+/// The annotation with the fingerprints, which commas separate.
+const ANNOTATION: [&str; 3] = ["metadata", "annotations", "kube-apiserver/own-ca-keys"];
+
+/// The CAs in the data directory of a server that shares its store with no other.
+#[derive(Clone, Debug)]
+pub struct OwnAuthorities {
+    current: BTreeSet<String>,
+    /// Stands in for the annotation in a ConfigMap that lacks it, as those of earlier releases do.
+    recorded: BTreeSet<String>,
+}
+
+impl OwnAuthorities {
+    /// Takes the content of the CAs' certificate files, and the fingerprints of the CAs that the store is known to
+    /// have been served with. A fingerprint is the `reload::hash` of a public key in PKIX.
+    pub fn new(files: &[Vec<u8>], recorded: BTreeSet<String>) -> Self {
+        OwnAuthorities { current: files.iter().flat_map(|pem| fingerprints(pem)).collect(), recorded }
+    }
+
+    /// Removes the replaced CAs from the ConfigMap, and updates its annotation. A CA that a flag still trusts stays in
+    /// the annotation, so that it is withdrawn once the flag drops it. The caller publishes it again until then.
+    pub(super) fn withdraw_replaced(&self, config_map: &mut Value, trust: &ClusterAuthenticationInfo) {
+        let listed = match config_map.str_at(&ANNOTATION) {
+            Some(list) => list.split(',').map(str::to_owned).collect(),
+            None => self.recorded.clone(),
+        };
+        let replaced = &listed - &self.current;
+        let is_replaced = |der: &[u8]| fingerprint(der).is_some_and(|key| replaced.contains(&key));
+        for key in [CLIENT_CA, PROXY_CA] {
+            let pem = Pem::parse(config_map.str_at(&["data", key]).unwrap_or_default().as_bytes());
+            let (gone, kept): (Vec<_>, Vec<_>) = pem.certificates().partition(|der| is_replaced(der));
+            if !gone.is_empty() {
+                config_map.set(&["data", key], kept.into_iter().map(encode_certificate).collect::<String>());
+            }
+        }
+        let pending = &replaced & &keys_in([&trust.client_ca, &trust.proxy_ca].map(String::as_str));
+        let listed: Vec<_> = self.current.union(&pending).map(String::as_str).collect();
+        config_map.set(&ANNOTATION, listed.join(","));
+    }
+
+    /// Logs what a write has withdrawn. The first one also names the CAs that may have been replaced before it.
+    pub(super) fn report(&self, before: &Value, after: &Value, trust: &ClusterAuthenticationInfo) {
+        let listed = before.str_at(&ANNOTATION);
+        let was_own = |key: &str| listed.map_or(self.recorded.contains(key), |list| list.contains(key));
+        let published = published_keys(after);
+        for key in published_keys(before).difference(&published).filter(|key| was_own(key)) {
+            tracing::info!(key, "removed a replaced CA from the ConfigMap {NAMESPACE}/{NAME}");
+        }
+        let trusted = keys_in([&trust.client_ca, &trust.proxy_ca].map(String::as_str));
+        if listed.is_none() && published.iter().any(|key| !trusted.contains(key) && !self.current.contains(key)) {
+            tracing::warn!(
+                "aggregated servers trust a CA that this server does not. If you have replaced that CA, run \
+                 `kubectl -n {NAMESPACE} delete configmap {NAME}`; the server creates it anew"
+            );
+        }
+    }
+}
+
+fn published_keys(config_map: &Value) -> BTreeSet<String> {
+    keys_in([CLIENT_CA, PROXY_CA].map(|key| config_map.str_at(&["data", key]).unwrap_or_default()))
+}
+
+fn keys_in(bundles: [&str; 2]) -> BTreeSet<String> {
+    bundles.iter().flat_map(|pem| fingerprints(pem.as_bytes())).collect()
+}
+
+fn fingerprints(pem: &[u8]) -> Vec<String> {
+    Pem::parse(pem).certificates().filter_map(fingerprint).collect()
+}
+
+/// Identifies a CA by its key, which all renewals of its certificate share.
+fn fingerprint(der: &[u8]) -> Option<String> {
+    let (_, certificate) = parse_x509_certificate(der).ok()?;
+    Some(auth::reload::hash(certificate.public_key().raw))
+}
