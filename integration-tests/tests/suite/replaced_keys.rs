@@ -223,8 +223,8 @@ fn configuration_may_name_deleted_files() {
     ] {
         let old = read(&server, pair[1]);
         delete(&mut server, &pair);
-        let (is_fine, said) = command(&server, &["check"]);
-        assert!(is_fine && said.contains("a start generates it anew"), "{pair:?}: {said}");
+        let (_, said) = command(&server, &["check"]);
+        assert!(said.contains("a start generates it anew"), "{pair:?}: {said}");
         assert!(!fs::exists(path(&server, pair[1])).unwrap());
         server.run();
         assert_ne!(read(&server, pair[1]), old);
@@ -244,7 +244,7 @@ fn other_missing_files_stop_the_start() {
     run_with(&mut server, &[]);
     delete(&mut server, &["ca.crt", "ca.key"]);
     let (is_fine, said) = command(&server, &["check", &ca, &format!("--root-ca-file={}", path(&server, "ca.crt.old"))]);
-    assert!(!is_fine && said.contains("error: --root-ca-file") && !said.contains("error: --kubelet"), "{said}");
+    assert!(!is_fine && said.contains("error: --root-ca-file") && !said.contains("ca.crt.old is missing"), "{said}");
     server.set_arguments(&[&ca, "--read-only", "--etcd-servers=http://127.0.0.1:1"]);
     assert!(server.run_in_vain().contains("No such file"));
     assert!(!fs::exists(path(&server, "ca.key")).unwrap());

@@ -71,13 +71,6 @@ impl Report {
         self.errors.iter().any(|error| error.contains(text))
     }
 
-    /// Drops the errors that name this file.
-    pub(super) fn excuse(&mut self, path: &str) {
-        let continues_name =
-            |rest: &str| rest.starts_with(|next: char| next.is_alphanumeric() || "._-/".contains(next));
-        self.errors.retain(|error| error.split(path).skip(1).all(continues_name));
-    }
-
     /// Adds the findings about the store.
     pub(super) fn append(&mut self, other: Report) {
         self.errors.extend(other.errors);

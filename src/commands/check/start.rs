@@ -27,7 +27,11 @@ pub(super) async fn check(config: &ServerConfig, flags: &Parsed, report: &mut Re
             report.error(error);
         }
     }
-    excuse_pending_files(config, flags, report);
+    // A dry run cannot generate them, and so cannot check what depends on them.
+    for path in PendingFiles::find(flags).iter().flat_map(PendingFiles::paths) {
+        let path = path.display();
+        report.warning(format!("{path} is missing; a start generates it anew, and then has no error about it"));
+    }
     let Opened { egress, encryption } = opened?;
     for (name, health) in encryption.iter().flat_map(|encryption| encryption.kms_health()) {
         if let Err(error) = health {
@@ -35,16 +39,6 @@ pub(super) async fn check(config: &ServerConfig, flags: &Parsed, report: &mut Re
         }
     }
     (encryption.is_some() == config.storage.encryption.is_some()).then_some(Opened { egress, encryption })
-}
-
-/// Replaces the errors about files that a start would generate before it reads them, which a dry run cannot do.
-fn excuse_pending_files(config: &ServerConfig, flags: &Parsed, report: &mut Report) {
-    for path in PendingFiles::find(flags).iter().flat_map(PendingFiles::paths) {
-        // Errors have a path as it was given, which may be relative.
-        report.excuse(&path.strip_prefix(&config.record.working_dir).unwrap_or(path).to_string_lossy());
-        let path = path.display();
-        report.warning(format!("{path} is missing; a start generates it anew. What names it was not fully checked"));
-    }
 }
 
 /// Returns the errors of a start, and what it has opened if it got to its end.
