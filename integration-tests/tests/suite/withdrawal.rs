@@ -50,7 +50,7 @@ const TABLE: &[Row] = &[
 
 #[test]
 fn reference_states_the_times() {
-    let reference = include_str!("../../../docs/reference/security.md");
+    let reference = include_str!("../../../docs/guides/revocation.md");
     for (what, seconds, ..) in TABLE {
         assert!(reference.contains(&format!("| {what} | {seconds} s")), "{what}");
     }

@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn every_alert_is_checked_or_named() {
-        let manual = include_str!("../../../../docs/reference/status.md");
+        let manual = include_str!("../../README.md");
         let (mut coverage, mut report) = (coverage(), Report::default());
         name_gaps(&mut report);
         for rule in include_str!("../../../../deploy/monitoring/alerts.yaml").split("- alert: ").skip(1) {
