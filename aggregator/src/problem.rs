@@ -1,4 +1,4 @@
-//! What is wrong with an aggregated server, and what to change. docs/reference/aggregated-apis.md has the same table.
+//! What is wrong with an aggregated server, and what to change. docs/guides/aggregated-apis.md has the same table.
 
 use http::StatusCode;
 use outbound::{SendError, SendErrorKind, ServiceRef};

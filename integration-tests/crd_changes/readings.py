@@ -1,4 +1,4 @@
-"""Compares two readings of an object, by the rules in docs/reference/custom-resources.md."""
+"""Compares two readings of an object, by the rules in docs/guides/conversion-webhook.md."""
 
 from typing import Any
 

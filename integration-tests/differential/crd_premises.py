@@ -47,7 +47,7 @@ def has_named_bound(given: Input, difference: Difference) -> bool:
 
 
 def meets_upstream_fault(given: Input, difference: Difference) -> bool:
-    """The schema of the field that the Go server refuses has what one of its faults needs (compatibility.md)."""
+    """The schema of the field that the Go server refuses has what one of its faults needs (README.md)."""
     field, _, message = difference.go.partition(": ")
     if junctor := re.search(r'"([^"]*)" must (not )?validate ', message):
         field = junctor[1]

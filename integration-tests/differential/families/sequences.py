@@ -148,7 +148,7 @@ class Sequence:
         if answer.ok:
             self._refresh()
         elif subresource.plural == "eviction" and answer.status in (409, 422):
-            # The Go server marks the pod before it refuses the options (docs/reference/compatibility.md).
+            # The Go server marks the pod before it refuses the options (differential/README.md).
             raise Ended
 
     def _headers(self, suffix: str) -> dict[str, str]:

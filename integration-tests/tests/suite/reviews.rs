@@ -198,7 +198,7 @@ fn outcome(port: u16, review: &Review, number: usize, script: &Mutex<Script>) ->
     format!("{} {warnings:?} {}", reply.status, seen.split(" in scheme ").next().unwrap_or_default())
 }
 
-/// Returns whether two outcomes differ only as docs/reference/compatibility.md says of responses.
+/// Returns whether two outcomes differ only as differential/README.md says of responses.
 fn is_documented(ours: &str, go: &str) -> bool {
     let verdict = |outcome: &str| (outcome[..3].to_owned(), outcome.contains("seen"));
     let is_worded_apart = ours.contains("of type []uint8") || ours.contains("converting (v1.Status) to");

@@ -3,7 +3,7 @@ horizontalpodautoscalers:
 - &autoscaler
   api_version: autoscaling/v1
   kind: HorizontalPodAutoscaler
-  # The Go server mixes the metrics from before and after a mutation of this version (docs/reference/compatibility.md).
+  # The Go server mixes the metrics from before and after a mutation of this version (differential/README.md).
   is_mutable: false
   subresources: [status]
   required: {spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 5}}

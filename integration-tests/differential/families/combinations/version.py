@@ -76,7 +76,7 @@ class Version:
                 continue
             path = rng.choice(paths)
             value = rng.choices([rng.choice(choices[path]), NOTHING, None, True], [85, 11, 3, 1])[0]
-            # The Go server may store a custom resource's metadata undecoded (docs/reference/compatibility.md).
+            # The Go server may store a custom resource's metadata undecoded (differential/README.md).
             is_malformed = self.is_custom and path in METADATA and value in (None, True)
             changes[path] = NOTHING if is_malformed else value
         return changes
