@@ -33,6 +33,7 @@ mod read_only;
 mod restores;
 pub mod tally;
 mod usage;
+mod waiting_creates;
 mod watchers;
 
 pub use api::*;
@@ -45,3 +46,4 @@ pub use member_reader::MemberReader;
 pub use memory::Memory;
 pub use read_only::read_only;
 pub use restores::{RestoreGate, RestoreHold};
+pub use waiting_creates::on_waiting_create;

@@ -1,7 +1,7 @@
 //! Concurrency filter. Applies API Priority and Fairness or a simple in-flight request limit.
 
 use std::{
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -83,6 +83,19 @@ pub(super) async fn step(
         reply.pace = Some(pace);
     }
     Ok(())
+}
+
+/// Runs a handler, and frees its seat or permit if its create begins to wait for an etcd member. A level that was full
+/// of such creates would keep out everything else, including the renewals of Leases.
+pub(super) fn free_for_waiting_create<F: Future>(
+    admitted: &mut Option<Admitted>,
+    handler: Pin<&mut F>,
+) -> impl Future<Output = F::Output> {
+    storage::on_waiting_create(handler, move || {
+        if let Some(admitted) = admitted {
+            admitted.place = None;
+        }
+    })
 }
 
 impl Concurrency {

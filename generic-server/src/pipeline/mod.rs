@@ -140,6 +140,7 @@ impl Pipeline {
         let mut routed = |request: &Request, handler| recorder.routed(request, handler);
         let handler = pin!(self.front.dispatch(request, &mut routed));
         let handler = pin!(upload::enforce(reply.grants.upload.clone(), handler));
+        let handler = pin!(concurrency::free_for_waiting_create(&mut reply.admitted, handler));
         let served = reply.grants.unless_revoked(pin!(deadline::enforce(deadline, handler))).await;
         served.unwrap_or_else(|| Err(Status::unauthorized("Unauthorized"))).map_err(Stop::Status)
     }

@@ -1,6 +1,7 @@
 //! etcd in trouble: lost members, late and lost answers, restores, and exhausted limits.
 
 mod disagreement;
+mod waiting_creates;
 
 use std::{
     io::{Read, Write},

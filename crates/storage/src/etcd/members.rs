@@ -1,5 +1,6 @@
 //! The members of one cluster and their condition, and the choice of a member for each request.
 
+mod census;
 mod readers;
 mod unlisted;
 
@@ -109,6 +110,8 @@ pub(super) struct Members {
     vote: Mutex<Vote>,
     history: Mutex<Arc<History>>,
     turn: AtomicUsize,
+    /// When the latest census began that accounted for every member. It is locked while one is taken.
+    complete_census: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Members {
@@ -120,6 +123,7 @@ impl Members {
             cut_off: watch::Sender::new(false),
             history: Mutex::new(Arc::new(History::new(0))),
             turn: AtomicUsize::new(0),
+            complete_census: tokio::sync::Mutex::default(),
         }
     }
 

@@ -321,8 +321,8 @@ impl Shared {
         value: Option<&[u8]>,
         lease: i64,
     ) -> Result<Revision, Failure> {
-        let write = Write { members: &self.members, key, expected, value, lease };
-        write.run(self.options.timeout, self.closed.cancelled()).await
+        let write = Write { members: &self.members, options: &self.options, key, expected, value, lease };
+        write.run(self.closed.cancelled()).await
     }
 
     /// Returns a read's response and revision, and the link that it came from.

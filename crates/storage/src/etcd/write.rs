@@ -6,7 +6,8 @@
 //! - An update or a delete is sent again. Its condition names a revision that the key can never return to, so at most
 //!   one copy is applied.
 //! - A create is not sent again, since its condition holds anew once the key is deleted. It has succeeded if the key was
-//!   created with its value, which holds a unique ID.
+//!   created with its value, which holds a unique ID. Otherwise it waits for as long as a member may hold it back: a
+//!   client that is told of a failure repeats the create and may delete the object, which that member would bring back.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -15,21 +16,25 @@ use futures_util::future::{self, Either};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
+    EtcdOptions,
     convert::{Failure, failure, key_value, revision_of},
     members::{BACKOFF, Link, Members},
 };
-use crate::{Epoch, Error, KeyValue, Progress, Revision};
+use crate::{Epoch, Error, KeyValue, Progress, Revision, waiting_creates};
 
 /// How long a write in doubt may take to show up in a cluster that answers reads.
 const GRACE: Duration = Duration::from_secs(2);
 /// The pause between two reads that look for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The same for a create that has not shown up in that time. Many may wait at once.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How many versions of a key are read back to find the one that followed the expected one.
 const MAX_VERSIONS: usize = 16;
 
 /// A write to one key.
 pub(super) struct Write<'a> {
     pub(super) members: &'a Members,
+    pub(super) options: &'a EtcdOptions,
     pub(super) key: &'a str,
     /// The revision of the key's last write; 0 if the key must be absent.
     pub(super) expected: Revision,
@@ -46,8 +51,9 @@ enum Answer {
 }
 
 impl Write<'_> {
-    /// Performs the write, and gives up after `limit` or when `stop` completes.
-    pub(super) async fn run(&self, limit: Duration, stop: impl Future<Output = ()>) -> Result<Revision, Failure> {
+    /// Performs the write, and gives up after the store's timeout or when `stop` completes.
+    pub(super) async fn run(&self, stop: impl Future<Output = ()>) -> Result<Revision, Failure> {
+        let limit = self.options.timeout;
         let mut is_sent = false;
         let unfinished = tokio::select! {
             biased;
@@ -76,33 +82,44 @@ impl Write<'_> {
                 // The expected revision is from before a restore, and may now belong to another value.
                 return Ok(Answer::Conflict(self.read(None).await?));
             }
-            let (term, used) = (self.members.term(), [link.clone()]);
-            let mut first = pin!(self.send(&link));
             *is_sent = true;
-            let answer = tokio::select! {
-                biased;
-                answer = &mut first => Some(answer),
-                _ = self.members.better_than(&used) => None,
-                // A new leader may never hear of the write, and etcd would take seconds to report that.
-                () = self.members.term_after(term) => None,
-            };
-            let (first, why) = match answer {
-                Some(Err(Failure::NotApplied(_))) => {
-                    *is_sent = false;
-                    sleep(BACKOFF).await;
-                    continue;
+            let answer = match self.attempt(&link).await {
+                Err(Failure::Unknown(why)) if self.expected == 0 => {
+                    Box::pin(self.wait_out(&link)).await.ok_or(Failure::Unknown(why))
                 }
-                Some(Err(Failure::Unknown(why))) => {
-                    (Either::Left(future::ready(Err(Failure::Unknown(why.clone())))), why)
-                }
-                Some(answer) => return answer,
-                None => (Either::Right(first), "the etcd member or its leader was lost".to_owned()),
+                answer => answer,
             };
-            let settled = match self.expected {
-                0 => self.find(first).await,
-                _ => self.repeat(first, &link.history.epoch).await,
-            };
-            return settled.ok_or(Failure::Unknown(why));
+            if !matches!(answer, Err(Failure::NotApplied(_))) {
+                return answer;
+            }
+            *is_sent = false;
+            sleep(BACKOFF).await;
+        }
+    }
+
+    /// Sends the write to one member. If it is then in doubt, tries for a short time to settle it.
+    async fn attempt(&self, link: &Arc<Link>) -> Result<Answer, Failure> {
+        let (term, used) = (self.members.term(), [link.clone()]);
+        let mut first = pin!(self.send(link));
+        let answer = tokio::select! {
+            biased;
+            answer = &mut first => Some(answer),
+            _ = self.members.better_than(&used) => None,
+            // A new leader may never hear of the write, and etcd would take seconds to report that.
+            () = self.members.term_after(term) => None,
+        };
+        let (first, why) = match answer {
+            Some(Err(Failure::Unknown(why))) => (Either::Left(future::ready(Err(Failure::Unknown(why.clone())))), why),
+            Some(answer) => return answer,
+            None => (Either::Right(first), "the etcd member or its leader was lost".to_owned()),
+        };
+        if self.expected != 0 {
+            return self.repeat(first, &link.history.epoch).await.ok_or(Failure::Unknown(why));
+        }
+        tokio::select! {
+            biased;
+            late @ (Ok(_) | Err(Failure::NotApplied(_))) = first => late,
+            found = self.search() => found.ok_or(Failure::Unknown(why)),
         }
     }
 
@@ -128,31 +145,52 @@ impl Write<'_> {
         Ok(read.await?.0.take_kvs().pop().map(key_value).transpose()?)
     }
 
-    /// Settles a create in doubt, by the late answer to it or by finding its value.
-    async fn find(&self, first: impl Future<Output = Result<Answer, Failure>>) -> Option<Answer> {
-        let search = async {
-            let mut since = None;
+    /// Returns the answer to a create in doubt, if the key was created with its value.
+    async fn find(&self) -> Result<Option<Answer>, Failure> {
+        let created = match self.read(None).await? {
+            Some(kv) if kv.mod_revision != kv.create_revision => self.read(Some(kv.create_revision)).await?,
+            found => found,
+        };
+        Ok(created.filter(|kv| Some(&*kv.value) == self.value).map(|ours| Answer::Applied(ours.mod_revision)))
+    }
+
+    /// Looks for a create in doubt until the cluster has answered reads for [`GRACE`].
+    async fn search(&self) -> Option<Answer> {
+        let mut since = None;
+        loop {
+            let asked = Instant::now();
+            if let Some(found) = self.find().await.ok()? {
+                return Some(found);
+            }
+            if asked >= *since.get_or_insert_with(Instant::now) + GRACE {
+                return None;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until a create that was sent on `link` shows up, or no longer can. Its call has been cancelled, so it
+    /// holds no stream to a member that serves.
+    async fn wait_out(&self, link: &Link) -> Option<Answer> {
+        waiting_creates::begin();
+        let shown = async {
             loop {
-                let asked = Instant::now();
-                let created = match self.read(None).await.ok()? {
-                    Some(kv) if kv.mod_revision != kv.create_revision => {
-                        self.read(Some(kv.create_revision)).await.ok()?
-                    }
-                    found => found,
-                };
-                if let Some(ours) = created.filter(|kv| Some(&*kv.value) == self.value) {
-                    return Some(Answer::Applied(ours.mod_revision));
+                sleep(SLOW_POLL_INTERVAL).await;
+                if let Ok(Some(found)) = self.find().await {
+                    return found;
                 }
-                if asked >= *since.get_or_insert_with(Instant::now) + GRACE {
-                    return None;
-                }
-                sleep(POLL_INTERVAL).await;
             }
         };
+        let settled = async {
+            // The create may be stuck in this connection, even while its member answers on another. Any outcome of a
+            // later call shows that it has arrived, or that the connection has ended.
+            let _ = link.kv.clone().get(self.key, Some(GetOptions::new().with_count_only().with_serializable())).await;
+            self.members.all_accounted_for(self.options).await;
+            self.search().await
+        };
         tokio::select! {
-            biased;
-            Ok(answer) = first => Some(answer),
-            found = search => found,
+            found = shown => Some(found),
+            found = settled => found,
         }
     }
 

@@ -76,46 +76,64 @@ impl Members {
     }
 }
 
+/// What a member's address has answered.
+#[derive(PartialEq)]
+pub(super) enum Probed {
+    Up,
+    Leaderless,
+    /// Nothing listens there.
+    Refused,
+    Unknown(String),
+}
+
 /// Returns the first address at which a member is up, or else its first.
 pub(super) async fn probe_member(member: &Member, options: &EtcdOptions) -> (String, MemberHealth) {
     let name = format!("member {:x}", member.id());
     if member.client_urls().is_empty() {
         return (name, MemberHealth::Down("it was added, and has not started".to_owned()));
     }
+    let best = probe_addresses(member, options).await.into_iter().min_by_key(|(_, probed)| *probed != Probed::Up);
+    match best {
+        Some((address, Probed::Up)) => (address, MemberHealth::Up),
+        Some((address, Probed::Leaderless)) => (address, MemberHealth::Down("it has no leader".to_owned())),
+        Some((address, Probed::Refused)) => (address, MemberHealth::Down("it refuses connections".to_owned())),
+        Some((address, Probed::Unknown(why))) => (address, MemberHealth::Unknown(why)),
+        None => (name, MemberHealth::Unknown("it has no network address".to_owned())),
+    }
+}
+
+/// Probes each network address that a member advertises.
+pub(super) async fn probe_addresses(member: &Member, options: &EtcdOptions) -> Vec<(String, Probed)> {
     let mut probes = Vec::new();
     for url in member.client_urls() {
         // The path of a socket means something else on this machine.
         let Ok(address @ Address { place: Place::Tcp(..), .. }) = url.parse() else { continue };
         probes.push(async move {
             let probed = timeout(TIMEOUT, probe(member.id(), &address, options)).await;
-            let health = probed.unwrap_or_else(|_| MemberHealth::Unknown(format!("no answer in {TIMEOUT:?}")));
-            (address.to_string(), health)
+            (address.to_string(), probed.unwrap_or_else(|_| Probed::Unknown(format!("no answer in {TIMEOUT:?}"))))
         });
     }
-    let best = join_all(probes).await.into_iter().min_by_key(|(_, health)| *health != MemberHealth::Up);
-    best.unwrap_or_else(|| (name, MemberHealth::Unknown("it has no network address".to_owned())))
+    join_all(probes).await
 }
 
-async fn probe(id: u64, address: &Address, options: &EtcdOptions) -> MemberHealth {
+async fn probe(id: u64, address: &Address, options: &EtcdOptions) -> Probed {
     let dialers = match dialers(&EtcdOptions { servers: vec![address.to_string()], ..options.clone() }) {
         Ok(dialers) => dialers,
-        Err(error) => return MemberHealth::Unknown(error.to_string()),
+        Err(error) => return Probed::Unknown(error.to_string()),
     };
     let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
     let connection = match dialers[0].open().await {
         Ok(connection) => connection,
-        Err(error) if error.downcast_ref().is_some_and(is_refused) => {
-            return MemberHealth::Down("it refuses connections".to_owned());
-        }
+        Err(error) if error.downcast_ref().is_some_and(is_refused) => return Probed::Refused,
         // A firewall or a certificate may keep only this server out.
-        Err(error) => return MemberHealth::Unknown(root_cause(&*error)),
+        Err(error) => return Probed::Unknown(root_cause(&*error)),
     };
     match connection.leaderless.maintenance_client().status().await {
         Ok(status) if status.header().map(ResponseHeader::member_id) != Some(id) => {
-            MemberHealth::Unknown("another member answers at its address".to_owned())
+            Probed::Unknown("another member answers at its address".to_owned())
         }
-        Ok(status) if status.leader() == 0 => MemberHealth::Down("it has no leader".to_owned()),
-        Ok(_) => MemberHealth::Up,
-        Err(error) => MemberHealth::Unknown(Error::from(failure(error)).to_string()),
+        Ok(status) if status.leader() == 0 => Probed::Leaderless,
+        Ok(_) => Probed::Up,
+        Err(error) => Probed::Unknown(Error::from(failure(error)).to_string()),
     }
 }
