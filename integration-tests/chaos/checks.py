@@ -10,6 +10,7 @@ class Check(Enum):
     ORDER = "order"
     WATCH = "watch"
     DISAPPEARED = "disappeared"
+    RETURNED = "returned"
     DUPLICATE = "duplicate"
     FALSE_ANSWER = "false answer"
     STRAY_WRITE = "stray write"

@@ -18,6 +18,7 @@ from .lifecycles import Lifecycle
 from .linearizability import Action, Operation
 from .objects import CONFIG_MAPS, DEFINITIONS, WIDGETS
 from .registers import Registers
+from .returns import check_paused_leader
 from .workload import Context
 
 # A server counts as recovered once its requests have succeeded for this many seconds in a row.
@@ -47,6 +48,7 @@ class Nemesis:
             self.faults |= {
                 "lag": self._lag,
                 "lose-member": self._lose_member,
+                "pause-leader": self._pause_leader,
                 "stray-member": self._stray_member,
                 "compact": self._compact,
                 "etcd-rolling-restart": self._etcd_rolling_restart,
@@ -191,6 +193,12 @@ class Nemesis:
                 self._report.recoveries.append((f"{how}, {role}", seconds))
                 if seconds >= RECOVERY_TIMEOUT:
                     self._report.violation(Check.AVAILABILITY, f"no recovery in {seconds:.0f} s: {how}, {role}")
+
+    def _pause_leader(self) -> None:
+        """Pauses the leader for longer than clients need to create and delete an object through the other members."""
+        leader = max(self._deployment.members, key=EtcdMember.leads)
+        self._report.log(f"FAULT stop {leader.name}")
+        check_paused_leader(leader, [server.endpoint for server in self._deployment.ours], self._report)
 
     def _recovery(self, server: ApiServer, since: float) -> float:
         """Returns the seconds until writes, gets and consistent lists all succeed, each within a second."""
