@@ -3,20 +3,22 @@
 
 use std::{
     error::Error as _,
+    future::poll_fn,
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Mutex, Weak},
     task::{Context, Poll},
     time::Duration,
 };
 
 use etcd_client::{BalancedChannelBuilder, Channel, Client, ConnectOptions};
 use http::{Request, Response, Uri, uri};
-use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper::client::conn::http2::{self, Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use net::{Dial, Stream};
 use rustls::ClientConfig;
+use thread_safe::lock;
 use tokio::{
     net::{TcpSocket, TcpStream, UnixStream},
     sync::mpsc::{self, Sender},
@@ -46,6 +48,10 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 /// The maximum size of a response's headers, which hold gRPC's error messages (same as Go's gRPC client).
 const MAX_HEADER_LIST: u32 = 16 << 20;
 
+/// Sends gRPC requests on one connection.
+pub(super) type Transport = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
+type Driver = http2::Connection<TokioIo<Coalesced<Box<dyn Stream>>>, Body, TokioExecutor>;
+
 /// The way to one member.
 pub(super) struct Dialer {
     pub(super) address: Address,
@@ -63,10 +69,20 @@ pub(super) struct Connection {
     /// The same connection, for calls that a member should answer even without a leader.
     pub(super) leaderless: Client,
     /// The same connection, for calls that the client library cannot make.
-    pub(super) transport: BoxCloneSyncService<Request<Body>, Response<Body>, Status>,
+    pub(super) transport: Transport,
     /// Cancelled once the connection takes no new requests. Those in flight may still complete.
     pub(super) closed: CancellationToken,
     tls: Option<Arc<ClientConfig>>,
+    /// Only the driver knows the member's settings. Its task owns it.
+    driver: Weak<Mutex<Driver>>,
+}
+
+impl Connection {
+    /// Returns how many streams the member allows at once, which is known once it has answered a request. It is 0 if
+    /// the connection is closed.
+    pub(super) fn stream_limit(&self) -> usize {
+        self.driver.upgrade().map_or(0, |driver| lock(&driver).current_max_send_streams())
+    }
 }
 
 impl Dialer {
@@ -90,9 +106,11 @@ impl Dialer {
             .await?;
         let closed = CancellationToken::new();
         let closing = closed.clone().drop_guard();
+        let running = Arc::new(Mutex::new(driver));
+        let driver = Arc::downgrade(&running);
         tokio::spawn(async move {
             // Requests report the error.
-            let _ = driver.await;
+            let _ = poll_fn(move |context| Pin::new(&mut *lock(&running)).poll(context)).await;
             drop(closing);
         });
         let scheme = if tls.is_some() { uri::Scheme::HTTPS } else { uri::Scheme::HTTP };
@@ -109,7 +127,7 @@ impl Dialer {
         let options = ConnectOptions::new().with_require_leader(true);
         let channel = Opened(Channel::Custom(service), endpoints);
         let client = Client::connect_with_balanced_channel(["http://etcd"], Some(options), channel).await?;
-        Ok(Connection { client, leaderless, transport, closed, tls })
+        Ok(Connection { client, leaderless, transport, closed, tls, driver })
     }
 
     /// Returns whether the client certificate or the CA has changed since a connection was opened.

@@ -25,6 +25,7 @@ use super::{
     dial::Connection,
     history::History,
     vote::{Identity, Verdict, Vote},
+    watch_slots::WatchSlots,
 };
 use crate::{Error, Guarantees, Progress};
 
@@ -45,6 +46,7 @@ pub(super) struct Link {
     pub(super) guarantees: Guarantees,
     /// Whether the member has answered that it has no `RangeStream`.
     pub(super) lacks_range_stream: AtomicBool,
+    pub(super) watch_slots: WatchSlots,
 }
 
 /// What the latest probe says about a member.

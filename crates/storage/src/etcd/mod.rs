@@ -1,4 +1,4 @@
-//! The etcd backend: one client for all resources and one connection per member.
+//! The etcd backend: one client for all resources, and one connection per member unless its watches need more.
 //!
 //! Keys are stored exactly as given, so that this server and the Go one can share an etcd. Requests have the forms that
 //! the Go server uses, which SQL gateways such as kine understand, and all but the compactor's stay under the prefix.
@@ -23,6 +23,7 @@ mod tls;
 mod traced;
 mod vote;
 mod watch;
+mod watch_slots;
 mod watch_stream;
 mod write;
 
@@ -160,7 +161,7 @@ impl Etcd {
             tasks: TaskTracker::new(),
             options,
         });
-        for (member, dialer) in dialers.into_iter().enumerate() {
+        for (member, dialer) in dialers.into_iter().map(Arc::new).enumerate() {
             let name = format!("etcd-monitor {}", dialer.address);
             let monitor = Monitor { members: shared.members.clone(), member, dialer, key: shared.health_key.clone() };
             shared.spawn(async move { supervise(name, || monitor.run()).await });

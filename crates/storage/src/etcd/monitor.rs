@@ -14,6 +14,7 @@ use super::{
     members::{BACKOFF, Condition, Link, Members, guarantees_of},
     progress,
     vote::Identity,
+    watch_slots::WatchSlots,
 };
 use crate::Error;
 
@@ -36,7 +37,7 @@ pub(super) struct Monitor {
     pub(super) members: Arc<Members>,
     /// The member's position in `members`.
     pub(super) member: usize,
-    pub(super) dialer: Dialer,
+    pub(super) dialer: Arc<Dialer>,
     /// The key that probes read.
     pub(super) key: String,
 }
@@ -122,7 +123,8 @@ impl Monitor {
             let identity = identity_of(&answer, peers.as_deref().unwrap_or_default());
             if self.members.admit(self.member, identity, &history, contradiction.as_deref(), asked) {
                 history.saw(answer.header());
-                let link = Link { connection, kv, history, guarantees, lacks_range_stream: false.into() };
+                let watch_slots = WatchSlots::new(&connection, self.dialer.clone(), self.key.clone());
+                let link = Link { connection, kv, history, guarantees, lacks_range_stream: false.into(), watch_slots };
                 return Ok((Arc::new(link), term_of(&answer)));
             }
             if !history.epoch.is_over() {

@@ -254,7 +254,8 @@ impl Feed {
 /// Opens a stream with one watch, and waits until a member has accepted it.
 async fn start(shared: &Shared, create: &Create) -> Result<Stream, Error> {
     let opened = shared.call(|link| async move {
-        let (watch, first) = WatchStream::open(&link.connection, create.clone()).await?;
+        let slot = link.watch_slots.take(&link).await?;
+        let (watch, first) = WatchStream::open(slot, create.clone()).await?;
         Ok(Stream { link, watch, first })
     });
     let (stream, _) = opened.await?;

@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 
 use super::{
     convert::{Failure, failure},
-    dial::Connection,
+    watch_slots::Slot,
 };
 use crate::{Event, KeyValue, Revision};
 
@@ -141,22 +141,23 @@ pub(super) struct WatchStream {
     requests: mpsc::Sender<WatchRequest>,
     responses: Streaming<Response>,
     held: Held,
+    _slot: Slot,
 }
 
 impl WatchStream {
     /// Opens a stream. Returns it with its first response, which tells whether the watch was accepted.
-    pub(super) async fn open(connection: &Connection, create: Create) -> Result<(Self, Option<Response>), Status> {
+    pub(super) async fn open(slot: Slot, create: Create) -> Result<(Self, Option<Response>), Status> {
         let (requests, mut queued) = mpsc::channel(WAITING);
         requests.try_send(WatchRequest { create: Some(create), progress: None }).expect("the channel is new");
         let mut request = Request::new(futures_util::stream::poll_fn(move |cx| queued.poll_recv(cx)));
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-        let mut grpc = Grpc::new(connection.transport.clone()).max_decoding_message_size(MAX_BYTES);
+        let mut grpc = Grpc::new(slot.transport.clone()).max_decoding_message_size(MAX_BYTES);
         grpc.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         let mut responses = grpc.streaming(request, path, ProstCodec::default()).await?.into_inner();
         let (first, mut held): (Option<Response>, _) = (responses.message().await?, Held::default());
         let first = first.and_then(|first| held.complete(first));
-        Ok((WatchStream { requests, responses, held }, first))
+        Ok((WatchStream { requests, responses, held, _slot: slot }, first))
     }
 
     /// Returns the next response, whose events are whole revisions, or `None` at the end. Cancel safe.

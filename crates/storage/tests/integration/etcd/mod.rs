@@ -7,6 +7,7 @@ mod kine;
 mod lists;
 mod proxy;
 mod server;
+mod stream_limit;
 
 use std::{
     sync::{

@@ -1,6 +1,9 @@
 //! A TCP proxy that can be disconnected.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicU16, Ordering},
+};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
@@ -10,6 +13,8 @@ use tokio::{
 
 pub(crate) struct Proxy {
     port: u16,
+    /// The port that new connections lead to.
+    target: Arc<AtomicU16>,
     /// `None` while disconnected.
     connections: Arc<Mutex<Option<JoinSet<()>>>>,
 }
@@ -19,10 +24,16 @@ impl Proxy {
     pub(crate) async fn start(to: u16) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connections = Arc::new(Mutex::new(Some(JoinSet::new())));
-        let proxy = Proxy { port: listener.local_addr().unwrap().port(), connections: connections.clone() };
+        let target = Arc::new(AtomicU16::new(to));
+        let proxy = Proxy {
+            port: listener.local_addr().unwrap().port(),
+            target: target.clone(),
+            connections: connections.clone(),
+        };
         tokio::spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
                 if let Some(connections) = connections.lock().unwrap().as_mut() {
+                    let to = target.load(Ordering::SeqCst);
                     connections.spawn(async move {
                         let Ok(mut server) = TcpStream::connect(("127.0.0.1", to)).await else { return };
                         let _ = copy_bidirectional(&mut client, &mut server).await; // either side may reset
@@ -36,6 +47,11 @@ impl Proxy {
     /// Returns the proxy's URL.
     pub(crate) fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
+    }
+
+    /// Sends new connections to another local port.
+    pub(crate) fn redirect(&self, to: u16) {
+        self.target.store(to, Ordering::SeqCst);
     }
 
     /// Rejects new connections, and waits until the open ones are closed.

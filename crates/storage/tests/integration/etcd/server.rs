@@ -49,6 +49,13 @@ impl Server {
         cluster(1).await.remove(0)
     }
 
+    /// Starts a single server with further arguments.
+    pub(crate) async fn start_with(arguments: &[String]) -> Server {
+        let mut server = start("http", 1, arguments).remove(0);
+        server.ready().await;
+        server
+    }
+
     /// Starts a single server that requires client certificates.
     pub(crate) async fn start_with_tls(certificates: &Certificates) -> Server {
         let path = |path: &Path| path.to_str().unwrap().to_owned();
