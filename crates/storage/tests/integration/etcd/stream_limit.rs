@@ -28,7 +28,11 @@ async fn watches_leave_streams_for_requests() {
     let store = connect(&server.url()).await;
     let watches = watches(&store, 5 * STREAMS).await;
     create(&*store, "/a/1", "").await;
-    assert!(!store.status().is_failing);
+    for (recorder, _watch) in &watches {
+        recorder.events(1).await;
+    }
+    // A member whose probes starve is dialed anew, and its watches move.
+    assert_eq!(server.watch_messages().await, watches.len() as u64, "each watch was opened once");
     server.kill().await;
     server.restart().await;
     create_in_the_end(&store, "/a/2").await;
