@@ -1,5 +1,6 @@
 //! The members of one cluster and their condition, and the choice of a member for each request.
 
+mod census;
 mod readers;
 mod unlisted;
 
@@ -24,6 +25,7 @@ use super::{
     dial::Connection,
     history::History,
     vote::{Identity, Verdict, Vote},
+    watch_slots::WatchSlots,
 };
 use crate::{Error, Guarantees, Progress};
 
@@ -44,6 +46,7 @@ pub(super) struct Link {
     pub(super) guarantees: Guarantees,
     /// Whether the member has answered that it has no `RangeStream`.
     pub(super) lacks_range_stream: AtomicBool,
+    pub(super) watch_slots: WatchSlots,
 }
 
 /// What the latest probe says about a member.
@@ -109,6 +112,8 @@ pub(super) struct Members {
     vote: Mutex<Vote>,
     history: Mutex<Arc<History>>,
     turn: AtomicUsize,
+    /// When the latest census began that accounted for every member. It is locked while one is taken.
+    complete_census: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Members {
@@ -120,6 +125,7 @@ impl Members {
             cut_off: watch::Sender::new(false),
             history: Mutex::new(Arc::new(History::new(0))),
             turn: AtomicUsize::new(0),
+            complete_census: tokio::sync::Mutex::default(),
         }
     }
 
