@@ -136,7 +136,12 @@ impl ParamRef {
         let is_stored = matches!(source, ParamSource::Stored(_));
         if is_stored && objects.is_empty() && (self.deny || self.selector.is_none()) {
             // Another server may have just created them.
-            objects = self.select(registry, &registry.current().await.map_err(ParamError::Unavailable)?, namespace)?;
+            if self.selector.is_none() {
+                objects.extend(registry.current_object(namespace, &self.name).await.map_err(ParamError::Unavailable)?);
+            } else {
+                let current = registry.current().await.map_err(ParamError::Unavailable)?;
+                objects = self.select(registry, &current, namespace)?;
+            }
         }
         if objects.is_empty() && self.deny {
             let why = "no params found for policy binding with `Deny` parameterNotFoundAction";

@@ -296,6 +296,12 @@ pub trait Store: Send + Sync + 'static {
     /// Requests a prompt [`Sink::progress`] on the watches of this prefix (etcd's RequestProgress).
     async fn request_progress(&self, prefix: &str) -> Result<(), Error>;
 
+    /// Returns whether the store has ever answered a progress request. etcd's gRPC proxy drops them, and a cache that
+    /// waits in vain behind it may well be current.
+    fn answers_progress(&self) -> bool {
+        false
+    }
+
     /// Returns whether [`Store::range`] uses etcd's `RangeStream`.
     fn streams_ranges(&self) -> bool {
         false

@@ -178,6 +178,10 @@ impl<L: Layer> Store for L {
         self.inner().request_progress(prefix).await
     }
 
+    fn answers_progress(&self) -> bool {
+        self.inner().answers_progress()
+    }
+
     fn streams_ranges(&self) -> bool {
         self.inner().streams_ranges()
     }

@@ -54,7 +54,7 @@ impl<T> Parsed<T> {
         if is_latest || !known.is_empty() || asked().get(namespace).is_some_and(|at| at.elapsed() < ASKED_FOR) {
             return Ok(known);
         }
-        let stored = self.lister.current().await;
+        let stored = self.lister.current_in(namespace).await;
         {
             let mut asked = asked();
             if asked.len() >= MAX_ASKED {
@@ -82,7 +82,7 @@ impl<T> Parsed<T> {
     /// # Errors
     /// 503 or similar if the store is unavailable.
     pub(super) async fn fresh(&self, namespace: &str) -> Result<Vec<Arc<T>>, Status> {
-        self.all_of(namespace, &self.lister.current().await?)
+        self.all_of(namespace, &self.lister.current_in(namespace).await?)
     }
 
     fn all_of(&self, namespace: &str, snapshot: &Snapshot) -> Result<Vec<Arc<T>>, Status> {

@@ -45,8 +45,13 @@ impl Freshness {
     }
 
     async fn get(self, lister: &Lister, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
-        let snapshot = self.read(lister).await?;
-        snapshot.get(&lister.key(namespace, name)).map(|entry| lister.readable(entry).cloned()).transpose()
+        match self {
+            Freshness::Cached => {
+                let snapshot = lister.synced().await?;
+                snapshot.get(&lister.key(namespace, name)).map(|entry| lister.readable(entry).cloned()).transpose()
+            }
+            Freshness::Current => lister.current_object(namespace, name).await,
+        }
     }
 }
 

@@ -1,20 +1,28 @@
 //! Tests decisions on a server whose caches lag behind the store: what another server has just written is not missing.
 
 #[allow(dead_code, reason = "shared with other tests")]
-use std::sync::Arc;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
+use admission::RestMapper;
 use apimachinery::{
     Value,
     codec::json,
     meta::GvrRef,
     request::{RequestInfo, resource_info},
 };
-use auth::{Attributes, Authorizer, SystemMasters, User};
-use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
-use registry::{Backing, Listers, RegistrySettings, StoredForm};
+use auth::{Attributes, Authorizer, Decision, SystemMasters, User};
+use kube_core::{
+    admission::{PluginContext, PluginOptions, build_plugin},
+    groups::rbac::Rbac,
+    node_authorizer::NodeAuthorizer,
+};
+use registry::{Backing, Listers, Registry, RegistrySettings, StoredForm, admission::OwnChain};
 use storage::{Expect, Memory, Store};
 
-use crate::late::Late;
+use crate::{late::Late, writes::write};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -52,15 +60,39 @@ impl Lagging {
         self.memory.put(&lister.key(namespace, name), bytes, Expect::Absent, None).await.expect("stored");
     }
 
-    async fn may_read_secret(&self, user: &User, name: &str) -> bool {
+    async fn decide(&self, user: &User, plural: &str, name: &str) -> Decision {
         let nodes = NodeAuthorizer::new(&self.listers, &RegistrySettings::default().features);
         let chain = SystemMasters(vec![Arc::new(nodes), Arc::new(Rbac::new(&self.listers))]);
-        let get = resource_info("get", GvrRef::new("", "v1", "secrets"));
+        let get = resource_info("get", GvrRef::new("", "v1", plural));
         let info = RequestInfo { namespace: "team".into(), name: name.into(), ..get };
-        let decision = chain.authorize(&Attributes { user, info: &info }).await;
-        assert_eq!(decision.error, None);
-        decision.is_allowed()
+        chain.authorize(&Attributes { user, info: &info }).await
     }
+
+    /// Checks a grant that the caches lack. It is undecided while they lag, and holds if they catch up in time.
+    async fn check_new_grant(&self, user: &User, secret: &str) {
+        for name in [secret, "other"] {
+            let status = self.decide(user, "secrets", name).await.retry_status();
+            assert_eq!(status.map(|status| status.code), Some(503), "{name}");
+        }
+        let catch_up = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.store.release();
+        };
+        let (granted, other, ()) =
+            tokio::join!(self.decide(user, "secrets", secret), self.decide(user, "secrets", "other"), catch_up);
+        assert!(granted.is_allowed());
+        assert_eq!((other.is_allowed(), other.error), (false, None));
+        assert_eq!(self.store_reads(), 0);
+    }
+
+    /// Returns how many lists have read the store.
+    fn store_reads(&self) -> u64 {
+        self.listers.values().map(|lister| lister.cache().metrics().store_reads).sum()
+    }
+}
+
+fn node() -> User {
+    User { name: "system:node:n1".into(), groups: vec!["system:nodes".into()], ..User::default() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -71,17 +103,41 @@ async fn new_binding_is_honored() {
     let binding = r#"{"roleRef":{"kind":"Role","name":"reader"},"subjects":[{"kind":"User","name":"bob"}]}"#;
     server.put((GROUP, "rolebindings"), "reader", binding).await;
     let bob = User { name: "bob".into(), ..User::default() };
-    assert!(server.may_read_secret(&bob, "shared").await);
-    assert!(!server.may_read_secret(&bob, "other").await);
+    server.check_new_grant(&bob, "shared").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn node_reads_secret_of_new_pod() {
     let server = Lagging::start().await;
     server.put(("", "pods"), "web", r#"{"spec":{"nodeName":"n1","imagePullSecrets":[{"name":"pull"}]}}"#).await;
-    let node = User { name: "system:node:n1".into(), groups: vec!["system:nodes".into()], ..User::default() };
-    assert!(server.may_read_secret(&node, "pull").await);
-    assert!(!server.may_read_secret(&node, "other").await);
+    server.check_new_grant(&node(), "pull").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_reads_new_pod_by_its_key() {
+    let server = Lagging::start().await;
+    server.put(("", "pods"), "web", r#"{"spec":{"nodeName":"n1"}}"#).await;
+    assert!(server.decide(&node(), "pods", "web").await.is_allowed());
+    assert_eq!(server.store_reads(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_limit_range_is_enforced() {
+    let server = Lagging::start().await;
+    let limits = r#"{"spec":{"limits":[{"type":"PersistentVolumeClaim","max":{"storage":"1"}}]}}"#;
+    server.put(("", "limitranges"), "small", limits).await;
+    let authorizer: Arc<dyn Authorizer> = Arc::new(SystemMasters(Vec::new()));
+    let (tables, options) = (RestMapper(Vec::new()), PluginOptions::default());
+    let context = PluginContext::new(&server.listers, OwnChain(Weak::new()), &authorizer, &tables, &options);
+    let plugin = build_plugin("LimitRanger", &context).expect("a plugin");
+    let claims = Registry::new(server.listers.of("", "persistentvolumeclaims").clone(), plugin);
+    let claim = r#"{"kind":"PersistentVolumeClaim","apiVersion":"v1","metadata":{"name":"large","namespace":"team"},
+        "spec":{"accessModes":["ReadWriteOnce"],"volumeMode":"Filesystem","resources":{"requests":{"storage":"2"}}}}"#;
+    let created = write(&claims, false, async |write| {
+        write.namespace = "team";
+        claims.create(write, json::decode(claim.as_bytes()).expect("JSON")).await
+    });
+    assert_eq!(created.await.err().map(|status| status.code), Some(403));
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,7 +40,7 @@ fn config_map(name: &str, key: &str, value: &str) -> Value {
 }
 
 /// Runs a write as a client.
-async fn write<T>(registry: &Registry, dry_run: bool, run: impl AsyncFnOnce(&mut Write<'_>) -> T) -> T {
+pub(crate) async fn write<T>(registry: &Registry, dry_run: bool, run: impl AsyncFnOnce(&mut Write<'_>) -> T) -> T {
     let options = WriteOptions { dry_run, field_manager: "test".into(), ..WriteOptions::default() };
     let (user, mut warnings) = (User::anonymous(), Vec::new());
     let row = registry.row.clone();

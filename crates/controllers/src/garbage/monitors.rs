@@ -59,7 +59,7 @@ struct Monitor {
 impl Monitor {
     /// Returns whether the cache has caught up with the store.
     async fn is_current(&self) -> bool {
-        // This read falls back to the store, whereas the graph follows the cache.
+        // This read may fall back to the store, whereas the graph follows the cache.
         let cache = self.kind.lister.cache();
         cache.read(ReadAt::Latest).await.is_ok_and(|read| read.revision() <= cache.revision())
     }

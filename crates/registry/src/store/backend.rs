@@ -123,7 +123,7 @@ impl Backend for Stored {
     }
 
     async fn for_each(&self, lister: &Lister, namespace: &str, visit: &mut Visitor<'_>) -> Result<(), Status> {
-        let snapshot = lister.current().await?;
+        let snapshot = lister.current_in(namespace).await?;
         lister.objects(&snapshot, namespace).try_for_each(|object| visit(lister.decode(&object?.json())?))
     }
 

@@ -259,9 +259,22 @@ impl Lister {
         self.cache().synced_in_time().await.map_err(|error| self.unknown(error))
     }
 
-    /// Returns a state that includes every write acknowledged before the call, by any server.
+    /// Returns a state that includes every write acknowledged before the call, by any server. Fails while the
+    /// cache lags, so prefer [`Lister::current_in`] or [`Lister::current_object`] for a few objects.
     pub async fn current(&self) -> Result<Snapshot, Status> {
         self.confirmed(self.cache().read(ReadAt::Latest)).await
+    }
+
+    /// Like [`Lister::current`], for the objects in a namespace, or all if it is empty. Others may be missing or older.
+    /// It is a list, and reads them from the store while the cache lags.
+    pub async fn current_in(&self, namespace: &str) -> Result<Snapshot, Status> {
+        self.confirmed(self.cache().read_prefix(ReadAt::Latest, &self.namespace_prefix(namespace), 0)).await
+    }
+
+    /// Like [`Lister::current`], for one object, which is read from the store if the cache may be behind.
+    pub async fn current_object(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+        let entry = self.confirmed(self.cache().get(&self.key(namespace, name), ReadAt::Latest)).await?;
+        entry.map(|entry| self.readable(&entry).cloned()).transpose()
     }
 
     /// Returns a snapshot's objects in a namespace, or all of them if it is empty. Unreadable ones are errors.
@@ -286,6 +299,7 @@ impl Lister {
 
     async fn confirmed<T>(&self, read: impl Future<Output = Result<T, CacheError>>) -> Result<T, Status> {
         match Box::pin(tokio::time::timeout(CONFIRM_TIMEOUT, read)).await {
+            Ok(Err(CacheError::TooLarge { .. })) => Err(self.unknown("the watch cache lags behind the store")),
             Ok(read) => read.map_err(|error| self.unknown(error)),
             Err(_) => Err(self.unknown("the store did not answer in time")),
         }

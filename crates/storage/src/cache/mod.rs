@@ -19,6 +19,7 @@ mod consistency;
 mod converted;
 mod delta;
 mod encodings;
+mod fallback;
 mod follow;
 mod history;
 mod index;

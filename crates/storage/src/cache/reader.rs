@@ -16,6 +16,7 @@ use super::{
     CacheOptions, FoundBy, Metrics,
     comparison::Listed,
     encodings::FormId,
+    fallback::NextWholeRead,
     history::History,
     listing::{Listing, READING_BYTES},
     object::{CacheEntry, Decode, Object},
@@ -94,9 +95,10 @@ pub struct Cache {
     /// A limit of one read at a time that may build a second tree of the whole resource.
     pub(super) whole_reads: Semaphore,
     pub(super) part_reads: Semaphore,
+    pub(super) next_whole_read: NextWholeRead,
 }
 
-thread_safe::prove!(Cache { shared, store, asking, history, keeper, whole_reads, part_reads });
+thread_safe::prove!(Cache { shared, store, asking, history, keeper, whole_reads, part_reads, next_whole_read });
 
 impl Cache {
     /// Starts a cache of the keys under `prefix` (which ends in `/`). Returns immediately; use [`Cache::ready`] to wait
@@ -112,6 +114,7 @@ impl Cache {
             keeper,
             whole_reads: Semaphore::new(1),
             part_reads: Semaphore::new(READING_BYTES),
+            next_whole_read: NextWholeRead::default(),
         })
     }
 
@@ -138,13 +141,16 @@ impl Cache {
     }
 
     /// Returns a snapshot; see [`ReadAt`]. Waits (at most [`CacheOptions::patience`]) only if the cache is behind or
-    /// not ready. If it is still not ready, reads from the store, since only watches require the cache.
+    /// not ready. If it is still not ready, reads from the store, since only watches require the cache. If it
+    /// still lags behind a store that [answers progress requests](Store::answers_progress), the latest state is
+    /// [`CacheError::TooLarge`].
     pub async fn read(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         self.join_parts(self.read_for(at, None).await?).await
     }
 
     /// Like [`Cache::read`], for a list of the keys that start with `prefix`, in pages of `limit` (0 for no limit).
     /// Other keys in the snapshot may be missing, or older than its revision. That saves an old etcd dozens of messages.
+    /// If the cache lags, the listed keys are read from the store.
     pub async fn read_prefix(&self, at: ReadAt, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
         self.join_parts(self.list(at, prefix, None, limit).await?).await
     }
@@ -398,14 +404,7 @@ impl Cache {
                 if let Some(delivered) = self.delivered() {
                     return Ok(Listing::cached(self.known(Some(delivered))));
                 }
-                match Box::pin(self.catch_up(listed)).await {
-                    // The feed is lagging, so read from the store directly.
-                    Err(CacheError::TooLarge { .. }) if listed.is_none_or(|listed| listed.falls_back) => {
-                        *from_store = true;
-                        self.read_from_store(None, listed).await
-                    }
-                    done => done.map(Listing::cached),
-                }
+                self.read_latest(listed, from_store).await
             }
         }
     }

@@ -186,8 +186,7 @@ impl Cache {
         scope: window::Scope,
     ) -> Result<(Snapshot, Revision, Seat, Epoch), CacheError> {
         let read_at = match start {
-            Start::After(_) => ReadAt::Any,
-            Start::Now => ReadAt::Latest,
+            Start::After(_) | Start::Now => ReadAt::Any,
             Start::Initial(at) => at,
         };
         // The caller's revision is from before any restore that happens during the waits below.
@@ -201,6 +200,10 @@ impl Cache {
             let snapshot = self.read_cached(read_at).await?;
             let after = match start {
                 Start::After(revision) => revision,
+                // As upstream, it needs only the store's revision, and is silent until the cache has passed that.
+                Start::Now if !self.is_current() => {
+                    self.asking.revision(&*self.store).await.map_err(CacheError::Store)?.max(snapshot.revision())
+                }
                 Start::Now | Start::Initial(_) => snapshot.revision(),
             };
             match self.shared.window.join(scope.clone(), after) {

@@ -457,6 +457,10 @@ impl Store for Etcd {
         Ok(())
     }
 
+    fn answers_progress(&self) -> bool {
+        self.shared.progress.is_answered()
+    }
+
     fn streams_ranges(&self) -> bool {
         self.streams_ranges.load(Relaxed) && self.shared.members.all_stream_ranges()
     }

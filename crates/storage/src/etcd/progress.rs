@@ -1,6 +1,12 @@
 //! Progress requests: how a watch learns that it has all events up to a revision.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use etcd_client::Client;
 use thread_safe::WeakMap;
@@ -45,19 +51,32 @@ fn is_exact(version: &str) -> bool {
 /// Progress request signals for watches, by key prefix. (Requesting progress on all watches whenever one cache waits
 /// would dominate the server's load.)
 #[derive(Default)]
-pub(super) struct Prompts(WeakMap<Box<str>, Notify>);
+pub(super) struct Prompts {
+    by_prefix: WeakMap<Box<str>, Notify>,
+    is_answered: AtomicBool,
+}
 
 impl Prompts {
     /// Returns the signal for a new watch on `prefix`.
     pub(super) fn of(&self, prefix: &str) -> Arc<Notify> {
-        self.0.get_or_insert_with(prefix.into(), Notify::new)
+        self.by_prefix.get_or_insert_with(prefix.into(), Notify::new)
     }
 
     /// Requests progress for the watches on a prefix.
     pub(super) fn ask(&self, prefix: &str) {
-        if let Some(prompt) = self.0.get(prefix) {
+        if let Some(prompt) = self.by_prefix.get(prefix) {
             prompt.notify_waiters();
         }
+    }
+
+    /// Records that etcd has answered a request.
+    pub(super) fn saw_answer(&self) {
+        self.is_answered.store(true, Relaxed);
+    }
+
+    /// Returns whether etcd has ever answered a request.
+    pub(super) fn is_answered(&self) -> bool {
+        self.is_answered.load(Relaxed)
     }
 }
 

@@ -28,6 +28,9 @@ const SETTLED: Duration = Duration::from_millis(500);
 const FULL_BATCH: usize = 1000;
 /// How often a watch requests progress unasked, so that its position is not compacted by the time it has to resume.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// When a new watch asks whether etcd answers progress requests at all, so that this is known before the first lag. etcd
+/// ignores a watch that has yet to catch up.
+const FIRST_REQUEST: Duration = Duration::from_secs(1);
 /// How long etcd may take to end a watch of compacted history.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The watch ID in responses to progress requests.
@@ -150,10 +153,12 @@ impl Feed {
         }
         let (prompt, mut lagged, mut asking) = (self.prompt.clone(), Instant::now(), Asking::default());
         let (mut asked, mut refresh) = (pin!(prompt.notified()), pin!(sleep(REFRESH_INTERVAL)));
+        let mut probe = pin!(sleep(FIRST_REQUEST));
         loop {
             let must_ask = tokio::select! {
                 response = watch.next() => match response {
                     Ok(Some(response)) if response.watch_id == ASKED && !response.canceled => {
+                        self.shared.progress.saw_answer();
                         let revision = self.history.saw_revision(response.revision());
                         self.skip_own_writes();
                         let after = self.watcher.after;
@@ -194,6 +199,10 @@ impl Feed {
                 () = &mut asked => {
                     asked.set(prompt.notified());
                     !self.skip_own_writes() && asking.begin(Instant::now())
+                }
+                () = &mut probe, if !self.shared.progress.is_answered() => {
+                    probe.set(sleep(REFRESH_INTERVAL));
+                    !self.shared.progress.is_answered()
                 }
                 () = &mut refresh => {
                     refresh.set(sleep(REFRESH_INTERVAL));

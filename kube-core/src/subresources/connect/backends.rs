@@ -53,7 +53,7 @@ pub(super) async fn of_slices(
 ) -> Result<Vec<Backend>, Status> {
     let own = outlets.services.get_value("default", "kubernetes").await.unwrap_or_default();
     let primary = own.get("spec").and_then(|spec| items(spec, &["ipFamilies"]).first());
-    let (snapshot, mut backends) = (outlets.slices.current().await?, Vec::new());
+    let (snapshot, mut backends) = (outlets.slices.current_in(namespace).await?, Vec::new());
     let slices = outlets.slices.objects(&snapshot, namespace).flatten();
     for slice in slices.filter(|slice| slice.labels().get("kubernetes.io/service-name") == Some(name)) {
         let slice = outlets.slices.decode(&slice.json())?;

@@ -72,6 +72,13 @@ impl Late {
         }
     }
 
+    /// Delivers the held changes, and later ones as they come.
+    pub(crate) fn release(&self) {
+        let mut feeds = self.feeds.lock().expect("sound");
+        feeds.is_held = false;
+        feeds.held.drain(..).for_each(|(sink, events)| sink.apply(&events));
+    }
+
     /// Makes all caches load again, and keeps them from finishing.
     pub(crate) fn stall_in_reload(&self) {
         let mut feeds = self.feeds.lock().expect("sound");
@@ -127,6 +134,10 @@ impl Store for Late {
 
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
         self.memory.request_progress(prefix).await
+    }
+
+    fn answers_progress(&self) -> bool {
+        true
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {

@@ -8,6 +8,7 @@ mod embedded;
 mod feed;
 mod guarantees;
 mod history;
+mod lag;
 mod listing;
 mod model;
 mod panics;

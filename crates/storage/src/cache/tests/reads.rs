@@ -187,7 +187,7 @@ async fn a_store_that_cannot_tell_what_it_delivered_is_asked_and_waited_for() {
     assert!(cache.latest().revision() < elsewhere);
     assert_eq!(cache.read(ReadAt::Latest).await.unwrap().revision(), elsewhere);
 
-    // If events are late, reads fall back to the store; single-key reads do so immediately.
+    // If events are late, lists fall back to the store; single-key reads do so immediately.
     remote.hold();
     let held = put(&*remote, "a/x", "l f 2").await;
     let key = format!("{PREFIX}a/x");
@@ -201,7 +201,7 @@ async fn a_store_that_cannot_tell_what_it_delivered_is_asked_and_waited_for() {
     assert_eq!((known.map(|entry| entry.revision()), is_latest), (Some(snapshot.revision()), false));
     assert!(matches!(cache.read_prefix_without_fallback(PREFIX, 0).await, Err(CacheError::TooLarge { .. })));
     assert_eq!(cache.skipped_fallbacks(), 1);
-    let late = cache.read(ReadAt::Latest).await.unwrap();
+    let late = cache.read_prefix(ReadAt::Latest, PREFIX, 0).await.unwrap();
     assert_eq!((show(&late), late.revision()), ("a/x=2".to_owned(), held));
     let error = cache.read(ReadAt::NotOlderThan(held)).await.unwrap_err();
     assert!(matches!(error, CacheError::TooLarge { asked, current } if (asked, current) == (held, elsewhere)));

@@ -20,6 +20,8 @@ pub(super) struct Remote {
     refuse_ranges: AtomicBool,
     refuse_watches: AtomicBool,
     pub(super) ranges_panic: AtomicBool,
+    /// Whether progress requests get no answer, as behind etcd's gRPC proxy.
+    pub(super) drops_progress: AtomicBool,
     /// The bytes in the values of each range of keys.
     pub(super) key_ranges: Mutex<Vec<usize>>,
     /// The keys in those ranges, including the ones beyond their limits.
@@ -110,6 +112,7 @@ impl Remote {
             refuse_ranges: AtomicBool::new(false),
             refuse_watches: AtomicBool::new(false),
             ranges_panic: AtomicBool::new(false),
+            drops_progress: AtomicBool::new(false),
             key_ranges: Mutex::default(),
             visited_keys: AtomicUsize::new(0),
             members: Mutex::new(vec![Condition::Intact]),
@@ -230,7 +233,11 @@ impl Store for Remote {
 
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
         self.questions[1].fetch_add(1, Ordering::SeqCst);
-        self.memory.request_progress(prefix).await
+        if self.answers_progress() { self.memory.request_progress(prefix).await } else { Ok(()) }
+    }
+
+    fn answers_progress(&self) -> bool {
+        !self.drops_progress.load(Ordering::SeqCst)
     }
 
     fn epoch(&self) -> Epoch {

@@ -111,6 +111,22 @@ async fn list_equals_etcd() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd"]
+async fn progress_is_tried_before_a_read_needs_it() {
+    let server = Server::start().await;
+    let etcd = connect(&server.url()).await;
+    assert!(!etcd.answers_progress());
+    let _cache = start(etcd.clone()).await;
+    let answered = async {
+        while !etcd.answers_progress() {
+            write(&*etcd, "/b/1", false).await;
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(50), answered).await.expect("etcd is asked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn list_after_write_takes_few_messages() {
     const ROUNDS: u64 = 10;
     let server = Server::start().await;

@@ -223,7 +223,7 @@ impl Eviction {
 
     /// Returns the budgets that match a pod. A missing or invalid selector matches nothing.
     async fn budgets_of(&self, namespace: &str, pod: &Value) -> Result<Vec<Value>, Status> {
-        let snapshot = self.budgets.current().await?;
+        let snapshot = self.budgets.current_in(namespace).await?;
         let mut covering = Vec::new();
         for object in self.budgets.objects(&snapshot, namespace) {
             let object = object?;
