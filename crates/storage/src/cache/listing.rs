@@ -18,10 +18,10 @@ use crate::{Epoch, Error, KeyValue, Range, Revision};
 
 /// The most stored bytes in a part. Parts aim for half of it, since etcd sends a larger one in vain.
 const MAX_PART_BYTES: usize = 8 << 20;
-/// The bytes of the parts that the lists of one resource read from the store at a time.
+/// The expected bytes of the parts that the lists of one resource read from the store at a time.
 pub(super) const READING_BYTES: usize = 2 * MAX_PART_BYTES;
-/// The least that a part counts towards those.
-const SMALL_PART_BYTES: usize = 128 << 10;
+/// The least that a part counts towards those. It bounds the memory of parts that are larger than expected.
+const SMALL_PART_BYTES: usize = 1 << 20;
 /// The most keys in the first part, whose sizes are not known yet.
 const FIRST_PART: usize = 500;
 
@@ -139,8 +139,8 @@ impl Cache {
         let part = if listed.is_some_and(|listed| listed.is_one_key) {
             self.read_key(&mut scan).await?
         } else {
-            let max_bytes = self.room_for(&scan.next);
-            self.read_part(&mut scan, max_bytes).await?
+            let room = self.room_for(&scan.next);
+            self.read_part(&mut scan, room).await?
         };
         Ok(Listing { part, scan: Some(scan) })
     }
@@ -167,17 +167,19 @@ impl Cache {
         indexing.await.map_err(|_| CacheError::Stopped)
     }
 
-    /// Returns the most bytes for a first part, judging by the cached objects, so that small lists need not take turns.
+    /// Returns the likely bytes of a first part, judging by the cached objects, so that small lists need not take turns.
     fn room_for(&self, part: &Range) -> usize {
         let Ok(cached) = self.synced() else { return MAX_PART_BYTES };
         let objects = cached.range(&part.prefix, part.start.as_deref()).take(part.limit).filter_map(CacheEntry::object);
         (2 * objects.map(|object| object.json_len()).sum::<usize>()).clamp(SMALL_PART_BYTES, MAX_PART_BYTES)
     }
 
-    async fn read_part(&self, scan: &mut Scan, max_bytes: usize) -> Result<Snapshot, CacheError> {
-        let _turn = self.part_reads.acquire_many(max_bytes as u32).await.map_err(|_| CacheError::Stopped)?;
+    /// Reads the next part. It may exceed its `room`, since the cache lacks the sizes of objects that were deleted or
+    /// replaced, and etcd would send a part that is refused in vain.
+    async fn read_part(&self, scan: &mut Scan, room: usize) -> Result<Snapshot, CacheError> {
+        let _turn = self.part_reads.acquire_many(room as u32).await.map_err(|_| CacheError::Stopped)?;
         let (begun, asked) = (Instant::now(), scan.next.at);
-        let found = self.store.range_within(scan.next.clone(), max_bytes).await;
+        let found = self.store.range_within(scan.next.clone(), MAX_PART_BYTES).await;
         if let Some(latencies) = &self.shared.latencies {
             latencies.lists[usize::from(self.store.streams_ranges())].observe(begun.elapsed());
         }

@@ -143,3 +143,32 @@ async fn list_after_write_takes_few_messages() {
         assert!(sent < 5 * ROUNDS, "{sent} progress requests for {ROUNDS} writes to {key}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
+async fn past_pages_read_deleted_objects_once() {
+    const OBJECTS: usize = 20;
+    const BYTES: usize = 200_000;
+    let server = Server::start().await;
+    let etcd = connect(&server.url()).await;
+    let (keys, mut past) = ((0..OBJECTS).map(|n| format!("/a/{n:02}")), 0);
+    for key in keys.clone() {
+        past = Store::put(&*etcd, &key, vec![b'x'; BYTES].into(), Expect::Absent, None).await.unwrap();
+    }
+    for key in keys.clone() {
+        write(&*etcd, &key, true).await;
+    }
+    let cache = start(etcd).await;
+    let sent = || server.metric("etcd_network_client_grpc_sent_bytes_total");
+    let before = sent().await;
+    for first in keys.step_by(5) {
+        let mut listing = cache.list(ReadAt::Exact(past), "/a/", Some(&first), 5).await.unwrap();
+        let mut read = listing.part().len();
+        while read < 5 {
+            cache.advance(&mut listing).await.unwrap();
+            read += listing.part().len();
+        }
+    }
+    let copies = (sent().await - before) / (OBJECTS * BYTES) as f64;
+    assert!(copies < 1.1, "{copies}");
+}

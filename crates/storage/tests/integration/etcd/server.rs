@@ -70,11 +70,16 @@ impl Server {
 
     /// Returns the number of messages that the server has received on watch streams.
     pub(crate) async fn watch_messages(&self) -> u64 {
+        self.metric("grpc_server_msg_received_total{grpc_method=\"Watch\"").await as u64
+    }
+
+    /// Returns the value of the first series that starts with this text.
+    pub(crate) async fn metric(&self, series: &str) -> f64 {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         let mut text = String::new();
         stream.read_to_string(&mut text).await.unwrap();
-        let line = text.lines().find(|line| line.starts_with("grpc_server_msg_received_total{grpc_method=\"Watch\""));
+        let line = text.lines().find(|line| line.starts_with(series));
         line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     }
 
