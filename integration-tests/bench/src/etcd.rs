@@ -95,12 +95,21 @@ impl Etcd {
         self.members.iter().map(|member| member.port).collect()
     }
 
+    /// Returns the ports at which a server reaches the members.
+    pub(crate) fn client_ports(&self) -> Vec<u16> {
+        self.delay.as_ref().map_or_else(|| self.ports(), |delay| delay.ports.clone())
+    }
+
     /// Returns the flags with which a server uses this cluster.
     pub(crate) fn flags(&self) -> Vec<String> {
-        let ports = self.delay.as_ref().map_or_else(|| self.ports(), |delay| delay.ports.clone());
-        let urls: Vec<_> = ports.into_iter().map(|port| self.url(port)).collect();
         let tls = SERVER_TLS.into_iter().filter(|_| self.has_tls).map(str::to_owned);
-        tls.chain([format!("--etcd-servers={}", urls.join(","))]).collect()
+        tls.chain([self.servers_flag(&self.client_ports())]).collect()
+    }
+
+    /// Returns the flag that names the members at these ports.
+    pub(crate) fn servers_flag(&self, ports: &[u16]) -> String {
+        let urls: Vec<_> = ports.iter().map(|port| self.url(*port)).collect();
+        format!("--etcd-servers={}", urls.join(","))
     }
 
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {

@@ -30,7 +30,7 @@ bench neighbors [PART...]  Measures bystanders beside a greedy or slow party. By
                              embedded etcd go
 bench serial [PART...]     Measures the stores' threads and tasks. By default, all parts: writes etcd gets
 bench scale [PART...]      Runs a full-size cluster on one server. The parts use three replicas on etcd instead:
-                             replicas (that cluster with add-ons, drains and restarts)
+                             replicas (that cluster with add-ons, drains, restarts and a lagging replica)
                              concurrency (each kind of request alone, and with --in-flight at once)
 bench standalone [PART...] Measures starts, deletions and memory, each on a new server. By default, all parts:
                              start envtest idle namespace garbage fork large-fork objects history crds watches requests

@@ -2,10 +2,12 @@
 
 mod concurrency;
 mod informers;
+mod lag;
 mod open_loop;
 mod production;
 mod replicas;
 mod turnover;
+mod watch_gate;
 
 use std::{
     sync::atomic::Ordering::Relaxed,

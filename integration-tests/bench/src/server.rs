@@ -134,6 +134,10 @@ impl Server {
         [&self.process].into_iter().chain(&self.others)
     }
 
+    pub(crate) fn port_of(&self, replica: usize) -> u16 {
+        self.balancer.ports[replica]
+    }
+
     fn spawn(&self, replica: usize) -> Result<Process> {
         spawn(&self.target, &self.arguments, self.directory(), self.balancer.ports[replica])
     }
@@ -152,8 +156,21 @@ impl Server {
     /// Stops a replica and starts it again. Meanwhile, new connections go to the others. Returns the time from that
     /// start until it is ready.
     pub(crate) async fn restart_replica(&self, replica: usize) -> Result<Duration> {
+        self.restart_with(replica, &self.arguments).await
+    }
+
+    /// Like [`Server::restart_replica`], with proxies at these ports in the place of etcd's members.
+    pub(crate) async fn restart_replica_behind(&self, replica: usize, proxies: &[u16]) -> Result<Duration> {
+        let mut arguments = self.arguments.clone();
+        arguments.retain(|argument| !argument.starts_with("--etcd-servers="));
+        arguments.push(self.etcd().context("no etcd")?.servers_flag(proxies));
+        self.restart_with(replica, &arguments).await
+    }
+
+    async fn restart_with(&self, replica: usize, arguments: &[String]) -> Result<Duration> {
         self.balancer.set_unready(Some(replica));
-        self.replicas().nth(replica).context("no such replica")?.replace(|| self.spawn(replica)).await?;
+        let next = || spawn(&self.target, arguments, self.directory(), self.port_of(replica));
+        self.replicas().nth(replica).context("no such replica")?.replace(next).await?;
         let start = Instant::now();
         self.wait_until_ready(replica).await?;
         self.balancer.set_unready(None);

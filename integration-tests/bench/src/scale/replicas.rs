@@ -1,7 +1,7 @@
 //! `bench scale replicas`: three replicas on etcd, under all kinds of request at once, and through maintenance.
 
 use std::{
-    sync::atomic::Ordering::Relaxed,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -14,11 +14,11 @@ use tokio::time::{sleep, sleep_until};
 use super::{
     Load, Results, STEP, WRITES_PER_POD, fill,
     informers::Informers,
-    print_latencies,
+    lag, print_latencies,
     production::{self, AddOns, BUNDLE, KINDS},
 };
 use crate::{
-    client::Request,
+    client::{Client, Request},
     cluster::{Cluster, LEASES, NODES, PODS, namespace_of},
     objects::pod::Template,
     operation::WIDGETS,
@@ -56,6 +56,9 @@ pub(super) async fn run(options: &Options, report: &Report, webhook: &Webhook) -
         report.check("watchers", if wrong == 0 { Ok(()) } else { Err(anyhow!("{wrong} have a wrong state")) });
     }
     results.add("Reopening watches", take(counts));
+    drop(informers);
+    cluster.disconnect().await;
+    report.check("lag", lag::run(&cluster, options, &mut results).await);
     table(&["Measurement", "Result"], results.0);
     Ok(())
 }
@@ -63,10 +66,7 @@ pub(super) async fn run(options: &Options, report: &Report, webhook: &Webhook) -
 fn connect(cluster: &Cluster, add_ons: &AddOns<'_>, options: &Options) -> Informers {
     let mut informers = Informers::default();
     for (node, kubelet) in cluster.kubelets.iter().enumerate() {
-        for (collection, start) in cluster.watched_by(node).into_iter().take(options.node_watches) {
-            informers.add(&kubelet.client, collection, start);
-        }
-        informers.add(&kubelet.client, BUNDLE, Start::Objects);
+        add_node(&mut informers, cluster, node, &kubelet.client, options);
     }
     for collection in [PODS, NODES, LEASES] {
         informers.add(&cluster.controller_manager, collection, Start::Objects);
@@ -77,8 +77,22 @@ fn connect(cluster: &Cluster, add_ons: &AddOns<'_>, options: &Options) -> Inform
     informers
 }
 
+/// Opens the watches of one node.
+pub(super) fn add_node(
+    informers: &mut Informers,
+    cluster: &Cluster,
+    node: usize,
+    client: &Arc<Client>,
+    options: &Options,
+) {
+    for (collection, start) in cluster.watched_by(node).into_iter().take(options.node_watches) {
+        informers.add(client, collection, start);
+    }
+    informers.add(client, BUNDLE, Start::Objects);
+}
+
 /// Describes the attempts to watch that did not succeed, and counts from zero again.
-fn take(counts: &Counts) -> String {
+pub(super) fn take(counts: &Counts) -> String {
     let [failed, throttled, expired] =
         [counts.failed.take(), counts.throttled.swap(0, Relaxed), counts.expired.swap(0, Relaxed)].map(count);
     format!("{failed} attempts failed, {throttled} got 429, {expired} got 410")

@@ -114,7 +114,12 @@ fn replicas_keep_their_watchers_right() {
     let arguments = "scale replicas concurrency --nodes=3 --pods=90 --services=3 --seconds=2 --lease-rate=10 \
         --members=1 --pod-rate=10 --in-flight=2 --etcd-delay-ms=1 --flag=--shutdown-watch-termination-grace-period=0s";
     let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
-    for row in ["| Watchers with a wrong state | 0 of 18 |", "| Restart to ready |", "| Service create |"] {
+    for row in [
+        "| Watchers with a wrong state | 0 of 18 |",
+        "| Restart to ready |",
+        "MiB with the lag |",
+        "| Service create |",
+    ] {
         assert!(markdown.contains(row), "{row}: {markdown}");
     }
 }
