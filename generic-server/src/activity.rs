@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
@@ -18,8 +17,8 @@ use crate::unauthenticated::Guest;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(32);
 /// The timeout for idle connections. Go's clients keep theirs no longer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long a connection with no open requests lingers after the client is asked to disconnect.
-const LINGER: Duration = Duration::from_secs(1);
+/// How long a client that is asked to disconnect has after the last response (same as Go).
+pub(crate) const LINGER: Duration = Duration::from_secs(1);
 /// The margin added to the request timeout, so requests time out on their own first.
 const GRACE: Duration = Duration::from_secs(30);
 
@@ -30,37 +29,23 @@ pub(crate) struct Activity {
     changed: Notify,
     request_timeout: Duration,
     guest: Option<Guest>,
-    /// Shared with each [`Chunk`], so its reference count tells whether one is left.
-    unsent: Arc<()>,
-}
-
-/// A part of a response. hyper drops it once it is written, which can be long after it has dropped the body.
-struct Chunk {
-    data: Bytes,
-    _unsent: Arc<()>,
-}
-
-impl AsRef<[u8]> for Chunk {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
 }
 
 struct State {
-    /// The number of responses that are pending or not fully consumed.
+    /// The number of responses that are pending or not fully written.
     open: usize,
     /// How many of those are pending. Their handlers have deadlines of their own, unless they are long-running.
     pending: usize,
     /// How many are long-running: watches and streams.
     lasting: usize,
-    /// Whether it has carried a stream that its client may pause for any time, such as a log.
-    has_streamed: bool,
+    /// Whether the last response to end was long-running.
+    last_lasted: bool,
+    /// When the last response that is not long-running ended.
+    answered_at: Instant,
     /// What the connection expects while no response is open.
     waits: Waits,
     /// When a request last began, a response began or ended, or a head's first byte arrived.
     since: Instant,
-    /// When the last response that is not long-running was handed to the connection's buffers.
-    buffered_at: Option<Instant>,
     /// Whether no request has been seen since a head began.
     unseen: bool,
     /// The length of a body that is not known to have arrived, or `u64::MAX` if its end cannot be told. Bytes after its
@@ -78,8 +63,7 @@ enum Waits {
     Nothing,
 }
 
-/// A guard for a request whose response is not fully consumed. The response body holds it, and dropping it ends the
-/// request.
+/// A guard for a request whose response is not fully written. Dropping it ends the request.
 pub(crate) struct InUse {
     usage: Arc<Activity>,
     is_pending: bool,
@@ -92,24 +76,19 @@ impl Activity {
     pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
         // An HTTP/2 client may connect before it has a request to send.
         let waits = if http2 { Waits::Request } else { Waits::Head };
+        let now = Instant::now();
         let state = State {
             open: 0,
             pending: 0,
             lasting: 0,
-            has_streamed: false,
+            last_lasted: false,
+            answered_at: now,
             waits,
-            since: Instant::now(),
-            buffered_at: None,
+            since: now,
             unseen: true,
             body: None,
         };
-        Arc::new(Activity {
-            state: Mutex::new(state),
-            changed: Notify::new(),
-            request_timeout,
-            guest,
-            unsent: Arc::default(),
-        })
+        Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -134,8 +113,6 @@ impl Activity {
         let begins = state.open == 0 && state.waits == Waits::Request;
         if begins {
             (state.waits, state.since, state.unseen) = (Waits::Head, Instant::now(), true);
-            // An HTTP/1.1 client has read the last response before it sends the next request.
-            state.buffered_at = None;
         }
         begins
     }
@@ -184,35 +161,26 @@ impl Activity {
         }
     }
 
-    /// Restarts the idle timeout, and returns true, if the end of a paused stream may still be in the send buffers. The
-    /// connection must then be left to close by itself once they are empty.
-    pub(crate) fn extend_for_stream(&self) -> bool {
-        let mut state = self.state();
-        let extends = state.has_streamed && state.waits == Waits::Request;
-        if extends {
-            state.since = Instant::now();
-        }
-        extends
+    /// Restarts the current timeout.
+    pub(crate) fn touch(&self) {
+        self.state().since = Instant::now();
     }
 
-    /// Returns whether the client still has time to read a response whose end may be in the send buffers.
-    pub(crate) fn may_be_reading(&self) -> bool {
-        self.state().buffered_at.is_some_and(|at| at.elapsed() < self.request_timeout + GRACE)
-    }
-
-    /// Returns whether hyper may still hold a part of a response. Long-running ones that are still open do not count.
-    pub(crate) fn has_unsent(&self) -> bool {
+    /// Returns whether no response has been open since that time.
+    pub(crate) fn is_idle_since(&self, time: Instant) -> bool {
         let state = self.state();
-        Arc::strong_count(&self.unsent) > 1 || (state.has_streamed && state.lasting == 0)
+        state.open == 0 && state.since <= time
     }
 
-    /// Waits until only long-running responses are open, and the others have left the buffers.
-    pub(crate) async fn only_streams(&self, is_sending: impl Fn() -> bool) {
+    /// Waits until the connection is kept only by long-running responses, or by the end of one.
+    pub(crate) async fn only_streams(&self) {
         let has_only_streams = || {
             let state = self.state();
-            state.lasting > 0 && state.open == state.lasting && state.since.elapsed() >= LINGER
+            (state.lasting > 0 || state.last_lasted)
+                && state.open == state.lasting
+                && state.answered_at.elapsed() >= LINGER
         };
-        while !has_only_streams() || is_sending() {
+        while !has_only_streams() {
             tokio::time::sleep(LINGER).await;
         }
     }
@@ -222,6 +190,8 @@ impl Activity {
         loop {
             match self.deadline(told) {
                 Some(at) if at <= Instant::now() => return self.state().open == 0,
+                // The end of a response makes the deadline earlier, and wakes nobody.
+                Some(at) if told.is_some() => sleep_until(at.min(Instant::now() + LINGER)).await,
                 Some(at) => sleep_until(at).await,
                 None => self.changed.notified().await,
             }
@@ -235,16 +205,6 @@ impl InUse {
         let mut state = self.usage.state();
         state.pending -= usize::from(std::mem::take(&mut self.is_pending));
         state.since = Instant::now();
-    }
-
-    /// Counts a part of the response as unsent until it is dropped, unless the response is long-running.
-    pub(crate) fn track(&self, data: Bytes) -> Bytes {
-        if self.lasts { data } else { Bytes::from_owner(Chunk { data, _unsent: Arc::clone(&self.usage.unsent) }) }
-    }
-
-    /// Marks the response as a stream that its client may pause for any time.
-    pub(crate) fn streams(&self) {
-        self.usage.state().has_streamed = true;
     }
 
     /// Marks the response as long-running, keeping the connection in use until it ends.
@@ -263,8 +223,9 @@ impl Drop for InUse {
         state.pending -= usize::from(self.is_pending);
         state.lasting -= usize::from(self.lasts);
         state.since = Instant::now();
+        state.last_lasted = self.lasts;
         if !self.lasts {
-            state.buffered_at = Some(state.since);
+            state.answered_at = state.since;
         }
         if state.waits == Waits::Head {
             state.waits = Waits::Request;
@@ -328,24 +289,13 @@ mod tests {
         let usage = Activity::new(true, TIMEOUT, None);
         let (mut watch, list) = (usage.begin(), usage.begin());
         watch.lasts();
-        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams(|| false)).await.is_err());
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_err());
         drop(list);
-        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams(|| false)).await.is_ok());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn buffered_response_has_the_request_timeout() {
-        let usage = Activity::new(false, TIMEOUT, None);
-        usage.begin().lasts();
-        assert!(!usage.may_be_reading(), "a watch");
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_ok());
+        drop(watch);
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_ok(), "the end of a stream");
         drop(usage.begin());
-        assert!(usage.may_be_reading());
-        tokio::time::sleep(TIMEOUT + GRACE).await;
-        assert!(!usage.may_be_reading(), "too late");
-        drop(usage.begin());
-        assert!(usage.read() && !usage.may_be_reading(), "a head has its own timeout");
-        usage.begin().lasts();
-        assert!(!usage.may_be_reading(), "a watch after a list");
+        assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_err(), "the end of a list");
     }
 
     #[tokio::test(start_paused = true)]

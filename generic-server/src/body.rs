@@ -20,8 +20,6 @@ use futures_util::Stream;
 use http_body::{Frame, SizeHint};
 pub use piece::{Piece, PieceWriter};
 
-use crate::activity::InUse;
-
 /// An error that aborts a body. The status line has already been sent, so the connection (HTTP/1.1) or stream (HTTP/2)
 /// is reset.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -42,8 +40,6 @@ const LINE_FEED: Bytes = Bytes::from_static(b"\n");
 #[derive(Default)]
 pub struct Body {
     kind: Kind,
-    /// A guard that keeps the connection in use while the body exists.
-    in_use: Option<InUse>,
     /// Request state held until the body has been sent.
     _kept: Option<Box<dyn Any + Send>>,
     observer: Option<Box<dyn Observer>>,
@@ -82,13 +78,7 @@ impl Kind {
 
 impl Body {
     fn of(kind: Kind) -> Self {
-        Self { kind, in_use: None, _kept: None, observer: None }
-    }
-
-    /// Keeps a connection in use until the body is fully consumed or dropped.
-    #[must_use]
-    pub(crate) fn used_by(self, in_use: InUse) -> Self {
-        Self { in_use: Some(in_use), ..self }
+        Self { kind, _kept: None, observer: None }
     }
 
     /// Creates an empty body.
@@ -172,8 +162,8 @@ impl Body {
     /// Compresses the body as it is consumed. A proxied body is left unchanged.
     #[must_use]
     pub fn gzip(self) -> Self {
-        let Body { kind, in_use, _kept, observer } = self;
-        Self { in_use, _kept, observer, ..Self::gzipped(kind) }
+        let Body { kind, _kept, observer } = self;
+        Self { _kept, observer, ..Self::gzipped(kind) }
     }
 
     fn gzipped(kind: Kind) -> Self {
@@ -315,10 +305,7 @@ impl http_body::Body for Body {
             (Poll::Ready(Some(Err(_))), observer) => observer.take().into_iter().for_each(Observer::aborted),
             _ => {}
         }
-        match &self.in_use {
-            Some(in_use) => next.map_ok(|frame| frame.map_data(|data| in_use.track(data))),
-            None => next,
-        }
+        next
     }
 
     fn is_end_stream(&self) -> bool {

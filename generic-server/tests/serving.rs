@@ -26,6 +26,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::P
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
+    time::Instant,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -704,6 +705,9 @@ async fn late_response_waits_for_its_reader_only_if_it_is_a_stream() {
     }
 }
 
+const PING: u8 = 6;
+const ACK: u8 = 1;
+
 async fn send_frame(client: &mut TlsStream<TcpStream>, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> bool {
     let frame = [&Header::new(payload.len(), kind, flags, stream).encode(), payload].concat();
     client.write_all(&frame).await.is_ok() && client.flush().await.is_ok()
@@ -747,11 +751,91 @@ async fn client_that_ignores_goaway_is_closed() {
     assert_eq!(server.lifecycle.open_connections(), 0);
 }
 
+/// Answers pings, and returns the time until the server closes its side.
+async fn time_to_close(client: &mut TlsStream<TcpStream>) -> Duration {
+    let begun = Instant::now();
+    while let Some((header, payload)) = read_frame(client).await {
+        if header.kind == PING {
+            assert!(send_frame(client, PING, ACK, 0, &payload).await);
+        }
+    }
+    begun.elapsed()
+}
+
+#[tokio::test]
+async fn client_has_a_second_after_goaway() {
+    let authority = Authority::new("ca");
+    let options = ConnectionOptions { goaway_chance: 1.0, ..ConnectionOptions::default() };
+    let server = start(authority.options(), options, ShutdownOptions::default(), describe);
+    let mut client = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    send_get(&mut client).await;
+    assert!(time_to_close(&mut client).await >= Duration::from_secs(1));
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_idle_client_only_if_it_announces_its_close() {
+    let authority = Authority::new("ca");
+    for announces in [false, true] {
+        let server = start(authority.options(), ConnectionOptions::default(), ShutdownOptions::default(), describe);
+        let mut client = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+        send_get(&mut client).await;
+        while read_frame(&mut client).await.expect("a frame").0.kind != DATA {}
+        let read = async {
+            while read_frame(&mut client).await.expect("a frame").0.kind != GOAWAY {}
+            assert!(!announces || send_frame(&mut client, GOAWAY, 0, 0, &[0; 8]).await);
+            time_to_close(&mut client).await
+        };
+        let ((), waited) = tokio::join!(server.lifecycle.shutdown(), read);
+        assert_eq!(waited >= Duration::from_millis(900), announces, "{waited:?}");
+    }
+}
+
+/// Shuts the server down in skipped time, and returns how long that took.
+async fn time_to_stop(server: &Server) -> Duration {
+    let (begun, lifecycle) = (Instant::now(), server.lifecycle.clone());
+    let shutdown = tokio::spawn(async move { lifecycle.shutdown().await });
+    while !shutdown.is_finished() {
+        skip(Duration::from_millis(50)).await;
+    }
+    begun.elapsed()
+}
+
+#[tokio::test]
+async fn shutdown_closes_silent_sockets() {
+    let authority = Authority::new("ca");
+    let server = start(authority.options(), ConnectionOptions::default(), ShutdownOptions::default(), describe);
+    let _silent = TcpStream::connect(server.address).await.expect("connects");
+    let mut in_handshake = TcpStream::connect(server.address).await.expect("connects");
+    in_handshake.write_all(&[22, 3, 1]).await.expect("written");
+    let _without_preface = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    let client = Client { alpn: b"http/1.1", ..Client::default() };
+    let mut in_head = client.connect(&server, &authority.certificate).await.expect("connects");
+    in_head.write_all(b"GET / HT").await.expect("written");
+    assert!(time_to_stop(&server).await < Duration::from_secs(5));
+}
+
+#[tokio::test]
+async fn shutdown_cuts_paused_stream_after_recent_response() {
+    let log_or_get = |request: Request<Incoming>| async move {
+        if request.uri().path() != "/log" {
+            return describe(request).await;
+        }
+        let mut log = buffered(request).await;
+        log.extensions_mut().insert(Lasting);
+        log
+    };
+    let authority = Authority::new("ca");
+    let server = start(authority.options(), ConnectionOptions::default(), ShutdownOptions::default(), log_or_get);
+    let stream = Client::default().connect(&server, &authority.certificate).await.expect("connects");
+    let mut client = with_small_window(stream).await;
+    text(client.send_request(get("/")).await.expect("a response")).await;
+    let _log = client.send_request(get("/log")).await.expect("a response");
+    assert!(time_to_stop(&server).await < Duration::from_secs(5));
+}
+
 #[tokio::test]
 async fn window_updates_after_goaway_cause_no_reset() {
     const SIZE: usize = 8 << 20;
-    const PING: u8 = 6;
-    const ACK: u8 = 1;
     let large = |_: Request<Incoming>| async {
         let chunks = std::iter::repeat_n(Bytes::from(vec![0; 1 << 16]), SIZE >> 16).map(Ok::<_, std::io::Error>);
         Response::new(Body::stream(futures_util::stream::iter(chunks)))

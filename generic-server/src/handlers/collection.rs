@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use apimachinery::meta::status::Status;
 use async_trait::async_trait;
-use futures_util::StreamExt as _;
 use registry::{Lister, external::External, read_error};
 use storage::cache::{CacheError, Start, WatchEvent, WatchOptions, Watcher};
 
@@ -110,6 +109,15 @@ impl Feed {
     /// Returns whether the cache has initial events that it has not handed out.
     pub(super) fn is_in_initial_state(&self) -> bool {
         matches!(self, Feed::Cache(watcher) if watcher.is_in_initial_state())
+    }
+
+    /// Returns whether the event that was just read belongs to the initial state, or marks its end.
+    pub(super) fn is_initial(&self, event: &WatchEvent) -> bool {
+        match (self, event) {
+            (Feed::External(events), _) => events.is_in_initial_state(),
+            (Feed::Cache(_), WatchEvent::Object { change, .. }) => change.is_none(),
+            (Feed::Cache(_), WatchEvent::Bookmark { initial_events_end, .. }) => *initial_events_end,
+        }
     }
 
     /// Returns the next event. A failure has a status if the client must be told.

@@ -1,6 +1,7 @@
 //! GET with `watch`: streams changes to a collection.
 
 mod encode;
+mod replaced;
 
 use std::{
     convert::Infallible,
@@ -43,11 +44,12 @@ use crate::{
     response,
     response::Response,
     table::TableEntry,
-    transport::{Lifecycle, OnStall},
+    transport::Lifecycle,
     watch_seat::WatchSeat,
 };
 
 const TOO_SLOW: &str = "the client read them too slowly";
+const SHUTTING_DOWN: &str = "the server is shutting down";
 
 /// Serves the request.
 #[boxed::future]
@@ -108,7 +110,6 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let (entry, lister) = (target.entry.clone(), target.registry.lister().clone());
     let stalled = CancellationToken::new();
     let is_websocket = is_websocket(&target.request.headers);
-    let timeout = watch.timeout;
     let frames = Frames {
         view: Arc::new(view),
         entry,
@@ -118,6 +119,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         revision: 0,
         failed: false,
         stalled: stalled.clone(),
+        lifecycle: target.request.extensions.get::<Lifecycle>().cloned(),
         has_feed_failed: false,
         is_websocket,
     };
@@ -128,7 +130,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let opened = collection.watch((&target, &*frames.view), &options.selection, (start, watch));
     let feed = span.within(pin!(opened)).await?;
     drop(span);
-    let on_stall = on_stall(frames.lister.clone(), timeout, stalled);
+    let is_replaced = is_replaced(frames.lister.clone());
     let events = match feed {
         Ok(feed) if frames.view.webhook_version().is_some() => {
             Ok(in_own_task(events(feed, frames, &target.request, listing)))
@@ -136,27 +138,20 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         Ok(feed) => Ok(events(feed, frames, &target.request, listing)),
         Err(status) => Err(frames.status(&status)),
     };
+    let events = events.map(|events| replaced::guard(events, is_replaced, stalled));
     if is_websocket {
         let events = events.unwrap_or_else(|error| stream::iter([error]).boxed());
-        return websocket::watch(&mut target.request, events, media, on_stall);
+        return websocket::watch(&mut target.request, events, media);
     }
     let body = events.map_or_else(Body::full, |events| Body::stream(events.map(Ok::<_, Infallible>)));
-    let mut response = response::bytes(StatusCode::OK, content_type, body);
-    response.extensions_mut().insert(on_stall);
+    let response = response::bytes(StatusCode::OK, content_type, body);
     Ok(if may_compress { compress::watch_list(&target.request, response) } else { response })
 }
 
-/// Lets a client pause until its watch times out, or its cache is replaced or listed again. The watch then keeps a whole
-/// old state in memory, which no budget counts.
-fn on_stall(lister: Arc<Lister>, timeout: Option<Duration>, cancel: CancellationToken) -> OnStall {
-    let begun = Instant::now();
+/// Returns a test of whether the watch's cache has been replaced or listed again.
+fn is_replaced(lister: Arc<Lister>) -> impl Fn() -> bool {
     let listed_at = lister.cache().listed_at();
-    let is_overdue = move || {
-        timeout.is_some_and(|timeout| begun.elapsed() >= timeout)
-            || is_outdated(&lister)
-            || lister.cache().listed_at() != listed_at
-    };
-    OnStall { is_overdue: Arc::new(is_overdue), cancel: Some(cancel) }
+    move || is_outdated(&lister) || lister.cache().listed_at() != listed_at
 }
 
 /// Returns whether the schema has been replaced, so that it would prune the fields which the new one adds.
@@ -223,7 +218,7 @@ fn in_own_task(mut events: BoxStream<'static, Bytes>) -> BoxStream<'static, Byte
     .boxed()
 }
 
-/// Streams the encoded events, until the watch ends, its client stalls or the server shuts down.
+/// Streams the encoded events, until the watch ends or the server shuts down.
 fn events(
     watcher: Feed,
     frames: Frames,
@@ -233,7 +228,7 @@ fn events(
     let metrics = request.extensions.get::<Arc<Metrics>>();
     let counted = metrics.map(|metrics| metrics.watches.of(&frames.entry.row, listing));
     // Register once per watch, not per event, because registering with the token takes its lock.
-    let mut server_ends: Pin<Box<dyn Future<Output = ()> + Send>> = match request.extensions.get::<Lifecycle>() {
+    let mut server_ends: Pin<Box<dyn Future<Output = ()> + Send>> = match &frames.lifecycle {
         Some(lifecycle) => Box::pin(lifecycle.stream_end()),
         None => Box::pin(std::future::pending()),
     };
@@ -258,17 +253,13 @@ fn events(
                 // Polled only when there is nothing to send, not for every event in a burst.
                 () = &mut server_ends => None,
             };
-            // The initial state is sent whole, since a client cannot resume within it.
-            let is_initial = matches!(
-                next,
-                Some(Ok(
-                    WatchEvent::Object { change: None, .. } | WatchEvent::Bookmark { initial_events_end: true, .. }
-                ))
-            );
+            // A client cannot resume within the initial state, so it gets all of it or an error.
+            let is_initial = matches!(&next, Some(Ok(event)) if watcher.feed.is_initial(event));
             frames.has_feed_failed = matches!(next, Some(Err(_)));
             let is_stalled = frames.stalled.is_cancelled();
             let event = match next {
                 Some(Ok(_)) if is_stalled && is_initial => break (frames.incomplete(TOO_SLOW), false),
+                Some(Ok(_)) if is_initial && frames.is_stopping() => break (frames.incomplete(SHUTTING_DOWN), false),
                 Some(Ok(event)) if shows && !is_stalled && (is_initial || !is_outdated(&frames.lister)) => event,
                 Some(Err(_)) if watcher.feed.is_in_initial_state() => break (frames.incomplete(TOO_SLOW), false),
                 Some(Err(Some(status))) => {
@@ -329,8 +320,9 @@ struct Frames {
     revision: u64,
     /// Whether an event failed to render. The client has been notified, and the watch ends.
     failed: bool,
-    /// Canceled if the watch is overdue, and its client has stopped reading.
+    /// Canceled if the client has not read the watch to its end, long after its cache was replaced.
     stalled: CancellationToken,
+    lifecycle: Option<Lifecycle>,
     /// Whether the feed has ended the watch, which it counts itself.
     has_feed_failed: bool,
     is_websocket: bool,
@@ -345,6 +337,10 @@ impl Drop for Frames {
 }
 
 impl Frames {
+    fn is_stopping(&self) -> bool {
+        self.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.end_streams().is_cancelled())
+    }
+
     /// Ends the watch within its initial events. A client that resumed from its last event would miss objects.
     ///
     /// Most clients start over after a 410, but the official Python client resumes, so a 500 comes first and makes it

@@ -1,7 +1,5 @@
 //! Watches over WebSockets: each event is a message.
 
-use std::pin::pin;
-
 use apimachinery::{
     codec::Media,
     meta::{go_url::GoUrl, status::Status},
@@ -14,21 +12,13 @@ use streaming::{
     websocket::{Handshake, Refusal, asked_protocols},
 };
 
-use crate::{
-    body::Body,
-    proxy::upgrade::switch,
-    request::Request,
-    response::Response,
-    transport::{OnStall, Progress},
-};
+use crate::{body::Body, proxy::upgrade::switch, request::Request, response::Response, transport::Lifecycle};
 
-/// Sends each watch event as a message: text for JSON, otherwise binary. Closes the connection if the watch is
-/// overdue and its client stalls.
+/// Sends each watch event as a message: text for JSON, otherwise binary.
 pub(super) fn watch(
     request: &mut Request,
     events: BoxStream<'static, Bytes>,
     media: Media,
-    on_stall: OnStall,
 ) -> Result<Response, Status> {
     let handshake = match handshake(request) {
         Ok(handshake) => handshake,
@@ -39,18 +29,13 @@ pub(super) fn watch(
     // A WebSocket message needs no length prefix.
     let skipped = if media == Media::Protobuf { LENGTH } else { 0 };
     let events = Events { events, skipped };
+    let lifecycle = request.extensions.get::<Lifecycle>();
+    // A shutdown waits for the last events, as it does for those of other watches.
+    let awaited = lifecycle.map(Lifecycle::track_connection);
+    let overdue = lifecycle.map(|lifecycle| lifecycle.streams_overdue().child_token()).unwrap_or_default();
     switch(request, handshake.answer(protocol.as_deref()), move |client| async move {
-        let progress = Progress::default();
-        // It outlives the cancellation, so that the events see why they are dropped.
-        let sending = pin!(reader::messages(progress.of_writes(client), encoding, events));
-        tokio::select! {
-            () = sending => {}
-            () = progress.stalled(&on_stall) => {
-                if let Some(token) = &on_stall.cancel {
-                    token.cancel();
-                }
-            }
-        }
+        overdue.run_until_cancelled(reader::messages(client, encoding, events)).await;
+        drop(awaited);
     })
 }
 

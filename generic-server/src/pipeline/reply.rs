@@ -1,9 +1,6 @@
 //! What the pipeline adds to every response, whoever made it: warnings, compression and headers.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use apimachinery::{Str, codec::Media, meta::status::Status, request::Verb};
 use authn::TokenNotes;
@@ -17,11 +14,8 @@ use crate::{
     pace::{Pace, Requester},
     request::Request,
     response::{self, NO_CACHE, Response},
-    transport::{Lasting, OnStall},
+    transport::Lasting,
 };
-
-/// The timeout that is assumed for a proxied watch without `timeoutSeconds`: the longest that upstream picks by default.
-const PROXIED_WATCH_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// What the response needs to know of its request, which the chain consumes, and of the steps.
 pub(super) struct Reply {
@@ -50,8 +44,7 @@ pub(super) struct Reply {
     pub(super) pace: Option<Pace>,
     /// The access that the request depends on.
     pub(super) grants: Grants,
-    /// The timeout, if the request is a watch.
-    watch_timeout: Option<Duration>,
+    is_watch: bool,
 }
 
 impl Reply {
@@ -75,7 +68,7 @@ impl Reply {
             requester: Requester::default(),
             pace: None,
             grants: Grants::default(),
-            watch_timeout: (request.info.verb == Verb::Watch).then(|| watch_timeout(request)),
+            is_watch: request.info.verb == Verb::Watch,
         }
     }
 
@@ -94,9 +87,6 @@ impl Reply {
     pub(super) fn complete(&self, mut response: Response, cors: Option<&Cors>) -> Response {
         if self.lasts {
             response.extensions_mut().insert(Lasting);
-        }
-        if let Some(timeout) = self.watch_timeout {
-            response.extensions_mut().get_or_insert_with(|| OnStall::abort_after(timeout));
         }
         if self.has_extra_space {
             response = response::add_warnings(response, &[authenticate::EXTRA_SPACE.to_owned()]);
@@ -128,19 +118,12 @@ impl Reply {
     /// Makes the body hold the request's seat or permit until it is sent or times out, and a long-running one its grants.
     pub(super) fn hold(self, mut response: Response) -> Response {
         if self.lasts {
-            let ending = if self.watch_timeout.is_some() { Ending::Close } else { Ending::Abort };
+            let ending = if self.is_watch { Ending::Close } else { Ending::Abort };
             response = response.map(|body| self.grants.limit(body, ending));
         }
         match self.admitted.and_then(Admitted::lasting) {
             Some(place) => response.map(|body| body.holding_until(place, self.deadline)),
             None => response,
         }
-    }
-}
-
-fn watch_timeout(request: &Request) -> Duration {
-    match request.query.get("timeoutSeconds").map(str::parse) {
-        Some(Ok(seconds @ 1..)) => Duration::from_secs(seconds),
-        _ => PROXIED_WATCH_TIMEOUT,
     }
 }

@@ -6,7 +6,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -40,8 +40,7 @@ use super::{
     lingering_close::lingering_close,
     long_target,
     refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
-    socket::{Congestion, Socket},
-    stall::{self, OnStall},
+    sending::Sending,
     tls::explain_invalid_server_name,
     turn::Turns,
     usage::Hold,
@@ -60,7 +59,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(32);
 /// connections they cost a few hundred wakeups per second.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEP_ALIVE_RETRIES: u32 = 9;
-/// How long an HTTP/1.1 connection may still bring a request after the listener has closed. A client cannot retry a
+/// How long a new or HTTP/1.1 connection may still bring a request after the listener has closed. A client cannot retry a
 /// write that it sent on a connection that was just being closed, so it is told in a response instead.
 const LAST_REQUEST: Duration = Duration::from_millis(500);
 /// The per-stream receive window, large enough for most request bodies.
@@ -142,8 +141,6 @@ pub struct PeerInfo {
     pub(crate) guest: Option<Guest>,
     /// The grant of the certificate, once a request has used it.
     pub(crate) grant: ArcSwapOption<Grant>,
-    /// How long its link has held up writes.
-    pub(crate) congestion: Congestion,
 }
 
 impl Peer {
@@ -219,7 +216,8 @@ async fn accept_all<S, F>(
             let close = server.lifecycle.close_connections().clone();
             // It peeks, because tokio assumes that a new socket is readable.
             let first_byte = timeout(HANDSHAKE_TIMEOUT, strangers.while_silent(async { stream.peek(&mut [0]).await }));
-            if let Some(Err(_)) = Box::pin(close.run_until_cancelled(first_byte)).await {
+            let waited = Box::pin(until_last_request(&server.lifecycle, first_byte)).await;
+            if !matches!(waited, Some(Ok(()))) {
                 HANDSHAKE_ERRORS.get().inc();
                 return tracing::debug!(%remote, "closed a connection that sent nothing");
             }
@@ -258,7 +256,7 @@ struct Server<S> {
 type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A connection after its handshake. Boxed, since each future that it passes through keeps room for a copy.
-type Secured = Box<TlsStream<Counted<Socket>>>;
+type Secured = Box<TlsStream<Counted<TcpStream>>>;
 
 async fn handle<S, F>(
     server: Arc<Server<S>>,
@@ -278,10 +276,9 @@ where
     SockRef::from(&stream).set_tcp_keepalive(&keep_alive)?;
     let local = stream.local_addr()?;
     let local = SocketAddr::new(local.ip().to_canonical(), local.port());
-    let congestion = Congestion::default();
     // Boxed because the handshake state is large and not needed afterward.
-    let handshake =
-        Box::pin(timeout(HANDSHAKE_TIMEOUT, shake_hands(tls, stream, guest.clone(), congestion.clone()))).await;
+    let handshake = Box::pin(timeout(HANDSHAKE_TIMEOUT, shake_hands(tls, stream, guest.clone())));
+    let Some(handshake) = Box::pin(until_last_request(&server.lifecycle, handshake)).await else { return Ok(()) };
     let failed = |why: BodyError| {
         HANDSHAKE_ERRORS.get().inc();
         why
@@ -304,18 +301,12 @@ where
         http2: session.alpn_protocol() == Some(b"h2"),
         guest: Some(guest),
         grant: ArcSwapOption::empty(),
-        congestion,
     });
     if peer.http2 { speak_http2(server, stream, peer).await } else { speak_http1(server, stream, peer, hold).await }
 }
 
 /// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
-async fn shake_hands(
-    tls: Arc<ServerConfig>,
-    mut stream: TcpStream,
-    guest: Guest,
-    congestion: Congestion,
-) -> io::Result<Option<Secured>> {
+async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest) -> io::Result<Option<Secured>> {
     const METHODS: [&[u8; 5]; 5] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO"];
     let mut start = [0; 5];
     let got = stream.peek(&mut start).await?;
@@ -333,8 +324,7 @@ async fn shake_hands(
         }
         return Ok(None);
     }
-    let hello =
-        LazyConfigAcceptor::new(Acceptor::default(), Counted::new(Socket::new(stream, congestion), guest.clone()));
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(stream, guest.clone()));
     let hello = hello.await.inspect_err(explain_invalid_server_name)?;
     guest.set_in_handshake(true);
     let stream = hello.into_stream(tls).await?;
@@ -366,10 +356,11 @@ where
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(MAX_HEADER_LIST);
     let usage = Activity::new(true, server.options.request_timeout, peer.guest.clone());
-    let (used, congestion) = (Arc::clone(&usage), peer.congestion.clone());
+    let used = Arc::clone(&usage);
     let signal = Arc::clone(&go_away);
     let (stream, interim) = (Gather::new(stream), Interim::default());
     let frames = Frames::new(stream.clone(), interim.clone());
+    let has_goaway = Arc::clone(&frames.has_goaway);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let expectation = interim.expected_by(request.headers_mut());
         let (server, peer, signal) = (Arc::clone(&server), peer.clone(), Arc::clone(&signal));
@@ -390,33 +381,43 @@ where
         })
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(frames), service));
+    let mut held = pin!(held_by_streams(&lifecycle, &usage));
     let mut told = None;
     let lingers = loop {
         tokio::select! {
+            // A GOAWAY precedes the end of a watch, so that the client closes the connection with it.
+            biased;
+            () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
             ended = turns.within(connection.as_mut(), &stream) => {
                 ended.inspect_err(|_| stream.half_close())?;
-                break true;
+                // Differs: Go's clients never close an idle connection after a GOAWAY, and would delay every shutdown. An
+                // answer to the GOAWAY's ping shows that they have every response. Node may still be handing one to its
+                // program, but sends a GOAWAY of its own.
+                let is_idle = told.is_some_and(|told| usage.is_idle_since(told));
+                break !(stop.is_cancelled() && is_idle) || has_goaway.load(Relaxed);
             }
-            () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
-            () = held_by_streams(&lifecycle, &usage, &congestion), if told.is_some() => break usage.may_be_reading(),
+            () = &mut held, if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
-            } else if told.is_some() {
-                if !is_sending(&usage, &congestion) {
-                    break usage.may_be_reading();
-                }
-            } else if usage.extend_for_stream() {
-                connection.as_mut().graceful_shutdown();
+            } else if stream.is_blocked() {
+                usage.touch();
                 continue;
+            } else if told.is_some() {
+                // The ping may be waiting behind a response in the kernel's buffer.
+                break true;
             },
         }
         told = Some(Instant::now());
         connection.as_mut().graceful_shutdown();
     };
     if lingers {
-        // Boxed, so that a connection needs no room for its buffer until then.
-        Box::pin(lingering_close(stream.clone(), stop)).await;
+        tokio::select! {
+            // Boxed, so that a connection needs no room for its buffer until then.
+            () = Box::pin(lingering_close(stream.clone(), stop)) => {}
+            () = held => {}
+        }
     }
+    stream.half_close();
     Ok(())
 }
 
@@ -431,7 +432,6 @@ where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let lifecycle = server.lifecycle.clone();
-    let stop = lifecycle.stopped_listening();
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
         // Match the header casing of Go's servers, since some HTTP/1.1 clients are case-sensitive.
@@ -441,7 +441,7 @@ where
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_HEADER_BYTES);
     let usage = Activity::new(false, server.options.request_timeout, peer.guest.clone());
-    let (used, congestion) = (Arc::clone(&usage), peer.congestion.clone());
+    let used = Arc::clone(&usage);
     let service = service_fn(move |request: Request<Incoming>| {
         let (server, peer, used) = (Arc::clone(&server), peer.clone(), Arc::clone(&used));
         if !request.body().is_end_stream() {
@@ -450,7 +450,7 @@ where
         let in_use = used.begin();
         Box::pin(async move {
             let mut response = match refuse(&request) {
-                Some(refusal) => refusal,
+                Some(refusal) => refusal.map(|body| Sending { body, in_use: Arc::new(in_use) }),
                 None => respond(&server, request, peer, in_use).await,
             };
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -465,24 +465,16 @@ where
     let stream = TokioIo::new(Heads::new(stream, Arc::clone(&usage)).holding(hold));
     let mut connection = pin!(http.serve_connection(stream, service).with_upgrades());
     let mut told = None;
-    let closing = || async {
-        stop.cancelled().await;
-        Box::pin(tokio::time::sleep(LAST_REQUEST)).await;
-    };
     loop {
         tokio::select! {
             ended = connection.as_mut() => return ended.map_err(Into::into),
-            () = closing(), if told.is_none() => {}
-            () = held_by_streams(&lifecycle, &usage, &congestion), if told.is_some() => return Ok(()),
+            () = last_request(&lifecycle), if told.is_none() => {}
+            () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
-            } else if told.is_some() {
-                if !is_sending(&usage, &congestion) {
-                    return Ok(());
-                }
-            } else if usage.extend_for_stream() {
-                connection.as_mut().graceful_shutdown();
-                continue;
+            } else if told.is_some() && usage.in_head() {
+                // Any other connection ends by itself, once the socket has taken all of its last response.
+                return Ok(());
             },
         }
         told = Some(Instant::now());
@@ -490,16 +482,26 @@ where
     }
 }
 
-/// Returns whether closing the connection could cut off a response that its client still has time to read.
-fn is_sending(usage: &Activity, congestion: &Congestion) -> bool {
-    usage.may_be_reading() && (usage.has_unsent() || congestion.is_blocked())
+/// Waits until a shutdown expects no more requests.
+async fn last_request(lifecycle: &Lifecycle) {
+    lifecycle.stopped_listening().cancelled().await;
+    // Boxed, so that a connection needs no room for it until then.
+    Box::pin(lifecycle.close_connections().run_until_cancelled(tokio::time::sleep(LAST_REQUEST))).await;
+}
+
+/// Waits for a new connection's client, unless a shutdown expects no more requests.
+async fn until_last_request<F: Future>(lifecycle: &Lifecycle, client: F) -> Option<F::Output> {
+    tokio::select! {
+        output = client => Some(output),
+        () = last_request(lifecycle) => None,
+    }
 }
 
 /// Waits until a connection delays the shutdown only with streams that will not end.
-async fn held_by_streams(lifecycle: &Lifecycle, usage: &Activity, congestion: &Congestion) {
+async fn held_by_streams(lifecycle: &Lifecycle, usage: &Activity) {
     // Boxed, so that a connection needs no room for these until then.
-    Box::pin(lifecycle.streams_overdue()).await;
-    Box::pin(usage.only_streams(|| is_sending(usage, congestion))).await;
+    Box::pin(lifecycle.streams_overdue().cancelled()).await;
+    Box::pin(usage.only_streams()).await;
 }
 
 async fn respond<S, F>(
@@ -507,12 +509,11 @@ async fn respond<S, F>(
     mut request: Request<Incoming>,
     peer: Peer,
     mut in_use: InUse,
-) -> Response<Body>
+) -> Response<Sending>
 where
     S: Fn(Request<Incoming>) -> F,
     F: Future<Output = Response<Body>>,
 {
-    let congestion = peer.congestion.clone();
     long_target::restore(&mut request);
     let head = request.method() == Method::HEAD;
     let mut response = if server.lifecycle.refuse_requests().is_cancelled() && !is_probe(request.uri().path()) {
@@ -533,17 +534,8 @@ where
     }
     if response.extensions_mut().remove::<Lasting>().is_some() {
         in_use.lasts();
-        if response.status().is_success() && response.extensions().get::<OnStall>().is_none() {
-            in_use.streams();
-        }
     }
-    match response.extensions_mut().remove::<OnStall>() {
-        // A stalled watch no longer keeps its connection from being closed as idle.
-        Some(on_stall) if response.body().size_hint().exact().is_none() => {
-            response.map(|body| stall::guard(body.used_by(in_use), on_stall, congestion))
-        }
-        _ => response.map(|body| body.used_by(in_use)),
-    }
+    response.map(|body| Sending { body, in_use: Arc::new(in_use) })
 }
 
 /// Builds a HEAD response, keeping the content length but dropping the body. HTTP/2 has no other way to omit it.

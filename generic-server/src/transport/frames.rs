@@ -11,12 +11,16 @@ use std::{
     borrow::Cow,
     io::{self, IoSlice},
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf as _, BytesMut};
 use net::http2::{
-    CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADER_LEN, HEADERS, Header, PADDED, PREFACE_LEN, PRIORITY,
+    CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADER_LEN, HEADERS, Header, PADDED, PREFACE_LEN, PRIORITY,
     PUSH_PROMISE, SETTINGS,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -44,6 +48,8 @@ pub(super) struct Frames<S> {
     /// Whether the client has ever sent `Expect`. From then on, it may be a reference to the HPACK table.
     expects: bool,
     interim: interim::Writer,
+    /// Whether the client has sent a GOAWAY, which h2 does not tell.
+    pub(super) has_goaway: Arc<AtomicBool>,
 }
 
 /// What to do with the bytes that begin at a frame.
@@ -57,7 +63,14 @@ enum Step {
 impl<S> Frames<S> {
     pub(super) fn new(stream: S, interim: Interim) -> Self {
         let interim = interim::Writer::new(interim);
-        Frames { stream, passing: PREFACE_LEN, held: BytesMut::new(), expects: false, interim }
+        Frames {
+            stream,
+            passing: PREFACE_LEN,
+            held: BytesMut::new(),
+            expects: false,
+            interim,
+            has_goaway: Arc::default(),
+        }
     }
 
     fn step(&mut self, bytes: &[u8]) -> Step {
@@ -71,6 +84,10 @@ impl<S> Frames<S> {
             SETTINGS if frame.length <= MAX_FRAME => {
                 let Some(settings) = bytes.get(HEADER_LEN..end) else { return Step::Wait };
                 self.interim.note_settings(settings);
+                Step::Pass(end)
+            }
+            GOAWAY => {
+                self.has_goaway.store(true, Relaxed);
                 Step::Pass(end)
             }
             _ => Step::Pass(end),

@@ -10,17 +10,12 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::Instant,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The size of the buffer, in bytes: four full TLS records, as much as rustls takes in one write.
 const ROOM: usize = 64 * 1024;
 /// The initial buffer capacity, which is enough for most turns.
 const FIRST: usize = 4 * 1024;
-/// The least size of a bulk write, in bytes: a full frame of HTTP/2's default size.
-const BULK: usize = 16 * 1024;
 
 /// A stream that is flushed at the end of each turn. Clones share the stream.
 pub(super) struct Gather<S>(Arc<Mutex<Gathered<S>>>);
@@ -32,7 +27,8 @@ struct Gathered<S> {
     written: usize,
     /// The error from flushing the last turn.
     failed: Option<io::Error>,
-    last_bulk_write: Option<Instant>,
+    /// Whether the socket had no room for the last turn.
+    is_blocked: bool,
 }
 
 impl<S> Clone for Gather<S> {
@@ -43,7 +39,7 @@ impl<S> Clone for Gather<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
     pub(super) fn new(stream: S) -> Self {
-        let gathered = Gathered { stream, waiting: Vec::new(), written: 0, failed: None, last_bulk_write: None };
+        let gathered = Gathered { stream, waiting: Vec::new(), written: 0, failed: None, is_blocked: false };
         Gather(Arc::new(Mutex::new(gathered)))
     }
 
@@ -55,18 +51,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
     /// or flush fails.
     pub(super) fn send(&self, cx: &mut Context<'_>) {
         let mut inner = self.inner();
-        if let Poll::Ready(Err(error)) = inner.send(cx) {
+        let sent = inner.send(cx);
+        inner.is_blocked = sent.is_pending();
+        if let Poll::Ready(Err(error)) = sent {
             inner.failed = Some(error);
             cx.waker().wake_by_ref();
         }
     }
 
-    /// Returns when the stream last took [`BULK`] bytes or more of one turn.
-    pub(super) fn last_bulk_write(&self) -> Option<Instant> {
-        self.inner().last_bulk_write
+    /// Returns whether data waits for room in the socket.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.inner().is_blocked
     }
 
-    /// Closes the sending side, unless that would block. It may be called again.
+    /// Closes the sending side, unless that would block.
     pub(super) fn half_close(&self) {
         // The connection ends in any case.
         let _ = self.inner().stream().poll_shutdown(&mut Context::from_waker(Waker::noop()));
@@ -89,9 +87,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.written += written;
-        }
-        if self.written >= BULK {
-            self.last_bulk_write = Some(Instant::now());
         }
         self.written = 0;
         self.waiting.clear();
@@ -238,6 +233,7 @@ mod tests {
         let (mut gather, _, mut other) = noted(100);
         gather.write_all(&[7; 1000]).await.expect("there is room");
         end_turn(&gather).await;
+        assert!(gather.is_blocked());
         assert!(gather.write_all(&[8; ROOM]).now_or_never().is_none(), "no more than the room waits");
         let mut read = vec![0; 1000];
         let turns = gather.clone();

@@ -63,6 +63,7 @@ struct Inner {
     refuse_requests: CancellationToken,
     stopped_listening: CancellationToken,
     end_streams: CancellationToken,
+    streams_overdue: CancellationToken,
     close_connections: CancellationToken,
     requests: TaskTracker,
     connections: TaskTracker,
@@ -81,6 +82,7 @@ impl Lifecycle {
             refuse_requests: CancellationToken::new(),
             stopped_listening: CancellationToken::new(),
             end_streams: CancellationToken::new(),
+            streams_overdue: CancellationToken::new(),
             close_connections: CancellationToken::new(),
             requests: TaskTracker::new(),
             connections: TaskTracker::new(),
@@ -140,10 +142,10 @@ impl Lifecycle {
         }
     }
 
-    /// Waits until streams have had their time to end. One that is still open is proxied, or is not being read.
-    pub(super) async fn streams_overdue(&self) {
-        self.0.end_streams.cancelled().await;
-        tokio::time::sleep(self.0.options.stream_grace + STREAM_TIMEOUT).await;
+    /// Returns the token canceled when streams have had their time to end. One that is still open is proxied, or is not
+    /// being read.
+    pub(crate) fn streams_overdue(&self) -> &CancellationToken {
+        &self.0.streams_overdue
     }
 
     /// Tracks a request as in flight until the guard is dropped. The connection layer tracks every request until its
@@ -174,8 +176,10 @@ impl Lifecycle {
 
     /// Requests a shutdown that waits for no client: open connections are closed at once.
     pub fn abort(&self) {
-        let Inner { requested, stopped_listening, end_streams, close_connections, .. } = &*self.0;
-        [requested, stopped_listening, end_streams, close_connections].into_iter().for_each(CancellationToken::cancel);
+        let Inner { requested, stopped_listening, end_streams, streams_overdue, close_connections, .. } = &*self.0;
+        for phase in [requested, stopped_listening, end_streams, streams_overdue, close_connections] {
+            phase.cancel();
+        }
     }
 
     /// Requests shutdown on SIGTERM or SIGINT. A second signal exits immediately with code 1.
@@ -214,7 +218,10 @@ impl Lifecycle {
         self.drain_requests().await;
         self.0.end_streams.cancel();
         connections.close();
-        if timeout(options.stream_grace + LAST_WORDS, connections.wait()).await.is_err() {
+        // The next wait reports the connections that remain.
+        let _ = timeout(options.stream_grace + STREAM_TIMEOUT, connections.wait()).await;
+        self.0.streams_overdue.cancel();
+        if timeout(LAST_WORDS.saturating_sub(STREAM_TIMEOUT), connections.wait()).await.is_err() {
             tracing::warn!(
                 connections = connections.len(),
                 "shutdown grace period expired, closing active connections"

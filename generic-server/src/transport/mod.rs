@@ -5,8 +5,7 @@
 //! calls the service. `refuse` and `head` reject malformed requests, while `target`, `long_target` and `frames` let
 //! unusual ones through. `turn` runs HTTP/2 requests, `interim` tells them to continue, and `gather` batches their
 //! writes. `activity` decides when to close a connection, `usage` whether there are any, and `lifecycle` coordinates
-//! shutdown. `stall` ends the watches whose clients have stopped reading, which `socket` tells from slow ones.
-//! `lingering_close` lets a client read the end of its last response.
+//! shutdown. `sending` keeps a response open until it is written, and `lingering_close` lets a client read its end.
 
 mod connection;
 mod frames;
@@ -20,8 +19,7 @@ mod lingering_close;
 mod listener;
 mod long_target;
 mod refuse;
-mod socket;
-mod stall;
+mod sending;
 mod target;
 mod tls;
 mod turn;
@@ -32,7 +30,6 @@ pub(crate) use connection::{HANDSHAKE_ERRORS, STREAM_WINDOW};
 pub use lifecycle::{Lifecycle, ShutdownOptions};
 pub use listener::{BindOptions, Listener};
 pub(crate) use long_target::LongTarget;
-pub(crate) use stall::{OnStall, Progress};
 pub use tls::{CertificateFiles, CipherSuiteError, SniCertificate, Tls, TlsError, TlsOptions, known_cipher_suites};
 #[doc(hidden)]
 pub use usage::{Hold, Usage};

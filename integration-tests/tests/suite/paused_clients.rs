@@ -14,9 +14,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use integration_tests::{Server, Watch, WebSocket, crd, own_address, tls_config};
 use serde_json::{Value, json};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    time::{Instant, sleep, timeout},
+    task::spawn_blocking,
+    time::{sleep, timeout},
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -125,7 +125,7 @@ fn messages(mut watch: WebSocket) -> impl Iterator<Item = Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "slow"]
-async fn stalled_watches_end_only_when_overdue() {
+async fn paused_watches_end_only_if_their_cache_is_replaced() {
     const OBJECTS: usize = 16;
     const OVERDUE: &str = "timeoutSeconds=20";
     let server = start(&[]);
@@ -140,29 +140,21 @@ async fn stalled_watches_end_only_when_overdue() {
     fill(&server, OBJECTS, 800_000);
     let paused_in_list = http1("");
     let paused_websocket = websocket(&server, "");
-    let mut slow = connect(&server, "http/1.1").await;
-    let head =
-        format!("GET {CONFIGMAPS}?watch=1&{OVERDUE} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer bobtoken\r\n\r\n");
-    slow.write_all(head.as_bytes()).await.expect("sent");
     let in_list = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
     let in_list = get(&shared, &format!("{in_list}&{OVERDUE}")).await;
     let mut over_http1 = http1(OVERDUE);
     let over_websocket = websocket(&server, OVERDUE);
 
-    let ended = || server.metric(r#"apiserver_terminated_watchers_total{group="",resource="configmaps"}"#) as usize;
-    let begun = Instant::now();
-    // At this rate, neither one event nor a third of the socket's buffer passes within the timeout.
-    while begun.elapsed() < Duration::from_secs(35) || ended() < 4 {
-        assert!(begun.elapsed() < TIMEOUT, "{} watches were ended", ended());
-        slow.read_exact(&mut [0; 16 << 10]).await.expect("more data");
-        sleep(Duration::from_secs(1)).await;
-    }
-    assert_eq!(ended(), 4);
-    assert!(errors_in(in_changes).await.is_empty(), "its client can resume");
+    // The cache is checked every 30 seconds, and its client then has as long again.
+    sleep(Duration::from_secs(65)).await;
     assert_eq!(errors_in(of_old_schema).await, [500, 410]);
-    assert_eq!(errors_in(in_list).await, [500, 410]);
-    assert_eq!(errors(std::iter::from_fn(|| over_http1.next_event())), [500, 410]);
-    assert!(messages(over_websocket).count() < OBJECTS);
+    assert!(errors_in(in_changes).await.is_empty(), "its client can resume");
+    assert!(errors_in(in_list).await.is_empty());
+    assert_eq!(
+        std::iter::from_fn(|| over_http1.next_event()).filter(|event| event["type"] == "ADDED").count(),
+        OBJECTS
+    );
+    assert_eq!(messages(over_websocket).count(), OBJECTS);
     let name = |event: Option<Value>| event.expect("an event")["object"]["metadata"]["name"].clone();
     for mut watch in [paused_in_changes, paused_in_list] {
         assert_eq!(name(std::iter::from_fn(|| watch.next_event()).nth(OBJECTS - 1)), "c15");
@@ -193,6 +185,25 @@ fn evicted_initial_events_end_with_errors() {
     server.in_the_end("the budget is enforced", || server.log().contains("kept old objects in memory"));
     assert_eq!(errors(std::iter::from_fn(|| over_http1.next_event())), [500, 410]);
     assert_eq!(errors(messages(over_websocket)), [410]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn shutdown_ends_initial_events_with_errors() {
+    let mut server = start(&[]);
+    // This is more than the sockets' buffers hold.
+    fill(&server, 60, 200_000);
+    let over_http2 = get(&http2(&server).await, "watch=1").await;
+    let mut over_http1 = Watch::open(server.port(), &format!("{CONFIGMAPS}?watch=1")).expect("a watch");
+    let over_websocket = websocket(&server, "");
+    let mut idle = Watch::open(server.port(), "/api/v1/secrets?watch=1").expect("a watch");
+    let stopping = spawn_blocking(move || server.terminate());
+    assert!(idle.next_event().is_none(), "watches are being ended");
+    let over_http1 = spawn_blocking(move || errors(std::iter::from_fn(|| over_http1.next_event())));
+    let over_websocket = spawn_blocking(move || errors(messages(over_websocket)));
+    assert_eq!(errors_in(over_http2).await, [500, 410]);
+    assert_eq!(over_http1.await.expect("no panic"), [500, 410]);
+    assert_eq!(over_websocket.await.expect("no panic"), [410]);
+    stopping.await.expect("no panic");
 }
 
 #[test]

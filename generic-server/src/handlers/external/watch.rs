@@ -23,7 +23,25 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The events of a watch. An error is the last.
-pub(in crate::handlers) type Events = BoxStream<'static, Result<WatchEvent, Status>>;
+pub(in crate::handlers) struct Events {
+    /// The initial events that remain, until an event after them is asked for.
+    initial: Option<std::vec::IntoIter<WatchEvent>>,
+    changes: BoxStream<'static, Result<WatchEvent, Status>>,
+}
+
+impl Events {
+    pub(in crate::handlers) async fn next(&mut self) -> Option<Result<WatchEvent, Status>> {
+        if let Some(event) = self.initial.as_mut().and_then(Iterator::next) {
+            return Some(Ok(event));
+        }
+        self.initial = None;
+        self.changes.next().await
+    }
+
+    pub(in crate::handlers) fn is_in_initial_state(&self) -> bool {
+        self.initial.is_some()
+    }
+}
 
 /// Opens a watch.
 pub(in crate::handlers) async fn open(
@@ -49,7 +67,7 @@ pub(in crate::handlers) async fn open(
     // The response has begun, so the pipeline no longer catches a panic.
     let changes = AssertUnwindSafe(changes).catch_unwind();
     let changes = changes.map(|next| next.unwrap_or_else(|_| Err(Status::internal_error("the backend panicked"))));
-    Ok(stream::iter(initial.map(Ok)).chain(changes).boxed())
+    Ok(Events { initial: Some(initial.collect::<Vec<_>>().into_iter()), changes: changes.boxed() })
 }
 
 /// Returns the objects that a watch starts with, and the version that its changes follow.
