@@ -847,7 +847,8 @@ async fn window_updates_after_goaway_cause_no_reset() {
     send_get(&mut client).await;
 
     let mut received = 0;
-    while let Some((header, payload)) = read_frame(&mut client).await {
+    while received < SIZE {
+        let (header, payload) = read_frame(&mut client).await.expect("a frame");
         if header.kind == PING {
             assert!(send_frame(&mut client, PING, ACK, 0, &payload).await);
         } else if header.kind == DATA {
@@ -855,9 +856,11 @@ async fn window_updates_after_goaway_cause_no_reset() {
             assert!(update_window(&mut client).await, "reset after {received} bytes");
         }
     }
-    assert_eq!(received, SIZE);
-    // Over a slow link, these arrive before the response's end has left. Only the second would notice a reset.
-    assert!(update_window(&mut client).await && update_window(&mut client).await, "reset");
+    // Over a slow link, these arrive before the response's end has left.
+    for _ in 0..10 {
+        skip(Duration::from_millis(300)).await;
+        assert!(update_window(&mut client).await, "reset");
+    }
 
     // A client that never closes does not keep the connection.
     skip_an_hour().await;
