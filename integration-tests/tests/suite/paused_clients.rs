@@ -102,7 +102,7 @@ async fn watch_of_changed_crd(server: &Server, sender: &Sender) -> Response<Inco
     let schema = json!({"type": "object", "properties": {"text": {"type": "string"}}});
     server.made(CRDS, crd::definition("notes.paused.test", "Note", "Cluster", &[crd::version("v1", true, schema)]));
     server.in_the_end("notes are served", || server.request("GET", NOTES, None).status == 200);
-    for name in ["a", "b"] {
+    for name in ["a", "b", "c", "d"] {
         let text = "x".repeat(500_000);
         server.made(
             NOTES,
