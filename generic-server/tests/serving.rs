@@ -160,6 +160,8 @@ impl Client {
         };
         config.alpn_protocols = vec![self.alpn.to_vec()];
         let stream = TcpStream::connect(server.address).await?;
+        // A delayed write would arrive late in a test that skips time.
+        stream.set_nodelay(true)?;
         TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(self.name).expect("a name"), stream).await
     }
 }
