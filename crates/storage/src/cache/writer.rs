@@ -32,6 +32,8 @@ const FEW: usize = 16;
 const IN_PLACE: usize = 16;
 /// The fewest values that are worth a thread of their own to decode.
 const DECODE_SHARE: usize = 250;
+/// The same for a watch's events, in bytes. etcd sends a backlog in fragments that hold only dozens of large values.
+const DECODE_SHARE_BYTES: usize = 512 << 10;
 
 /// The key of each event, and its decoded value unless it is a deletion.
 type Entries = Vec<(Arc<str>, Option<CacheEntry>)>;
@@ -286,12 +288,14 @@ impl Shared {
         self.wake(news);
     }
 
-    /// Decodes the events in order, on several threads if they are many and the cache may.
+    /// Decodes the events in order, on several threads if they are many or large and the cache may.
     fn decode_batch(self: &Arc<Self>, events: &[Event]) -> Entries {
         if !self.decodes_concurrently.load(Ordering::Relaxed) {
             return self.decode_all(events);
         }
-        let (own, rest) = events.split_at(decode_share(events.len()));
+        let bytes: usize = events.iter().filter_map(|event| event.value.as_ref()).map(Bytes::len).sum();
+        let by_size = events.len().div_ceil((bytes / DECODE_SHARE_BYTES).clamp(1, capacity::cpus()));
+        let (own, rest) = events.split_at(decode_share(events.len()).min(by_size));
         let start = |part: &[Event]| {
             let (shared, part) = (self.clone(), part.to_vec());
             server_local::spawn(thread::Builder::new().name("watch-decode".into()), move || shared.decode_all(&part))

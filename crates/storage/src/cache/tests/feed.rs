@@ -219,6 +219,15 @@ async fn one_revision_with_several_changes() {
 
 #[tokio::test]
 async fn concurrent_decoding_keeps_order() {
+    check_concurrent_decoding(1001, "l f 1".into()).await;
+}
+
+#[tokio::test]
+async fn few_large_events_are_decoded_concurrently() {
+    check_concurrent_decoding(4, format!("l f {}", "1".repeat(512 << 10)).into()).await;
+}
+
+async fn check_concurrent_decoding(count: u64, value: Bytes) {
     #[derive(Default)]
     struct Threads(Mutex<HashSet<thread::ThreadId>>);
     impl Decode for Threads {
@@ -233,13 +242,13 @@ async fn concurrent_decoding_keeps_order() {
     let mut watcher = cache.watch(Start::Now, all()).await.unwrap();
     let event = |revision| Event {
         key: format!("{PREFIX}a/x").into(),
-        value: Some("l f 1".into()),
+        value: Some(value.clone()),
         previous: None,
         revision,
         create_revision: 10,
     };
-    cache.shared.feed().apply(&(10..1011).map(event).collect::<Vec<_>>());
-    for revision in 10..1011 {
+    cache.shared.feed().apply(&(10..10 + count).map(event).collect::<Vec<_>>());
+    for revision in 10..10 + count {
         let Some(Ok(WatchEvent::Object { object, .. })) = watcher.next().await else { panic!("no event") };
         assert_eq!(object.revision(), revision);
     }
