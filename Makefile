@@ -124,7 +124,7 @@ coverage: deps
 
 # Fails if a public Rust item of the last release, documented or hidden, is gone or changed. It compiles that release, so
 # it is a job of the CI workflow, and no part of `make ci`.
-LAST_RELEASE = 9bfb7d4f
+LAST_RELEASE = 745fb121
 public-api:
 	python3 -B -m unittest discover integration-tests/public-api
 	tools/public-api $(LAST_RELEASE)
