@@ -200,6 +200,15 @@ async fn set_message(registry: &Arc<Registry>, message: &str) {
     registry.edit("default", "a", "status", edit).await.unwrap();
 }
 
+/// Sets a member of the status as a binding would: without validation, and parsing only what it changes.
+async fn set_unchecked(registry: &Registry, member: &str, value: Value) {
+    let change = |pod: &mut Value| {
+        pod.set(&["status", member], value.clone());
+        Ok(())
+    };
+    registry.rewrite(("default", "a"), &Default::default(), false, change).await.unwrap();
+}
+
 /// Returns the cached JSON, and the protobuf that came with it.
 fn cached(registry: &Registry) -> (Bytes, Option<Bytes>) {
     let snapshot = registry.cache().synced().unwrap();
@@ -250,6 +259,32 @@ async fn hidden_field_beside_known_spec_is_noticed() {
     assert_eq!(json::decode(&cached(&follower).0).unwrap().at(&["status", "volumeHealth"]), None);
     set_message(&follower, "two").await;
     assert_eq!(stored(&store).await.0.at(&["status", "volumeHealth"]), Some(&health.into()));
+}
+
+#[tokio::test]
+async fn writer_hides_what_followers_hide() {
+    let (store, [writer, follower]) = replicas(&pod()).await;
+    // A conversion from another version can bring in such a field.
+    let health = vec![object! { "name" => "v", "lastTransitionTime" => Value::Null }];
+    set_unchecked(&writer, "volumeHealth", health.into()).await;
+    assert!(stored(&store).await.0.at(&["status", "volumeHealth"]).is_some());
+    assert_eq!(cached(&writer), cached(&follower));
+}
+
+#[tokio::test]
+async fn writer_defaults_what_followers_default() {
+    let (store, [writer, follower]) = replicas(&pod()).await;
+    let row = pods();
+    let gates = [("PodLevelResources", false), ("InPlacePodLevelResourcesVerticalScaling", false)];
+    let gates = GateState::new(Versions::default(), &gates.map(|(name, on)| (name.to_owned(), on)).into()).unwrap();
+    let strategy = row.strategy.with_features(&gates.features()).unwrap();
+    let mut limited = json::decode(&cached(&writer).0).unwrap();
+    limited.set(&["spec", "resources", "limits", "cpu"], "1");
+    // A server with other gates has sealed it without the requests that follow from these limits.
+    let sealed = StoredForm::new(&Resource { strategy, ..row }, &[]).encode_normalized(&mut limited);
+    store.put(KEY, sealed, Expect::Revision(stored(&store).await.1), None).await.unwrap();
+    set_unchecked(&writer, "message", "one".into()).await;
+    assert_eq!(cached(&writer).0, cached(&follower).0);
 }
 
 #[tokio::test]

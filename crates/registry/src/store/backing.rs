@@ -36,6 +36,11 @@ pub struct Backing {
 }
 
 impl Backing {
+    /// Returns whether a resource's objects are written as protobuf, whatever their size.
+    pub(super) fn stores_protobuf(&self, row: &Resource) -> bool {
+        self.settings.placement.protobuf && row.built_in && !ALWAYS_JSON.contains(&row.group.as_str())
+    }
+
     /// Returns the store for one resource's keys, whose values `reader` reads.
     pub(super) fn store_of(&self, row: &Resource, reader: &Arc<StoredForm>) -> Arc<dyn Store> {
         let placement = &self.settings.placement;
@@ -46,8 +51,8 @@ impl Backing {
             None => measured,
         };
         let form = match row.built_in {
+            _ if self.stores_protobuf(row) => Form::Protobuf,
             true if ALWAYS_JSON.contains(&row.group.as_str()) => return store,
-            true if placement.protobuf => Form::Protobuf,
             true => return Arc::new(ProtobufIfLarge(store)),
             false if self.settings.features.enabled(CBOR) => Form::Cbor,
             false => return store,

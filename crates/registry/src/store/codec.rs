@@ -62,6 +62,8 @@ pub struct StoredForm {
     has_read_encrypted: AtomicBool,
     custom: Option<Custom>,
     in_flight: InFlight,
+    /// Whether the store gets protobuf, which has no seal, so that every other reader normalizes it.
+    pub(super) stores_protobuf: bool,
     pub(super) own_writes: OwnWrites,
 }
 
@@ -102,6 +104,7 @@ impl StoredForm {
             has_read_encrypted: AtomicBool::new(false),
             custom: None,
             in_flight: InFlight::default(),
+            stores_protobuf: false,
             own_writes: OwnWrites::default(),
         }
     }
@@ -188,6 +191,10 @@ impl StoredForm {
         {
             compacted.remove_at(&["metadata", "resourceVersion"]);
             return json::encode(&compacted).into();
+        }
+        // This server must not serve anything else than those readers do.
+        if self.stores_protobuf && !self.normalizer.leaves_unchanged(object) {
+            return json.into();
         }
         self.sealed(seal, json, object, metadata_end)
     }

@@ -113,7 +113,8 @@ impl Lister {
         Self::with_form(row, form, versions.to_vec(), backing)
     }
 
-    fn with_form(row: Resource, form: StoredForm, versions: Vec<Resource>, backing: &Backing) -> Arc<Self> {
+    fn with_form(row: Resource, mut form: StoredForm, versions: Vec<Resource>, backing: &Backing) -> Arc<Self> {
+        form.stores_protobuf = backing.stores_protobuf(&row);
         let form = Arc::new(form);
         Arc::new(Lister {
             prefix: format!("{}/{}/", backing.root, row.storage_path).into(),

@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use apimachinery::{
-    Str, Value,
+    Map, Str, Value,
     codec::{cbor, protobuf, scan},
     meta::GvkRef,
     schema,
@@ -81,6 +81,17 @@ impl Normalizer {
             self.strategy.default(object);
             self.strategy.default_on_read(object);
         }
+    }
+
+    /// Returns whether a reader would leave an object as it is: it lacks no default, and has no [`foreign`] field.
+    pub(super) fn leaves_unchanged(&self, object: &Value) -> bool {
+        let mut read = object.clone();
+        // A reader defaults the spec's own members even if the spec is an unmodified part of a stored object.
+        if let Some(Value::Object(spec)) = read.get_mut("spec") {
+            *spec = Map::from_sorted(spec.iter().cloned().collect());
+        }
+        self.default(&mut read);
+        read == *object && foreign::without(&self.stored.schema, &read).is_none()
     }
 
     /// Decodes, converts and defaults a stored value, and hides its [`foreign`] fields.
