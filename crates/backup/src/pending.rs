@@ -42,7 +42,7 @@ impl PendingFiles {
             return None;
         }
         let missing = missing_files(&Record::of(flags));
-        if missing.is_empty() {
+        if missing.is_empty() || may_be_unmounted(&data_dir.join("pki")) {
             return None;
         }
         let (config, _) = ServerConfig::with_errors(&without_pipes(flags));
@@ -94,6 +94,12 @@ impl PendingFiles {
         }
         Ok(())
     }
+}
+
+/// Returns whether files may be out of reach rather than deleted: the directory is empty, or has a link to nothing.
+fn may_be_unmounted(directory: &Path) -> bool {
+    let paths: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.is_empty() || paths.iter().any(|path| path.is_symlink() && !path.exists())
 }
 
 /// Returns the keys that a start may generate: those that it does anyway, and those that the store knows as its own.

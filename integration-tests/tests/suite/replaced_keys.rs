@@ -249,9 +249,15 @@ fn other_missing_files_stop_the_start() {
     assert!(server.run_in_vain().contains("No such file"));
     assert!(!fs::exists(path(&server, "ca.key")).unwrap());
 
-    // New keys must not hide the loss of all the old ones.
+    // A link to nothing, or an empty directory, may be a disk that is not mounted.
+    server.set_arguments(&[&ca]);
+    symlink("/unmounted/ca.key", path(&server, "ca.key")).unwrap();
+    assert!(server.run_in_vain().contains("No such file"));
+    assert!(fs::read_link(path(&server, "ca.key")).is_ok());
     fs::remove_dir_all(server.data().join("pki")).unwrap();
-    run_with(&mut server, &[ca]);
+    assert!(server.run_in_vain().contains("No such file"));
+    assert!(!fs::exists(path(&server, "ca.key")).unwrap());
+    run_with(&mut server, &[]);
     run_with(&mut server, &[]);
     assert!(server.log().contains("ca.key stands in for a lost key"), "{}", server.log());
     assert_published(&server, CLIENTS, &[&read(&server, "ca.crt")]);
