@@ -166,6 +166,12 @@ impl Activity {
         self.state().since = Instant::now();
     }
 
+    /// Returns whether the end of the last response may still wait for its client. A stream's may for any time.
+    pub(crate) fn is_within_deadline(&self) -> bool {
+        let state = self.state();
+        state.last_lasted || state.answered_at.elapsed() < self.request_timeout + GRACE
+    }
+
     /// Returns whether no response has been open since that time.
     pub(crate) fn is_idle_since(&self, time: Instant) -> bool {
         let state = self.state();
@@ -250,6 +256,18 @@ mod tests {
         let begun = Instant::now();
         let closed = usage.overdue(told).await;
         ((Instant::now() - begun).as_secs(), closed)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_streams_end_waits_for_ever() {
+        let usage = Activity::new(true, TIMEOUT, None);
+        drop(usage.begin());
+        assert!(usage.is_within_deadline());
+        tokio::time::sleep(TIMEOUT + GRACE).await;
+        assert!(!usage.is_within_deadline());
+        usage.begin().lasts();
+        tokio::time::sleep(100 * TIMEOUT).await;
+        assert!(usage.is_within_deadline());
     }
 
     #[tokio::test(start_paused = true)]

@@ -399,7 +399,7 @@ where
             () = &mut held, if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
-            } else if stream.is_blocked() {
+            } else if stream.is_blocked() && usage.is_within_deadline() {
                 usage.touch();
                 continue;
             } else if told.is_some() {
@@ -472,7 +472,7 @@ where
             () = held_by_streams(&lifecycle, &usage), if told.is_some() => return Ok(()),
             idle = usage.overdue(told) => if !idle {
                 return Err(UNREAD.into());
-            } else if told.is_some() && usage.in_head() {
+            } else if told.is_some() && (usage.in_head() || !usage.is_within_deadline()) {
                 // Any other connection ends by itself, once the socket has taken all of its last response.
                 return Ok(());
             },

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::activity::LINGER;
 
-/// How long a client that still sends keeps the socket, except in a shutdown, which has its own deadline. Differs: a slow link needs more than
-/// Go's second to empty the send buffer.
+/// How long a client that still sends keeps the socket, except in a shutdown, which has its own deadline. Differs: a slow
+/// link needs more than Go's second to empty the send buffer.
 const LONGEST: Duration = Duration::from_secs(5);
 
 /// Discards what the client sends, until it closes its side or is silent for [`LINGER`].
