@@ -38,15 +38,15 @@ fn for_each_kind(mut check: impl FnMut(&Resource, &mut dyn FnMut(u32) -> Value, 
     let (mut runner, mut generators) = (TestRunner::deterministic(), BTreeMap::new());
     for emulated in OLDEST..=NEWEST {
         let versions = Versions::emulating(emulated);
-        let features = GateState::new(versions, &BTreeMap::new()).unwrap().features();
+        let features = GateState::new(versions, &BTreeMap::new()).expect("a version").features();
         let rows = kube_core::resources_as(&RegistrySettings { versions, features, ..RegistrySettings::default() });
         for row in rows.iter().filter(|row| row.is_stored() && row.is_storage_version()) {
             let Shape::Ref(id) = row.schema.shape else { panic!("{} is not built in", row.kind) };
             let mut generate = |release| {
                 let id = builtin::in_release(id, release);
                 let objects = generators.entry(id).or_insert_with(|| typed(builtin::schema(id), 4));
-                let generated = objects.new_tree(&mut runner).unwrap().current();
-                let (mut object, _) = schema::decode(builtin::schema(id), generated).unwrap();
+                let generated = objects.new_tree(&mut runner).expect("an object").current();
+                let (mut object, _) = schema::decode(builtin::schema(id), generated).expect("of its type");
                 schema::normalize_empty(builtin::schema(id), &mut object);
                 object.set(&["kind"], &row.kind);
                 object.set(&["apiVersion"], row.api_version());
@@ -59,11 +59,11 @@ fn for_each_kind(mut check: impl FnMut(&Resource, &mut dyn FnMut(u32) -> Value, 
 }
 
 fn parts(decoded: Decoded) -> (String, Labels, Fields) {
-    (String::from_utf8(decoded.bytes.into()).unwrap(), decoded.labels, decoded.fields)
+    (String::from_utf8(decoded.bytes.into()).expect("UTF-8"), decoded.labels, decoded.fields)
 }
 
 fn through_tree(json: &[u8]) -> Bytes {
-    protobuf::encode(&schema::raw::decode(json).unwrap()).unwrap().into()
+    protobuf::encode(&schema::raw::decode(json).expect("JSON")).expect("protobuf").into()
 }
 
 #[test]
@@ -87,8 +87,8 @@ fn own_write_is_what_others_read() {
 
 /// Returns an object's protobuf as it is, and as other writers may have stored it.
 fn stored_forms(object: &Value) -> Vec<Vec<u8>> {
-    let plain = protobuf::encode(object).unwrap();
-    let envelope = protobuf::envelope(&plain).unwrap();
+    let plain = protobuf::encode(object).expect("protobuf");
+    let envelope = protobuf::envelope(&plain).expect("an envelope");
     let followed_by = |number, content: &[u8]| {
         let mut stored = Vec::new();
         let written = protobuf::wrap(&mut stored, envelope.api_version, envelope.kind, |message| {
@@ -96,7 +96,7 @@ fn stored_forms(object: &Value) -> Vec<Vec<u8>> {
             wire::put_bytes(message, wire::key(number, wire::BYTES), content);
             Ok::<_, ()>(())
         });
-        written.map(|()| stored).unwrap()
+        written.map(|()| stored).expect("written")
     };
     let (unknown_field, repeated_spec) = (followed_by(999, b"x"), followed_by(2, b""));
     let is_accent = |at: &usize| plain[*at..].starts_with("é".as_bytes());
@@ -160,33 +160,37 @@ fn pod() -> Value {
     let text = r#"{"kind":"Pod","apiVersion":"v1","metadata":{"name":"a","namespace":"default","uid":"u","generation":1},
         "spec":{"containers":[{"name":"c","image":"i"}],"volumes":[{"name":"v","emptyDir":{}}]},
         "status":{"phase":"Pending","qosClass":"BestEffort"}}"#;
-    let mut pod = json::decode(text.as_bytes()).unwrap();
+    let mut pod = json::decode(text.as_bytes()).expect("JSON");
     pod.set(&["metadata", "annotations", "padding"], "x".repeat(2048));
     pod
 }
 
 fn pods() -> Resource {
-    kube_core::resources().into_iter().find(|row| row.plural == "pods").unwrap()
+    kube_core::resources().into_iter().find(|row| row.plural == "pods").expect("a row")
 }
 
 /// Starts two replicas that store pods as encrypted protobuf, on a store that has this one. Returns that store's
 /// decrypted side.
 async fn replicas(stored: &Value) -> (Arc<dyn Store>, [Arc<Registry>; 2]) {
-    let file = tempfile::NamedTempFile::new().unwrap();
+    let file = tempfile::NamedTempFile::new().expect("a file");
     let configuration = "{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{resources: \
                          [pods], providers: [{aesgcm: {keys: [{name: a, secret: YWFhYWFhYWFhYWFhYWFhYQ==}]}}]}]}";
-    std::fs::write(&file, format!("# YAML\n{configuration}")).unwrap();
-    let encryption = Encryption::load(file.path(), EncryptionRules { kms_v1: false, reload: false }).unwrap();
+    std::fs::write(&file, format!("# YAML\n{configuration}")).expect("a file");
+    let encryption =
+        Encryption::load(file.path(), EncryptionRules { kms_v1: false, reload: false }).expect("a configuration");
     let store = Memory::new();
     let decrypted = encryption.wrap(store.clone(), "", "pods");
-    decrypted.put(KEY, protobuf::encode(stored).unwrap().into(), Expect::Absent, None).await.unwrap();
+    decrypted
+        .put(KEY, protobuf::encode(stored).expect("protobuf").into(), Expect::Absent, None)
+        .await
+        .expect("written");
     let mut settings = RegistrySettings::default();
     settings.placement.protobuf = true;
     let backing = Backing { store, encryption: Some(encryption), root: "/registry".into(), settings };
     let replicas =
         [(); 2].map(|()| Arc::new(Registry::new(Lister::start(pods(), &backing), Arc::new(Chain::default()))));
     for replica in &replicas {
-        replica.ready().await.unwrap();
+        replica.ready().await.expect("synced");
     }
     (decrypted, replicas)
 }
@@ -197,7 +201,7 @@ async fn set_message(registry: &Arc<Registry>, message: &str) {
         pod.set(&["status", "message"], message);
         Ok(pod)
     };
-    registry.edit("default", "a", "status", edit).await.unwrap();
+    registry.edit("default", "a", "status", edit).await.expect("written");
 }
 
 /// Sets a member of the status as a binding would: without validation, and parsing only what it changes.
@@ -206,19 +210,19 @@ async fn set_unchecked(registry: &Registry, member: &str, value: Value) {
         pod.set(&["status", member], value.clone());
         Ok(())
     };
-    registry.rewrite(("default", "a"), &Default::default(), false, change).await.unwrap();
+    registry.rewrite(("default", "a"), &Default::default(), false, change).await.expect("written");
 }
 
 /// Returns the cached JSON, and the protobuf that came with it.
 fn cached(registry: &Registry) -> (Bytes, Option<Bytes>) {
-    let snapshot = registry.cache().synced().unwrap();
-    let object = snapshot.get(KEY).unwrap().object().unwrap();
+    let snapshot = registry.cache().synced().expect("synced");
+    let object = snapshot.get(KEY).expect("the pod").object().expect("the pod");
     (object.json(), registry.cache().kept_form(object, FormId::PROTOBUF))
 }
 
 async fn stored(store: &Arc<dyn Store>) -> (Value, u64) {
-    let found = store.get(KEY).await.unwrap().0.unwrap();
-    (protobuf::decode(&found.value).unwrap(), found.mod_revision)
+    let found = store.get(KEY).await.expect("read").0.expect("the pod");
+    (protobuf::decode(&found.value).expect("protobuf"), found.mod_revision)
 }
 
 #[tokio::test]
