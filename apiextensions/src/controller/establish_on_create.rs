@@ -79,6 +79,11 @@ impl Reservation for Acceptance {
         states
     }
 
+    /// Leaves the CRD to the controller, which follows all CRDs in one task and would wait for this one's lock.
+    fn waits_in_doubt(&mut self) {
+        self.taken = None;
+    }
+
     fn written(&mut self, _last: Revision) {
         // The sync that follows makes up for status updates that a remote store did not take.
         if let Some(taken) = &mut self.taken {

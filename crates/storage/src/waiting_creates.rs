@@ -15,19 +15,20 @@ pub fn on_waiting_create<F: Future>(
     mut work: Pin<&mut F>,
     mut on_wait: impl FnMut(),
 ) -> impl Future<Output = F::Output> {
-    let watched = poll_fn(move |context| {
-        let polled = work.as_mut().poll(context);
-        if HAS_BEGUN.with(Cell::take) {
+    poll_fn(move |context| {
+        let poll = || (work.as_mut().poll(context), HAS_BEGUN.with(Cell::get));
+        let (polled, has_begun) = HAS_BEGUN.sync_scope(Cell::new(false), poll);
+        if has_begun {
             on_wait();
+            // An enclosing call hears of it too.
+            begin();
         }
         polled
-    });
-    HAS_BEGUN.scope(Cell::new(false), watched)
+    })
 }
 
 /// Reports that a create of this task begins to wait.
-#[cfg(feature = "etcd")]
 pub(crate) fn begin() {
-    // The server's own tasks hold nothing to free, and do not listen.
+    // The server's own tasks hold no seat, and do not listen.
     let _ = HAS_BEGUN.try_with(|has_begun| has_begun.set(true));
 }

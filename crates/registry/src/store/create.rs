@@ -239,7 +239,11 @@ impl Registry {
         held.writing();
         let put = Put { value: stored.clone(), then, expect: Expect::Absent, ttl: self.ttl() };
         let put = self.backend.put(self, Subject { key: &key, name: &name, verb: "create" }, put);
-        let answer = write.audit.timed(Layer::Storage, span.within(pin!(put))).await;
+        let answer = {
+            let put = pin!(put);
+            let put = pin!(storage::on_waiting_create(put, || held.waits_in_doubt()));
+            write.audit.timed(Layer::Storage, span.within(put)).await
+        };
         held.answered(&answer);
         answer?.try_map(|committed| {
             held.written(committed.last);

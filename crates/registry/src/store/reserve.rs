@@ -46,6 +46,9 @@ pub trait Reservation: Send {
         Vec::new()
     }
 
+    /// Learns that the create may wait for its outcome until its deadline. Nothing that others wait for may stay locked.
+    fn waits_in_doubt(&mut self) {}
+
     /// Receives the last revision once the object and its follow-up states are written.
     fn written(&mut self, _last: Revision) {}
 
@@ -74,6 +77,13 @@ impl HeldReservation {
         match &mut self.reservation {
             Some(reservation) => reservation.sequel(object).await,
             None => Vec::new(),
+        }
+    }
+
+    /// Passes on that the store cannot yet tell the write's outcome.
+    pub(super) fn waits_in_doubt(&mut self) {
+        if let Some(reservation) = &mut self.reservation {
+            reservation.waits_in_doubt();
         }
     }
 

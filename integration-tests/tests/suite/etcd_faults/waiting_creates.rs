@@ -84,6 +84,31 @@ fn create_waits_for_unlisted_leader() {
 
 #[test]
 #[ignore = "needs etcd"]
+fn waiting_create_of_a_crd_frees_its_name() {
+    const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let mut members = Etcd::cluster(3, |_, _| Vec::new());
+    let has_waited = (0..ROUNDS).any(|round| {
+        leader_first(&mut members);
+        let server = server_with_one_seat(&members[2..]);
+        let schema = json!({"openAPIV3Schema": {"type": "object"}});
+        let version = json!({"name": "v1", "served": true, "storage": true, "schema": schema});
+        let crd = integration_tests::crd::definition(&format!("ws.r{round}.test"), "W", "Cluster", &[version]);
+        members[0].freeze(true);
+        thread::scope(|scope| {
+            let create = scope.spawn(|| server.request("POST", CRDS, Some(&crd)));
+            thread::sleep(PAUSE);
+            let is_waiting = !create.is_finished();
+            let repeated = server.request("POST", &format!("{CRDS}?timeout=20s"), Some(&crd));
+            members[0].freeze(false);
+            assert_eq!(repeated.status, if is_waiting { 201 } else { 409 }, "{}", repeated.text());
+            is_waiting
+        })
+    });
+    assert!(has_waited, "no create was in doubt");
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn create_does_not_wait_for_killed_leader() {
     let mut members = Etcd::cluster(3, |_, _| Vec::new());
     let was_lost = (0..ROUNDS).any(|round| {
