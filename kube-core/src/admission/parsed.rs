@@ -23,7 +23,7 @@ pub(super) struct Parsed<T> {
     lister: Arc<Lister>,
     read: fn(&Value) -> T,
     kept: Mutex<Kept<T>>,
-    /// When the store was last asked about each namespace without cached objects.
+    /// When the store last had no objects in each namespace.
     asked: Mutex<HashMap<Str, Instant>>,
 }
 
@@ -44,7 +44,7 @@ impl<T> Parsed<T> {
     }
 
     /// Returns all objects in a namespace. A namespace is often created together with its limits, so the store is asked
-    /// the first time that the cache has none.
+    /// while the cache has none, unless it recently had none either.
     ///
     /// # Errors
     /// 503 or similar until the cache has synced.
@@ -54,16 +54,17 @@ impl<T> Parsed<T> {
         if is_latest || !known.is_empty() || asked().get(namespace).is_some_and(|at| at.elapsed() < ASKED_FOR) {
             return Ok(known);
         }
+        // The cache has synced, so a slow store does not have to fail the write.
         let stored = self.lister.current_in(namespace).await;
-        {
+        let stored = stored.map_or(Ok(known), |stored| self.all_of(namespace, &stored))?;
+        if stored.is_empty() {
             let mut asked = asked();
             if asked.len() >= MAX_ASKED {
                 asked.clear();
             }
             asked.insert(namespace.into(), Instant::now());
         }
-        // The cache has synced, so a slow store does not have to fail the write.
-        stored.map_or(Ok(known), |stored| self.all_of(namespace, &stored))
+        Ok(stored)
     }
 
     /// Returns one object, if it exists.

@@ -133,11 +133,13 @@ async fn new_limit_range_is_enforced() {
     let claims = Registry::new(server.listers.of("", "persistentvolumeclaims").clone(), plugin);
     let claim = r#"{"kind":"PersistentVolumeClaim","apiVersion":"v1","metadata":{"name":"large","namespace":"team"},
         "spec":{"accessModes":["ReadWriteOnce"],"volumeMode":"Filesystem","resources":{"requests":{"storage":"2"}}}}"#;
-    let created = write(&claims, false, async |write| {
-        write.namespace = "team";
-        claims.create(write, json::decode(claim.as_bytes()).expect("JSON")).await
-    });
-    assert_eq!(created.await.err().map(|status| status.code), Some(403));
+    for _ in 0..2 {
+        let created = write(&claims, false, async |write| {
+            write.namespace = "team";
+            claims.create(write, json::decode(claim.as_bytes()).expect("JSON")).await
+        });
+        assert_eq!(created.await.err().map(|status| status.code), Some(403));
+    }
 }
 
 #[tokio::test(start_paused = true)]
