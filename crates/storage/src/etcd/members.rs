@@ -24,6 +24,7 @@ use super::{
     convert::{Failure, failure},
     dial::Connection,
     history::History,
+    progress::Answers,
     vote::{Identity, Verdict, Vote},
     watch_slots::WatchSlots,
 };
@@ -47,6 +48,7 @@ pub(super) struct Link {
     /// Whether the member has answered that it has no `RangeStream`.
     pub(super) lacks_range_stream: AtomicBool,
     pub(super) watch_slots: WatchSlots,
+    pub(super) answers: Arc<Answers>,
 }
 
 /// What the latest probe says about a member.
@@ -283,6 +285,13 @@ impl Members {
     pub(super) fn all_stream_ranges(&self) -> bool {
         let all = self.conditions.borrow();
         all.iter().filter_map(Condition::ranked).all(|(link, _)| !link.lacks_range_stream.load(Ordering::Relaxed))
+    }
+
+    /// Returns whether the members in the rotation answer progress requests, as far as watches have asked them.
+    pub(super) fn answer_progress(&self) -> bool {
+        let all = self.conditions.borrow();
+        let verdicts = all.iter().filter_map(Condition::ranked).filter_map(|(link, _)| link.answers.verdict());
+        verdicts.reduce(|a, b| a && b).unwrap_or(false)
     }
 
     /// Returns each member's address, and whether it is in the rotation.

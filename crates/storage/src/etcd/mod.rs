@@ -163,7 +163,8 @@ impl Etcd {
         });
         for (member, dialer) in dialers.into_iter().map(Arc::new).enumerate() {
             let name = format!("etcd-monitor {}", dialer.address);
-            let monitor = Monitor { members: shared.members.clone(), member, dialer, key: shared.health_key.clone() };
+            let key = shared.health_key.clone();
+            let monitor = Monitor { members: shared.members.clone(), member, dialer, key, answers: Arc::default() };
             shared.spawn(async move { supervise(name, || monitor.run()).await });
         }
         let members = shared.members.clone();
@@ -459,7 +460,7 @@ impl Store for Etcd {
     }
 
     fn answers_progress(&self) -> bool {
-        self.shared.progress.is_answered()
+        self.shared.members.answer_progress()
     }
 
     fn streams_ranges(&self) -> bool {

@@ -40,6 +40,7 @@ pub(super) struct Monitor {
     pub(super) dialer: Arc<Dialer>,
     /// The key that probes read.
     pub(super) key: String,
+    pub(super) answers: Arc<progress::Answers>,
 }
 
 impl Monitor {
@@ -124,7 +125,15 @@ impl Monitor {
             if self.members.admit(self.member, identity, &history, contradiction.as_deref(), asked) {
                 history.saw(answer.header());
                 let watch_slots = WatchSlots::new(&connection, self.dialer.clone(), self.key.clone());
-                let link = Link { connection, kv, history, guarantees, lacks_range_stream: false.into(), watch_slots };
+                let link = Link {
+                    connection,
+                    kv,
+                    history,
+                    guarantees,
+                    lacks_range_stream: false.into(),
+                    watch_slots,
+                    answers: self.answers.clone(),
+                };
                 return Ok((Arc::new(link), term_of(&answer)));
             }
             if !history.epoch.is_over() {

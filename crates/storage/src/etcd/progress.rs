@@ -51,32 +51,43 @@ fn is_exact(version: &str) -> bool {
 /// Progress request signals for watches, by key prefix. (Requesting progress on all watches whenever one cache waits
 /// would dominate the server's load.)
 #[derive(Default)]
-pub(super) struct Prompts {
-    by_prefix: WeakMap<Box<str>, Notify>,
-    is_answered: AtomicBool,
-}
+pub(super) struct Prompts(WeakMap<Box<str>, Notify>);
 
 impl Prompts {
     /// Returns the signal for a new watch on `prefix`.
     pub(super) fn of(&self, prefix: &str) -> Arc<Notify> {
-        self.by_prefix.get_or_insert_with(prefix.into(), Notify::new)
+        self.0.get_or_insert_with(prefix.into(), Notify::new)
     }
 
     /// Requests progress for the watches on a prefix.
     pub(super) fn ask(&self, prefix: &str) {
-        if let Some(prompt) = self.by_prefix.get(prefix) {
+        if let Some(prompt) = self.0.get(prefix) {
             prompt.notify_waiters();
         }
     }
+}
 
-    /// Records that etcd has answered a request.
-    pub(super) fn saw_answer(&self) {
-        self.is_answered.store(true, Relaxed);
+/// Whether one address answers progress requests. It outlasts the connections to that address.
+#[derive(Default)]
+pub(super) struct Answers {
+    has_watch: AtomicBool,
+    has_answered: AtomicBool,
+}
+
+impl Answers {
+    /// Records that a watch has begun there, and so will ask.
+    pub(super) fn expect(&self) {
+        self.has_watch.store(true, Relaxed);
     }
 
-    /// Returns whether etcd has ever answered a request.
-    pub(super) fn is_answered(&self) -> bool {
-        self.is_answered.load(Relaxed)
+    /// Records an answer.
+    pub(super) fn saw_one(&self) {
+        self.has_answered.store(true, Relaxed);
+    }
+
+    /// Returns whether it has ever answered, or `None` if it has had no watch.
+    pub(super) fn verdict(&self) -> Option<bool> {
+        self.has_watch.load(Relaxed).then(|| self.has_answered.load(Relaxed))
     }
 }
 

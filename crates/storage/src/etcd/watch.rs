@@ -153,12 +153,13 @@ impl Feed {
         }
         let (prompt, mut lagged, mut asking) = (self.prompt.clone(), Instant::now(), Asking::default());
         let (mut asked, mut refresh) = (pin!(prompt.notified()), pin!(sleep(REFRESH_INTERVAL)));
+        link.answers.expect();
         let mut probe = pin!(sleep(FIRST_REQUEST));
         loop {
             let must_ask = tokio::select! {
                 response = watch.next() => match response {
                     Ok(Some(response)) if response.watch_id == ASKED && !response.canceled => {
-                        self.shared.progress.saw_answer();
+                        link.answers.saw_one();
                         let revision = self.history.saw_revision(response.revision());
                         self.skip_own_writes();
                         let after = self.watcher.after;
@@ -200,9 +201,9 @@ impl Feed {
                     asked.set(prompt.notified());
                     !self.skip_own_writes() && asking.begin(Instant::now())
                 }
-                () = &mut probe, if !self.shared.progress.is_answered() => {
+                () = &mut probe, if link.answers.verdict() != Some(true) => {
                     probe.set(sleep(REFRESH_INTERVAL));
-                    !self.shared.progress.is_answered()
+                    link.answers.verdict() != Some(true)
                 }
                 () = &mut refresh => {
                     refresh.set(sleep(REFRESH_INTERVAL));
