@@ -83,9 +83,10 @@ impl Write<'_> {
                 return Ok(Answer::Conflict(self.read(None).await?));
             }
             *is_sent = true;
-            let answer = match self.attempt(&link).await {
+            let mut has_failed = false;
+            let answer = match self.attempt(&link, &mut has_failed).await {
                 Err(Failure::Unknown(why)) if self.expected == 0 => {
-                    Box::pin(self.wait_out(&link)).await.ok_or(Failure::Unknown(why))
+                    Box::pin(self.wait_out(&link, has_failed)).await.ok_or(Failure::Unknown(why))
                 }
                 answer => answer,
             };
@@ -97,8 +98,9 @@ impl Write<'_> {
         }
     }
 
-    /// Sends the write to one member. If it is then in doubt, tries for a short time to settle it.
-    async fn attempt(&self, link: &Arc<Link>) -> Result<Answer, Failure> {
+    /// Sends the write to one member. If it is then in doubt, tries for a short time to settle it. `has_failed` tells
+    /// whether the call ended with an error, rather than being abandoned.
+    async fn attempt(&self, link: &Arc<Link>, has_failed: &mut bool) -> Result<Answer, Failure> {
         let (term, used) = (self.members.term(), [link.clone()]);
         let mut first = pin!(self.send(link));
         let answer = tokio::select! {
@@ -108,6 +110,7 @@ impl Write<'_> {
             // A new leader may never hear of the write, and etcd would take seconds to report that.
             () = self.members.term_after(term) => None,
         };
+        *has_failed = answer.is_some();
         let (first, why) = match answer {
             Some(Err(Failure::Unknown(why))) => (Either::Left(future::ready(Err(Failure::Unknown(why.clone())))), why),
             Some(answer) => return answer,
@@ -171,13 +174,16 @@ impl Write<'_> {
 
     /// Waits until a create that was sent on `link` shows up, or no longer can. Its call has been cancelled, so it
     /// holds no stream to a member that serves.
-    async fn wait_out(&self, link: &Link) -> Option<Answer> {
+    async fn wait_out(&self, link: &Link, has_failed: bool) -> Option<Answer> {
         waiting_creates::begin();
         let shown = async {
             loop {
                 sleep(SLOW_POLL_INTERVAL).await;
-                if let Ok(Some(found)) = self.find().await {
-                    return found;
+                match self.find().await {
+                    Ok(Some(found)) => return Some(found),
+                    // Behind a proxy or an SQL gateway, waiting would settle nothing. Go reports such a failure too.
+                    Ok(None) if has_failed && self.members.are_unnamed().await => return None,
+                    _ => {}
                 }
             }
         };
@@ -189,7 +195,7 @@ impl Write<'_> {
             self.search().await
         };
         tokio::select! {
-            found = shown => Some(found),
+            found = shown => found,
             found = settled => found,
         }
     }

@@ -35,6 +35,11 @@ impl Members {
         }
     }
 
+    /// Returns whether etcd declines to name its members, so that no census is possible.
+    pub(in crate::etcd) async fn are_unnamed(&self) -> bool {
+        matches!(self.roster().await, Ok(None))
+    }
+
     /// Returns whether each member, listed in the flags or not, either has a leader or is not running.
     async fn take_census(&self, options: &EtcdOptions) -> bool {
         if self.conditions.borrow().iter().any(|condition| matches!(condition, Condition::Silent)) {
