@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use assembly::{chain::Environment, instance::Instance};
+use backup::PendingFiles;
 use configuration::{
     config::ServerConfig,
     flags::{FLAGS, Flag, Parsed, ValueKind},
@@ -25,6 +26,11 @@ pub(super) async fn check(config: &ServerConfig, flags: &Parsed, report: &mut Re
         if !is_known(flags, report, &error) {
             report.error(error);
         }
+    }
+    // A dry run cannot generate them, and so cannot check what depends on them.
+    for path in PendingFiles::find(flags).iter().flat_map(PendingFiles::paths) {
+        let path = path.display();
+        report.warning(format!("{path} is missing; a start generates it anew, and then has no error about it"));
     }
     let Opened { egress, encryption } = opened?;
     for (name, health) in encryption.iter().flat_map(|encryption| encryption.kms_health()) {

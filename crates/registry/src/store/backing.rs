@@ -13,6 +13,7 @@ use storage::{
 };
 
 use super::{
+    codec::StoredForm,
     encoded::{Encoded, Form, ProtobufIfLarge, smaller},
     metrics::Measured,
 };
@@ -35,8 +36,13 @@ pub struct Backing {
 }
 
 impl Backing {
-    /// Returns the store for one resource's keys.
-    pub(super) fn store_of(&self, row: &Resource) -> Arc<dyn Store> {
+    /// Returns whether a resource's objects are written as protobuf, whatever their size.
+    pub(super) fn stores_protobuf(&self, row: &Resource) -> bool {
+        self.settings.placement.protobuf && row.built_in && !ALWAYS_JSON.contains(&row.group.as_str())
+    }
+
+    /// Returns the store for one resource's keys, whose values `reader` reads.
+    pub(super) fn store_of(&self, row: &Resource, reader: &Arc<StoredForm>) -> Arc<dyn Store> {
         let placement = &self.settings.placement;
         let store = placement.other(GrRef::new(&row.group, &row.plural)).unwrap_or(&self.store);
         let measured = Arc::new(Measured::new(store.clone(), row));
@@ -45,13 +51,13 @@ impl Backing {
             None => measured,
         };
         let form = match row.built_in {
+            _ if self.stores_protobuf(row) => Form::Protobuf,
             true if ALWAYS_JSON.contains(&row.group.as_str()) => return store,
-            true if placement.protobuf => Form::Protobuf,
             true => return Arc::new(ProtobufIfLarge(store)),
             false if self.settings.features.enabled(CBOR) => Form::Cbor,
             false => return store,
         };
-        Arc::new(Encoded { store, form })
+        Arc::new(Encoded { store, form, reader: reader.clone() })
     }
 }
 

@@ -16,9 +16,9 @@ use super::{
     CacheOptions,
     change::Change,
     compression::Backlog,
-    encodings::FormBudget,
+    encodings::{FormBudget, FormId},
     metrics::{Counters, Latencies},
-    object::{Broken, CacheEntry, Decode, DecodeError, Object},
+    object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object},
     past::PastSnapshots,
     snapshot::{Snapshot, Tree},
     sync::{AtomicU64, Mutex, Ordering, RwLock},
@@ -32,6 +32,8 @@ const FEW: usize = 16;
 const IN_PLACE: usize = 16;
 /// The fewest values that are worth a thread of their own to decode.
 const DECODE_SHARE: usize = 250;
+/// The same for a watch's events, in bytes. etcd sends a backlog in fragments that hold only dozens of large values.
+const DECODE_SHARE_BYTES: usize = 512 << 10;
 
 /// The key of each event, and its decoded value unless it is a deletion.
 type Entries = Vec<(Arc<str>, Option<CacheEntry>)>;
@@ -186,8 +188,35 @@ impl Shared {
         revision: Revision,
         create_revision: Revision,
     ) -> CacheEntry {
-        let decoded = catch_unwind(AssertUnwindSafe(|| self.decode.decode(&key, value, revision)))
-            .unwrap_or_else(|_| Err(DecodeError("the decoder panicked".into())));
+        let decoded = caught(|| self.decode.decode(&key, value, revision));
+        self.entry_from(decoded, key, value, revision, create_revision)
+    }
+
+    /// Like [`Shared::entry`], for the value of a watch event.
+    fn entry_of_event(&self, key: Arc<str>, value: &Bytes, event: &Event) -> CacheEntry {
+        let previous = || {
+            let previous = self.latest.read().get(&key)?.object()?.clone();
+            Some(previous.json())
+        };
+        let (decoded, protobuf) = match caught(|| self.decode.decode_event(&key, value, event.revision, &previous)) {
+            Ok((decoded, protobuf)) => (Ok(decoded), protobuf),
+            Err(error) => (Err(error), None),
+        };
+        let entry = self.entry_from(decoded, key, value, event.revision, event.create_revision);
+        if let (Some(object), Some(protobuf)) = (entry.object(), protobuf) {
+            self.forms.keep_recent(object, FormId::PROTOBUF, &protobuf);
+        }
+        entry
+    }
+
+    fn entry_from(
+        &self,
+        decoded: Result<Decoded, DecodeError>,
+        key: Arc<str>,
+        value: &Bytes,
+        revision: Revision,
+        create_revision: Revision,
+    ) -> CacheEntry {
         match decoded {
             Ok(decoded) => {
                 let namespaced = self.options.namespaced;
@@ -259,12 +288,14 @@ impl Shared {
         self.wake(news);
     }
 
-    /// Decodes the events in order, on several threads if they are many and the cache may.
+    /// Decodes the events in order, on several threads if they are many or large and the cache may.
     fn decode_batch(self: &Arc<Self>, events: &[Event]) -> Entries {
         if !self.decodes_concurrently.load(Ordering::Relaxed) {
             return self.decode_all(events);
         }
-        let (own, rest) = events.split_at(decode_share(events.len()));
+        let bytes: usize = events.iter().filter_map(|event| event.value.as_ref()).map(Bytes::len).sum();
+        let by_size = events.len().div_ceil((bytes / DECODE_SHARE_BYTES).clamp(1, capacity::cpus()));
+        let (own, rest) = events.split_at(decode_share(events.len()).min(by_size));
         let start = |part: &[Event]| {
             let (shared, part) = (self.clone(), part.to_vec());
             server_local::spawn(thread::Builder::new().name("watch-decode".into()), move || shared.decode_all(&part))
@@ -285,8 +316,7 @@ impl Shared {
             events.iter().map(|event| latest.tree().shared_key(&event.key)).collect()
         };
         let entry = |(event, key): (&Event, Arc<str>)| {
-            let value = event.value.as_ref();
-            let entry = value.map(|value| self.entry(key.clone(), value, event.revision, event.create_revision));
+            let entry = event.value.as_ref().map(|value| self.entry_of_event(key.clone(), value, event));
             (key, entry)
         };
         events.iter().zip(keys).map(entry).collect()
@@ -330,6 +360,11 @@ impl Shared {
         self.counters.wakeups.add(woken);
         woken
     }
+}
+
+/// Runs a decoder, and turns its panic into an error.
+fn caught<T>(decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, DecodeError> {
+    catch_unwind(AssertUnwindSafe(decode)).unwrap_or_else(|_| Err(DecodeError("the decoder panicked".into())))
 }
 
 /// Advances a snapshot by events, and returns their changes.

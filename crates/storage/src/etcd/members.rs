@@ -1,5 +1,6 @@
 //! The members of one cluster and their condition, and the choice of a member for each request.
 
+mod census;
 mod readers;
 mod unlisted;
 
@@ -23,7 +24,9 @@ use super::{
     convert::{Failure, failure},
     dial::Connection,
     history::History,
+    progress::Answers,
     vote::{Identity, Verdict, Vote},
+    watch_slots::WatchSlots,
 };
 use crate::{Error, Guarantees, Progress};
 
@@ -44,6 +47,8 @@ pub(super) struct Link {
     pub(super) guarantees: Guarantees,
     /// Whether the member has answered that it has no `RangeStream`.
     pub(super) lacks_range_stream: AtomicBool,
+    pub(super) watch_slots: WatchSlots,
+    pub(super) answers: Arc<Answers>,
 }
 
 /// What the latest probe says about a member.
@@ -109,6 +114,8 @@ pub(super) struct Members {
     vote: Mutex<Vote>,
     history: Mutex<Arc<History>>,
     turn: AtomicUsize,
+    /// When the latest census began that accounted for every member. It is locked while one is taken.
+    complete_census: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Members {
@@ -120,6 +127,7 @@ impl Members {
             cut_off: watch::Sender::new(false),
             history: Mutex::new(Arc::new(History::new(0))),
             turn: AtomicUsize::new(0),
+            complete_census: tokio::sync::Mutex::default(),
         }
     }
 
@@ -277,6 +285,13 @@ impl Members {
     pub(super) fn all_stream_ranges(&self) -> bool {
         let all = self.conditions.borrow();
         all.iter().filter_map(Condition::ranked).all(|(link, _)| !link.lacks_range_stream.load(Ordering::Relaxed))
+    }
+
+    /// Returns whether the members in the rotation answer progress requests, as far as watches have asked them.
+    pub(super) fn answer_progress(&self) -> bool {
+        let all = self.conditions.borrow();
+        let verdicts = all.iter().filter_map(Condition::ranked).filter_map(|(link, _)| link.answers.verdict());
+        verdicts.reduce(|a, b| a && b).unwrap_or(false)
     }
 
     /// Returns each member's address, and whether it is in the rotation.

@@ -1,6 +1,12 @@
 //! Progress requests: how a watch learns that it has all events up to a revision.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use etcd_client::Client;
 use thread_safe::WeakMap;
@@ -58,6 +64,30 @@ impl Prompts {
         if let Some(prompt) = self.0.get(prefix) {
             prompt.notify_waiters();
         }
+    }
+}
+
+/// Whether one address answers progress requests. It outlasts the connections to that address.
+#[derive(Default)]
+pub(super) struct Answers {
+    has_watch: AtomicBool,
+    has_answered: AtomicBool,
+}
+
+impl Answers {
+    /// Records that a watch has begun there, and so will ask.
+    pub(super) fn expect(&self) {
+        self.has_watch.store(true, Relaxed);
+    }
+
+    /// Records an answer.
+    pub(super) fn saw_one(&self) {
+        self.has_answered.store(true, Relaxed);
+    }
+
+    /// Returns whether it has ever answered, or `None` if it has had no watch.
+    pub(super) fn verdict(&self) -> Option<bool> {
+        self.has_watch.load(Relaxed).then(|| self.has_answered.load(Relaxed))
     }
 }
 

@@ -46,6 +46,15 @@ fn patches_reach_all_watchers() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn patches_reach_all_replicas() {
+    let arguments = "patches protobuf --replicas=2 --pods=3 --workloads=2 --seconds=0.05 --count=4";
+    let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
+    let row = markdown.lines().find(|line| line.starts_with("| Ours + etcd, protobuf | ")).unwrap();
+    assert_eq!(row.matches(" + ").count(), 5, "{markdown}");
+}
+
+#[test]
 #[ignore = "slow"]
 fn flood_spares_bystanders() {
     let arguments = "neighbors gzip embedded --count=100 --in-flight=8 --seconds=1";
@@ -114,7 +123,12 @@ fn replicas_keep_their_watchers_right() {
     let arguments = "scale replicas concurrency --nodes=3 --pods=90 --services=3 --seconds=2 --lease-rate=10 \
         --members=1 --pod-rate=10 --in-flight=2 --etcd-delay-ms=1 --flag=--shutdown-watch-termination-grace-period=0s";
     let markdown = bench(arguments, tempfile::tempdir().unwrap().path());
-    for row in ["| Watchers with a wrong state | 0 of 18 |", "| Restart to ready |", "| Service create |"] {
+    for row in [
+        "| Watchers with a wrong state | 0 of 18 |",
+        "| Restart to ready |",
+        "MiB with the lag |",
+        "| Service create |",
+    ] {
         assert!(markdown.contains(row), "{row}: {markdown}");
     }
 }
