@@ -480,6 +480,10 @@ mod tests {
 
         stores[0].hold();
         other.release(&service("a"), first).await;
+        // A lagging server neither reads every address, nor says that the range is full.
+        let undecided = one.take_next(&service("c"), Family::V4).await;
+        assert!(matches!(undecided, Err(AddressError::Failed(status)) if status.code == 503));
+        stores[0].release();
         assert_eq!(one.take_next(&service("c"), Family::V4).await.expect("the one that was given back"), first);
     }
 }
