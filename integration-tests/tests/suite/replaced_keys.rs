@@ -190,6 +190,9 @@ fn replica_only_warns() {
 #[test]
 fn configuration_may_name_deleted_files() {
     let mut server = Server::start();
+    // A first start generates the token key in the background.
+    let inventory = || fs::read_to_string(server.data().join("store/inventory")).unwrap_or_default();
+    server.in_the_end("the store knows its token key", || inventory().contains("pki/sa.key"));
     crate::service_certificates::issue(&server.data(), &server.dir().join("tls"), &[]).unwrap();
     let (link, webhook) = (server.dir().join("link.crt"), server.dir().join("webhook.json"));
     symlink("data/pki/front-proxy-ca.crt", &link).unwrap();
