@@ -58,7 +58,7 @@ bench in-process           Compares control planes in one process with server pr
   --seconds S          The length of a measurement [1.5; serial: 5; neighbors, patches: 20; scale: 900; standalone: 30]
   --count N            Requests in a measurement, instead of --seconds. For `standalone` and `in-process`, its objects,
                        starts or control planes
-  --in-flight N        Concurrent requests [16; patches: 32; scale: 200; serial: 256; neighbors: 400]
+  --in-flight N        Concurrent requests [16; scale: 200; serial: 256; neighbors: 400]
   --out DIR            Where charts go [.]
 run:
   --wrap COMMAND       Runs the server under a command, such as valgrind. Its working directory is temporary
@@ -143,7 +143,6 @@ impl Options {
         Options {
             pod_rate: if command == "patches" { 100 } else { 200 },
             in_flight: match command.as_str() {
-                "patches" => 32,
                 "scale" => 200,
                 "serial" => 256,
                 "neighbors" => 400,

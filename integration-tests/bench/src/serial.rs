@@ -120,11 +120,12 @@ async fn etcd_tasks(target: &Target, options: &Options) -> Result<()> {
 /// Measures each part's time for a patch of `bench patches`, in microseconds.
 async fn patches(options: &Options) -> Result<()> {
     let time = options.time * u32::try_from(options.rounds)?;
-    let (limit, mut rows) = (Limit::time(time).in_flight(options.in_flight), Vec::new());
+    // With more patches in flight, the generator reads its ten watches too slowly, and the server ends them.
+    let (limit, mut rows) = (Limit::time(time), Vec::new());
     let micros = |cpu: Duration, patches: usize| figure(cpu.as_secs_f64() * 1e6 / patches as f64);
     let pods = options.pods.min(LARGE_PODS);
 
-    let load = Load::start(&with_many_streams(options.named("embedded")?), pods, 1, options.variety).await?;
+    let load = Load::start(&options.named("embedded")?, pods, 1, options.variety).await?;
     let process = &load.cluster.server.process;
     let before = THREADS.map(|name| process.thread_cpu(name));
     let patches = load.run(limit).await?;
@@ -133,7 +134,7 @@ async fn patches(options: &Options) -> Result<()> {
     }
     drop(load);
 
-    let load = Load::start(&with_many_streams(options.named("protobuf")?), pods, 2, options.variety).await?;
+    let load = Load::start(&options.named("protobuf")?, pods, 2, options.variety).await?;
     let (server, request) =
         (&load.cluster.server, Request::get(format!("/debug/pprof/profile?seconds={}", time.as_secs())));
     let profile = async |replica| Profile::parse(&server.admin()?.at(server.port_of(replica)).call(&request).await?);
