@@ -135,6 +135,8 @@ fn main() -> std::io::Result<()> {
         seeds.push(("scan", text.clone()));
         seeds.push(("json", text));
     }
+    // A Lease whose acquireTime is present, but zero.
+    seeds.push(("protobuf", b"k8s\0\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease\x12\x04\x12\x02\x1a\0".to_vec()));
     seeds.extend(PARAMETERS.iter().map(|text| ("parameters", text.as_bytes().to_vec())));
     for (number, (target, bytes)) in seeds.iter().enumerate() {
         std::fs::create_dir_all(folder.join(target))?;

@@ -24,9 +24,16 @@ fn check_field_set(text: &[u8]) {
     let (mut raw, mut entry) = (Vec::new(), Vec::new());
     wire::put_bytes(&mut raw, wire::key(1, wire::BYTES), text);
     wire::put_bytes(&mut entry, wire::key(7, wire::BYTES), &raw);
-    // A request's field set is always parsed.
     let [stored, sent] = [protobuf::decode_raw(id, &entry), protobuf::decode_sent(id, &entry)];
-    assert_eq!(stored.as_ref().map(json::encode), sent.as_ref().map(json::encode));
+    match stored {
+        // In a request, an enveloped object would keep its zero times.
+        Ok(stored) if text.starts_with(protobuf::MAGIC) => {
+            let object = protobuf::decode(text).expect("an object");
+            assert_eq!(stored.get("fieldsV1").map(json::encode), Some(json::encode(&object)));
+        }
+        // A request's field set is always parsed.
+        _ => assert_eq!(stored.as_ref().map(json::encode), sent.as_ref().map(json::encode)),
+    }
 }
 
 fuzz_target!(|bytes: &[u8]| {
