@@ -51,6 +51,17 @@ class Sets(unittest.TestCase):
             self.assertEqual((works(script, None), works(script, basic)), (True, False), script)
 
 
+class Order(unittest.TestCase):
+    def test_a_job_that_needs_idle_cores_runs_alone_and_last(self):
+        tool = runpy.run_path(str(TOOL))
+        script = "echo $0 >>log; sleep 0.2; echo $0 >>log; echo 'test result: ok. 1 passed; 0 failed; 0 ignored'"
+        with tempfile.TemporaryDirectory() as directory, mock.patch("sys.stdout"):
+            jobs = [tool["Job"](name, ["sh", "-c", script, name], directory, name.isupper()) for name in "AbCd"]
+            self.assertTrue(tool["run"](jobs))
+            log = "".join(Path(directory, "log").read_text().split())
+        self.assertEqual((sorted(log[:4]), log[4:]), (list("bbdd"), "AACC"))
+
+
 class TimeLimit(unittest.TestCase):
     def test_a_hung_job_fails_and_its_descendants_end(self):
         with mock.patch.dict(os.environ, KUBE_TEST_TIMEOUT="2"):

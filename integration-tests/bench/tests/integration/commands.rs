@@ -117,8 +117,9 @@ fn serial_prints_tables() {
 }
 
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "needs etcd and idle cores"]
 fn replicas_keep_their_watchers_right() {
+    // A denial is a 503 unless a replica confirms it in three seconds, and on an old etcd that takes 24 round trips.
     // Each token request and eviction holds a pod, and on a slow machine they may all be in flight at once.
     let arguments = "scale replicas concurrency --nodes=3 --pods=90 --services=3 --seconds=2 --lease-rate=10 \
         --members=1 --pod-rate=10 --in-flight=2 --etcd-delay-ms=1 --flag=--shutdown-watch-termination-grace-period=0s";
