@@ -6,7 +6,7 @@ use apimachinery::go_text::quote;
 use rustls_pki_types::CertificateDer;
 
 use super::{
-    Certificate, X509Error,
+    Certificate, X509Error, compromised,
     pem::{self, Bundle, Pem, PemError},
     signature,
 };
@@ -143,6 +143,7 @@ impl Roots {
         purpose: Purpose<'_>,
         now: i64,
     ) -> Result<i64, X509Error> {
+        compromised::check(leaf)?;
         is_valid(leaf, &[], false, now)?;
         if let Purpose::Server(host) = purpose {
             leaf.verify_host(host)?;
@@ -275,6 +276,7 @@ fn is_same(one: &Certificate, other: &Certificate) -> bool {
 
 /// Checks that `parent` may sign certificates and has signed `child`.
 fn may_have_signed(parent: &Certificate, child: &Certificate) -> Result<(), X509Error> {
+    compromised::check(parent)?;
     let basic = parent.extensions.basic_constraints;
     let is_authority = basic.map_or(parent.version < 3, |basic| basic.is_authority);
     if !is_authority || parent.extensions.may_sign == Some(false) {

@@ -91,6 +91,11 @@ impl Certificate {
         self.extensions.basic_constraints.is_some_and(|basic| basic.is_authority)
     }
 
+    /// Returns whether both certificates are for one key, as a CA's are before and after a renewal.
+    pub fn has_same_key(&self, other: &Certificate) -> bool {
+        self.raw_key == other.raw_key
+    }
+
     /// Returns the validity period, in Unix seconds.
     pub fn validity(&self) -> (i64, i64) {
         (self.not_before, self.not_after)

@@ -21,6 +21,7 @@
 
 mod certificate;
 mod chain;
+mod compromised;
 mod constraints;
 mod flaws;
 mod handshake;

@@ -61,6 +61,11 @@ impl PublicKey {
         };
         PublicKey { kind, bytes: info.subject_public_key.data.to_vec() }
     }
+
+    /// Returns the x coordinate of a key on P-384. It is the same in each encoding, and decides who can sign.
+    pub(super) fn p384_x(&self) -> Option<&[u8]> {
+        if self.kind == Key::P384 { self.bytes.get(1..=48) } else { None }
+    }
 }
 
 fn id(oid: &Oid<'_>) -> String {

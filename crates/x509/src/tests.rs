@@ -7,7 +7,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
     KeyPair, KeyUsagePurpose, NameConstraints,
 };
-use rustls_pki_types::{CertificateDer, pem::PemObject};
+use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime, pem::PemObject};
 
 use super::{Certificate, Purpose, Roots, RootsError};
 
@@ -307,4 +307,46 @@ fn bytes_from_anywhere_are_no_certificate() {
         assert!(Certificate::parse(&good[..end]).is_err(), "{end}");
     }
     assert!(Certificate::parse(&[&good[..], b"x"].concat()).is_err());
+}
+
+/// The oracle is rustls-webpki, which has its own list.
+#[test]
+fn compromised_keys_are_refused_anywhere() {
+    let trusted = root(authority("root"));
+    let anchors = [webpki::anchor_from_trusted_cert(trusted.der()).expect("an anchor")];
+    let ordinary = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).expect("a key");
+    let mut keys = vec![rcgen::PublicKeyData::subject_public_key_info(&ordinary)];
+    keys.extend(SubjectPublicKeyInfoDer::pem_slice_iter(super::compromised::KEYS).map(|der| der.unwrap().to_vec()));
+    assert_eq!(keys.len(), 9);
+    // Nobody here has the private keys, so a namesake signs. An ordinary key then fails for that signature alone.
+    let issued = leaf(params("leaf", &["a.svc"]), &root(authority("issuer")));
+    for (at, key) in keys.iter().enumerate() {
+        let key = rcgen::SubjectPublicKeyInfo::from_der(key).expect("a key");
+        let certify = |params: CertificateParams| params.signed_by(&key, &trusted).expect("a certificate");
+        let (server, issuer) = (certify(params("leaf", &["a.svc"])), certify(authority("issuer")));
+
+        let oracle = webpki::EndEntityCert::try_from(server.der()).expect("a certificate");
+        let (algorithms, usage) =
+            (super::provider().signature_verification_algorithms.all, webpki::KeyUsage::server_auth());
+        let verdict = oracle.verify_for_usage(algorithms, &anchors, &[], UnixTime::now(), usage, None, None);
+        let is_distrusted = verdict.err() == Some(webpki::Error::CertDistrusted);
+        assert_eq!(is_distrusted, at > 0);
+
+        let only = |certificate: &rcgen::Certificate| Roots::from_der(std::slice::from_ref(certificate.der()));
+        let [parsed_server, parsed_issuer] = [&server, &issuer].map(|it| read(it.pem().as_bytes()));
+        for purpose in [SERVER, Purpose::Client] {
+            for (place, verdict) in [
+                ("leaf", trusting(&[&trusted]).verify(&parsed_server, &[], purpose, now())),
+                ("trusted leaf", only(&server).verify(&parsed_server, &[], purpose, now())),
+                (
+                    "intermediate",
+                    trusting(&[&trusted]).verify(&issued, std::slice::from_ref(&parsed_issuer), purpose, now()),
+                ),
+                ("root", only(&issuer).verify(&issued, &[], purpose, now())),
+            ] {
+                let is_refused = verdict.is_err_and(|why| why.to_string().contains("known to be compromised"));
+                assert_eq!(is_refused, is_distrusted, "key {at} as {place}");
+            }
+        }
+    }
 }
