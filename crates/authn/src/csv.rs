@@ -29,7 +29,7 @@ pub enum CsvFault {
     Unbalanced,
 }
 
-/// Parses all records, skipping empty lines.
+/// Parses all records, skipping empty lines and comments, which start with `#`.
 ///
 /// # Errors
 /// A quote is misplaced.
@@ -37,7 +37,7 @@ pub(super) fn records(text: &str) -> Result<Vec<Record>, CsvError> {
     let mut reader = Reader { lines: text.split_inclusive('\n').enumerate().map(|(n, line)| (n + 1, line)) };
     let mut records = Vec::new();
     while let Some((number, line)) = reader.lines.next() {
-        if !without_end(line).is_empty() {
+        if !without_end(line).is_empty() && !line.trim_start().starts_with('#') {
             records.push(Record { line: number, fields: reader.record(number, line)? });
         }
     }

@@ -35,6 +35,8 @@ pub enum TokenFileError {
 }
 
 /// Static bearer tokens. The file's columns are token, user name, uid, and optionally a quoted list of groups.
+///
+/// Differs: upstream takes the first word of a comment or of a header row for a token.
 #[derive(Debug, Default)]
 pub struct StaticTokens {
     tokens: ArcSwap<HashMap<Str, Arc<User>>>,
@@ -69,6 +71,10 @@ fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileErro
     let mut tokens = HashMap::new();
     let records = csv::records(text).map_err(|error| TokenFileError::Csv { file: file.to_owned(), error })?;
     for csv::Record { line, fields } in records {
+        // A spreadsheet may have quoted a comment.
+        if fields.first().is_some_and(|first| first.starts_with('#')) || is_header(&fields) {
+            continue;
+        }
         let warn = |cause: &str| tracing::warn!("{file}: line {line}: {cause}");
         mistakes(&fields).for_each(warn);
         let [token, name, uid, ..] = fields.as_slice() else {
@@ -91,20 +97,24 @@ fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileErro
     Ok(tokens)
 }
 
+/// Returns whether a record only names the columns. A token such as `admin-token` for `admin-user` is no header.
+fn is_header(fields: &[String]) -> bool {
+    const HEADINGS: [&[&str]; 3] = [
+        &["token", "tokens", "bearertoken", "accesstoken", "apitoken", "authtoken", "statictoken"],
+        &["user", "users", "username", "name", "login"],
+        &["uid", "uids", "id", "userid", "useruid"],
+    ];
+    let word = |field: &str| field.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    fields.len() >= HEADINGS.len() && fields.iter().zip(HEADINGS).all(|(field, words)| words.contains(&&*word(field)))
+}
+
 /// Returns the ways in which a record probably differs from what was meant. It keeps the meaning that upstream gives
 /// it, so that servers of both kinds agree on who a token is. No field is quoted, since any may be the token.
 fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
     let column = |index: usize| fields.get(index).map_or("", String::as_str);
     let values = || fields.iter().take(4).flat_map(|field| field.split(','));
-    let is_heading = |index: usize, word: &str| column(index).to_lowercase().contains(word);
-    let is_header = column(0).len() <= 12 && is_heading(0, "token") && (is_heading(1, "user") || is_heading(1, "name"));
     let is_record = fields.len() >= 3;
     [
-        (column(0).starts_with('#'), "the file has no comments: # is part of the token, and the line stays in force"),
-        (
-            is_header && is_heading(2, "id") && !column(2).contains(|c: char| c.is_ascii_digit()),
-            "the file has no header row: this line lets anyone log in who sends its first word",
-        ),
         (!is_record && column(0).contains([';', '\t', '|']), "columns must be separated by commas"),
         (is_record && column(1).is_empty() && !column(0).is_empty(), "the user name is empty"),
         (values().any(|value| value != value.trim()), "spaces around a token, name or group are part of it"),
@@ -116,7 +126,7 @@ fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
         (column(3).contains([';', '|']), "groups must be separated by commas, within quotes"),
         (
             values().any(|value| value.contains(" #")),
-            "the file has no comments: # and what follows is part of a column",
+            "a comment must have a line of its own: # and what follows is part of a column",
         ),
         (values().any(|value| value.starts_with(['\'', '‘', '“'])), "only plain double quotes enclose a column"),
         (
@@ -161,7 +171,7 @@ mod tests {
         let check = |text: &str, expect: &str| assert_eq!(parse(text).err().as_deref(), Some(expect), "{text:?}");
         let columns = "token file 't.csv' must have at least 3 columns (token, user name, user uid), found";
         check("a,b", &format!("{columns} 2 on line 1"));
-        check("a,b,c\n\n# no comment\n", &format!("{columns} 1 on line 3"));
+        check("a,b,c\n\nno record\n", &format!("{columns} 1 on line 3"));
         check(
             "a,b,c,\"d",
             "token file 't.csv': parse error on line 1, column 9: extraneous or missing \" in quoted-field",
@@ -169,12 +179,28 @@ mod tests {
     }
 
     #[test]
+    fn comments_and_headers_are_no_tokens() {
+        let count = |line: &str| parse(&format!("{line}\r\nt,ann,1\r\n")).expect(line).tokens.load().len();
+        for line in [
+            "#b,bob,2",
+            "  # bob said \"bye",
+            "\"#b\",\"bob\",\"2\"",
+            "token,user,uid,groups",
+            "Bearer Token, User Name, UID",
+            "<token>,<user_name>,<id>",
+        ] {
+            assert_eq!(count(line), 1, "{line}");
+        }
+        for line in ["b#,bob,2", "admin-token,admin-user,admin-uid", "token,admin,uid", "token1,user1,uid1"] {
+            assert_eq!(count(line), 2, "{line}");
+        }
+    }
+
+    #[test]
     fn likely_mistakes_are_reported() {
         let causes = |text: &str| mistakes(&csv::records(text).expect(text)[0].fields).collect::<Vec<_>>();
         for (text, expect) in [
-            ("#t,ann,1", "no comments"),
-            ("t,ann,1,dev # note", "no comments"),
-            ("Token,User Name,UID,Groups", "no header row"),
+            ("t,ann,1,dev # note", "a line of its own"),
             ("t;ann;1", "separated by commas"),
             ("t,,1", "name is empty"),
             ("t,ann,1,\"dev, qa\"", "spaces around"),
