@@ -157,7 +157,8 @@ impl UserRules {
 /// The authorization modes that need no state or configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// `AlwaysAllow`
+    /// Allows every request of an authenticated user. Differs: an anonymous one gets no resource, no page below `/debug`
+    /// and no log.
     AlwaysAllow,
     /// `AlwaysDeny`
     AlwaysDeny,
@@ -165,19 +166,28 @@ pub enum Mode {
 
 #[async_trait]
 impl Authorizer for Mode {
-    async fn authorize(&self, _attributes: &Attributes<'_>) -> Decision {
+    async fn authorize(&self, Attributes { user, info }: &Attributes<'_>) -> Decision {
         match self {
+            Mode::AlwaysAllow if user.is_anonymous() && reveals_data(info) => {
+                Decision::no_opinion("AlwaysAllow does not allow this without credentials")
+            }
             Mode::AlwaysAllow => Decision::allow(""),
             Mode::AlwaysDeny => Decision::no_opinion("Everything is forbidden."),
         }
     }
 
-    async fn rules_of(&self, _user: &User, _namespace: &str) -> UserRules {
+    async fn rules_of(&self, user: &User, _namespace: &str) -> UserRules {
         match self {
+            Mode::AlwaysAllow if user.is_anonymous() => UserRules { incomplete: true, ..UserRules::default() },
             Mode::AlwaysAllow => UserRules::everything(),
             Mode::AlwaysDeny => UserRules::default(),
         }
     }
+}
+
+/// Snapshots, forks and reports are served below `/debug`, and they show as much as the resources do.
+fn reveals_data(info: &RequestInfo) -> bool {
+    info.is_resource || matches!(info.path.split('/').find(|segment| !segment.is_empty()), Some("debug" | "logs"))
 }
 
 /// An authorizer that allows everything for system:masters and queries the inner authorizers in order for all other
@@ -303,7 +313,22 @@ mod tests {
         let (stranger, master) = (User::anonymous(), User::loopback());
         assert!(!decide(Mode::AlwaysDeny, &stranger, "/healthz").await);
         assert!(decide(Mode::AlwaysDeny, &master, "/api/v1/pods").await);
-        assert!(decide(Mode::AlwaysAllow, &stranger, "/api/v1/pods").await);
+    }
+
+    #[tokio::test]
+    async fn always_allow_shows_strangers_no_data() {
+        let (stranger, known) = (User::anonymous(), User::default().authenticated());
+        for (path, is_public) in [
+            ("/healthz", true),
+            ("/apis/apps/v1", true),
+            ("/api/v1/pods", false),
+            ("/apis/example.com/v1/namespaces/a/widgets/b/status", false),
+            ("/debug/storage/snapshot", false),
+            ("/logs/syslog", false),
+        ] {
+            assert_eq!(decide(Mode::AlwaysAllow, &stranger, path).await, is_public, "{path}");
+            assert!(decide(Mode::AlwaysAllow, &known, path).await, "{path}");
+        }
     }
 
     #[test]
