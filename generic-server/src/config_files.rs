@@ -35,6 +35,15 @@ impl<'a> FromIterator<&'a Resource> for KnownResources {
     }
 }
 
+/// A name in a file that matches no resource.
+#[derive(Debug, PartialEq)]
+pub struct NearMiss {
+    /// What is wrong, and a suggestion if there is one.
+    pub cause: String,
+    /// The name that was meant, as `resource.group`, unless the given one may be right for another server or a CRD.
+    pub meant: Option<String>,
+}
+
 impl KnownResources {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -42,7 +51,7 @@ impl KnownResources {
 
     /// Returns why a name in a file matches nothing, if it is likely a mistake for a built-in resource. Other names may
     /// be those of custom resources, or of resources that once existed.
-    pub fn near_miss(&self, group: &str, resource: &str) -> Option<String> {
+    pub fn near_miss(&self, group: &str, resource: &str) -> Option<NearMiss> {
         let known = || self.0.iter().map(|(group, resource)| (group.as_str(), resource.as_str()));
         let is_built_in = known().any(|(known, _)| known == group);
         if ["*", "extensions"].contains(&group) || known().any(|known| known == (group, resource)) {
@@ -61,15 +70,19 @@ impl KnownResources {
                 Some((nearest(group, groups.filter(|group| group.contains('.')))?, resource))
             }
             _ => known().find(|(_, known)| *known == resource).or_else(|| {
+                let group = if ["v1", "core"].contains(&group) { "" } else { group };
                 let of_group = known().filter(|(known, _)| *known == group).map(|(_, resource)| resource);
                 nearest(resource, of_group).map(|resource| (group, resource))
             }),
         };
-        let hint = meant.map(|meant| format!("; did you mean {}?", quote(&full(meant))));
+        let meant = meant.map(full);
+        let hint = meant.as_ref().map(|meant| format!("; did you mean {}?", quote(meant)));
         // Only the server of the core group knows all groups without a dot. Others may share their files with it.
         let has_core = known().any(|(group, _)| group.is_empty());
-        (hint.is_some() || has_core && (group.is_empty() || !is_built_in))
-            .then(|| format!("there is no resource {}{}", quote(&full((group, resource))), hint.unwrap_or_default()))
+        (hint.is_some() || has_core && (group.is_empty() || !is_built_in)).then(|| NearMiss {
+            cause: format!("there is no resource {}{}", quote(&full((group, resource))), hint.unwrap_or_default()),
+            meant: if is_built_in || has_core && !may_be_custom { meant } else { None },
+        })
     }
 }
 

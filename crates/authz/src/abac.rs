@@ -48,6 +48,17 @@ pub enum PolicyFault {
     /// An unknown kind or version.
     #[error(transparent)]
     Unregistered(#[from] Unregistered),
+    /// A key is nearly a known one. Upstream ignores it, which lifts the restriction that it stands for.
+    #[error("unknown field {given:?}; did you mean {meant:?}?")]
+    Misspelled {
+        /// The key.
+        given: Str,
+        /// The known key.
+        meant: Str,
+    },
+    /// A line has a `spec` but no version. Upstream ignores the `spec`, and so lets everyone do everything.
+    #[error("a rule with a spec needs the apiVersion {VERSIONED}")]
+    SpecWithoutVersion,
 }
 
 /// One policy line.
@@ -111,6 +122,19 @@ fn shape(versioned: bool) -> Schema {
     config::root("v1beta1.Policy", [config::field("spec", spec)])
 }
 
+/// Fails if a key is a near miss of one in the schema.
+fn check_keys(object: &Value, shape: &Schema) -> Result<(), PolicyFault> {
+    let (Some(object), Some(known)) = (object.as_object(), shape.as_object()) else { return Ok(()) };
+    for (key, value) in object {
+        if let Some(field) = known.field(key) {
+            check_keys(value, &field.schema)?;
+        } else if let Some(meant) = config::nearest(key, known.fields.iter().map(|field| field.name.as_str())) {
+            return Err(PolicyFault::Misspelled { given: key.clone(), meant: meant.into() });
+        }
+    }
+    Ok(())
+}
+
 impl Policy {
     /// Returns a line's policy, and adds to the warnings.
     fn of(line: &Untyped, warnings: &mut Vec<Warning>) -> Result<Self, PolicyFault> {
@@ -129,6 +153,10 @@ impl Policy {
         };
         let shape = shape(versioned);
         let document = line.decoded(&shape).map_err(|why| WrongType::from_message(&why.0))?;
+        check_keys(&line.document, &shape)?;
+        if !versioned && line.document.get("spec").is_some() {
+            return Err(PolicyFault::SpecWithoutVersion);
+        }
         warnings.extend(line.ignored(&shape));
         if versioned {
             return Ok(Self::versioned(document.get("spec").unwrap_or(&Value::Null)));
@@ -348,17 +376,29 @@ mod tests {
 
     #[test]
     fn ignored_fields_are_reported() {
-        let typo = v1beta1(r#""user":"a","readOnly":true"#);
-        let text = format!("\u{feff}# title\r{typo}\r{}", v1beta1("").replace("apiVersion", "ApiVersion"));
-        let (policies, warnings) = Abac::read("p", text.as_bytes()).expect("policies");
-        assert_eq!(policies.0[1], Policy::default(), "the version is found in any case");
+        let text = format!("\u{feff}# title\r{}", v1beta1(r#""user":"a","comment":"b""#));
+        let (_, warnings) = Abac::read("p", text.as_bytes()).expect("policies");
         assert_eq!(
             warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            [
-                "line 2: unknown field \"spec.readOnly\" is ignored; did you mean \"readonly\"?",
-                "line 3: unknown field \"ApiVersion\" is ignored; did you mean \"apiVersion\"?",
-            ]
+            ["line 2: unknown field \"spec.comment\" is ignored"]
         );
+    }
+
+    #[test]
+    fn near_misses_are_refused() {
+        let misspelled =
+            |given: &str, meant: &str| PolicyFault::Misspelled { given: given.into(), meant: meant.into() };
+        let valid = v1beta1(r#""user":"a","group":"b","namespace":"c","readonly":true"#);
+        for (line, expected) in [
+            (valid.replace("readonly", "readOnly"), misspelled("readOnly", "readonly")),
+            (valid.replace("namespace", "namespaces"), misspelled("namespaces", "namespace")),
+            (valid.replace("user", "users"), misspelled("users", "user")),
+            (valid.replace("apiVersion", "apiVerson"), misspelled("apiVerson", "apiVersion")),
+            (r#"{"user":"a","read_only":true}"#.to_owned(), misspelled("read_only", "readonly")),
+            (r#"{"kind":"Policy","spec":{"user":"a"}}"#.to_owned(), PolicyFault::SpecWithoutVersion),
+        ] {
+            assert_eq!(*Abac::parse("p", line.as_bytes()).expect_err(&line).fault, expected);
+        }
     }
 
     #[tokio::test]

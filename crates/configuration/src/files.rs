@@ -22,7 +22,7 @@ mod tests {
             ("rbac.authorization.k8s", "roles", "roles.rbac.authorization.k8s.io"),
             ("core", "*", "*."),
         ] {
-            let why = built_in.near_miss(group, resource).expect(resource);
+            let why = built_in.near_miss(group, resource).expect(resource).cause;
             assert!(why.ends_with(&format!("did you mean \"{meant}\"?")), "{why}");
         }
         for (group, resource) in

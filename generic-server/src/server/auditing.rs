@@ -10,6 +10,7 @@ use std::{
 use apimachinery::{
     Value,
     config::{Untyped, Warning, nearest},
+    fields::items,
     go_text::quote,
 };
 use async_trait::async_trait;
@@ -22,7 +23,7 @@ use outbound::{Call, KubeconfigWebhook, egress::Dial};
 
 use super::{ServerError, builder::Front};
 use crate::{
-    config_files::{self, KnownResources},
+    config_files::{self, KnownResources, NearMiss},
     options::{Audit, AuditLog},
 };
 
@@ -135,10 +136,12 @@ fn read_policy(path: &Path, known: &KnownResources) -> Result<Policy, AuditError
         AuditError::Policy(format!("failed to read file path {}: {why}", quote(&path.to_string_lossy())))
     })?;
     let read = Policy::read(&text).map_err(|why| AuditError::Policy(format!("{why}: from file {}", path.display())))?;
-    config_files::warn(
-        path,
-        Untyped::parse(&text).iter().flat_map(|file| [Policy::ignored(file), near_misses(file, known)].concat()),
-    );
+    if let Ok(file) = Untyped::parse(&text) {
+        if let Some(mistake) = misspelled_secrets(&file, known) {
+            return Err(AuditError::Policy(format!("{mistake}: from file {}", path.display())));
+        }
+        config_files::warn(path, [Policy::ignored(&file), near_misses(&file, known)].concat());
+    }
     Ok(read.policy)
 }
 
@@ -159,9 +162,6 @@ fn near_misses(policy: &Untyped, known: &KnownResources) -> Vec<Warning> {
         "head",
         "options",
     ];
-    fn each<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
-        value.get(key).and_then(Value::as_array).unwrap_or_default().iter().enumerate()
-    }
     let mut warnings = Vec::new();
     for (i, rule) in each(&policy.document, "rules") {
         for verb in each(rule, "verbs").filter_map(|(_, verb)| verb.as_str()).filter(|verb| !VERBS.contains(verb)) {
@@ -174,12 +174,54 @@ fn near_misses(policy: &Untyped, known: &KnownResources) -> Vec<Warning> {
                 policy.warning(&format!("rules[{i}].verbs"), format!("no request has the verb {verb:?}; {hint}")),
             );
         }
-        for (j, entry) in each(rule, "resources") {
-            let group = entry.str_at(&["group"]).unwrap_or_default();
-            let named = each(entry, "resources").filter_map(|(_, name)| name.as_str()?.split('/').next());
-            let causes = named.filter_map(|resource| known.near_miss(group, resource));
-            warnings.extend(causes.map(|cause| policy.warning(&format!("rules[{i}].resources[{j}]"), cause)));
-        }
+        let misses = resource_misses(rule, known);
+        warnings.extend(misses.map(|(j, miss)| policy.warning(&format!("rules[{i}].resources[{j}]"), miss.cause)));
     }
     warnings
+}
+
+fn each<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
+    items(value, &[key]).iter().enumerate()
+}
+
+/// Returns the names in a rule that match no resource, each with the index of its entry.
+fn resource_misses<'a>(rule: &'a Value, known: &'a KnownResources) -> impl Iterator<Item = (usize, NearMiss)> {
+    each(rule, "resources").flat_map(move |(j, entry)| {
+        let group = entry.str_at(&["group"]).unwrap_or_default();
+        let named = each(entry, "resources").filter_map(|(_, name)| name.as_str()?.split('/').next());
+        named.filter_map(move |resource| Some((j, known.near_miss(group, resource)?)))
+    })
+}
+
+/// Finds a rule that would keep the content of Secrets out of the log, if it spelled their name right. Differs: upstream
+/// accepts any name.
+fn misspelled_secrets(policy: &Untyped, known: &KnownResources) -> Option<Warning> {
+    let records_bodies = |rule: &Value| matches!(rule.str_at(&["level"]), Some("Request" | "RequestResponse"));
+    let is_for_all = |rule: &Value| {
+        let names_objects = each(rule, "resources")
+            .any(|(_, entry)| has_secrets(entry) && !items(entry, &["resourceNames"]).is_empty());
+        !names_objects
+            && ["users", "userGroups", "verbs", "namespaces"].iter().all(|key| items(rule, &[key]).is_empty())
+    };
+    let may_match = |rule: &&Value| match items(rule, &["resources"]) {
+        [] => items(rule, &["nonResourceURLs"]).is_empty(),
+        entries => entries.iter().any(has_secrets),
+    };
+    let rules = items(&policy.document, &["rules"]);
+    let deciding = rules.iter().filter(may_match).find(|rule| records_bodies(rule) || is_for_all(rule))?;
+    if !records_bodies(deciding) {
+        return None;
+    }
+    rules.iter().enumerate().filter(|(_, rule)| !records_bodies(rule)).find_map(|(i, rule)| {
+        let (j, miss) = resource_misses(rule, known).find(|(_, miss)| miss.meant.as_deref() == Some("secrets"))?;
+        let cause = format!("{} Another rule would record the content of Secrets", miss.cause);
+        Some(policy.warning(&format!("rules[{i}].resources[{j}]"), cause))
+    })
+}
+
+/// Returns whether an entry of a rule's `resources` includes Secrets.
+fn has_secrets(entry: &Value) -> bool {
+    let names = items(entry, &["resources"]);
+    matches!(entry.str_at(&["group"]), None | Some("" | "*"))
+        && (names.is_empty() || names.iter().any(|name| matches!(name.as_str(), Some("secrets" | "*"))))
 }

@@ -1,15 +1,20 @@
 //! Loads the encryption configuration at startup and reloads it when it changes.
 
-use std::{collections::HashSet, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use apimachinery::{Value, config::Untyped, fields::items};
 use auth::reload::{Followed, ReloadError, ReloadMetrics};
-use storage::encrypt::{Encryption, EncryptionError, EncryptionMetrics, EncryptionRules};
+use storage::encrypt::{Encryption, EncryptionError, EncryptionFault, EncryptionMetrics, EncryptionRules};
 use tokio_util::sync::CancellationToken;
 
 use super::{ServerError, Storage, builder::Front};
 use crate::{
-    config_files::{self, KnownResources},
+    config_files::{self, KnownResources, NearMiss},
     health::{Check, KmsProvider},
     options,
     transport::Lifecycle,
@@ -68,22 +73,24 @@ impl EncryptionSetup<'_> {
         let allowed = EncryptionRules { kms_v1, reload: options.reload };
         let encryption =
             Encryption::load_with_metrics(&options.file, allowed, EncryptionMetrics::new(registry, server))?;
+        let content = encryption.content();
+        refuse_misspelled(&options.file, &content, &known)?;
         if let Err(error) = encryption.wait_until_well(Duration::from_secs(3)).await {
             tracing::warn!(
                 %error,
                 "KMS provider is unavailable, the server is not ready until it responds; check the plugin and its socket"
             );
         }
-        let content = encryption.content();
         warn_of_plaintext(&options.file, &content, &known);
         let metrics = ReloadMetrics::new(registry, "encryption_config_controller", server, &content);
         if options.reload {
-            let (current, file) = (encryption.clone(), options.file.clone());
-            let replaced: Replaced = Arc::new(move |before: &[u8], content: &[u8]| {
-                warn_of_plaintext(&file, content, &known);
-                replaced(before, content);
+            let reloader = Arc::new(Reloader {
+                encryption: encryption.clone(),
+                file: options.file.clone(),
+                known,
+                replaced: Box::new(replaced),
             });
-            let reload = move |content: Vec<u8>| replace(current.clone(), content, replaced.clone());
+            let reload = move |content: Vec<u8>| reloader.clone().replace(content);
             let followed = Followed::new("encryption configuration", options.file.clone(), content);
             tokio::spawn(followed.follow(Some(metrics), cancel.clone(), reload));
         }
@@ -91,17 +98,29 @@ impl EncryptionSetup<'_> {
     }
 }
 
-type Replaced = Arc<dyn Fn(&[u8], &[u8]) + Send + Sync>;
+type Replaced = Box<dyn Fn(&[u8], &[u8]) + Send + Sync>;
 
-async fn replace(encryption: Arc<Encryption>, content: Vec<u8>, replaced: Replaced) -> Result<(), ReloadError> {
-    let before = encryption.content();
-    encryption.replace_content(content.clone()).await.map_err(|error| match error {
-        EncryptionError::File { .. } => ReloadError::Invalid(error.to_string()),
-        EncryptionError::Plugin(_) => ReloadError::NotYet(error.to_string()),
-    })?;
-    // The new keys are in use, whatever becomes of this.
-    let _ = tokio::task::spawn_blocking(move || replaced(&before, &content)).await;
-    Ok(())
+struct Reloader {
+    encryption: Arc<Encryption>,
+    file: PathBuf,
+    known: KnownResources,
+    replaced: Replaced,
+}
+
+impl Reloader {
+    async fn replace(self: Arc<Self>, content: Vec<u8>) -> Result<(), ReloadError> {
+        let failed = |error: EncryptionError| match error {
+            EncryptionError::File { .. } => ReloadError::Invalid(error.to_string()),
+            EncryptionError::Plugin(_) => ReloadError::NotYet(error.to_string()),
+        };
+        let before = self.encryption.content();
+        refuse_misspelled(&self.file, &content, &self.known).map_err(failed)?;
+        self.encryption.replace_content(content.clone()).await.map_err(failed)?;
+        warn_of_plaintext(&self.file, &content, &self.known);
+        // The new keys are in use, whatever becomes of this.
+        let _ = tokio::task::spawn_blocking(move || (self.replaced)(&before, &content)).await;
+        Ok(())
+    }
 }
 
 /// Returns a single check if the KMS providers are reloadable or all use v2, otherwise one per provider.
@@ -112,6 +131,41 @@ pub fn kms_checks(encryption: &Arc<Encryption>, reloads: bool) -> Vec<(String, A
         return vec![("kms-providers".to_owned(), check(None))];
     }
     (0..plugins).map(|at| (format!("kms-provider-{at}"), check(Some(at)))).collect()
+}
+
+fn writes_plaintext(entry: &Value) -> bool {
+    let identity = items(entry, &["providers"]).first().and_then(|first| first.get("identity"));
+    identity.is_some_and(|identity| !identity.is_null())
+}
+
+/// Fails if a resource stays unencrypted only because its name is misspelled. Differs: upstream accepts any name.
+fn refuse_misspelled(path: &Path, content: &[u8], known: &KnownResources) -> Result<(), EncryptionError> {
+    let Ok(file) = Untyped::parse(content) else { return Ok(()) };
+    let entries = items(&file.document, &["resources"]);
+    let names = |entry| items(entry, &["resources"]).iter().filter_map(Value::as_str);
+    let has_entry = |meant: &str| {
+        let of_group = format!("*.{}", meant.split_once('.').map_or("", |(_, group)| group));
+        entries.iter().flat_map(names).any(|name| [meant, &of_group, "*.*"].contains(&name))
+    };
+    for (i, entry) in entries.iter().enumerate().filter(|(_, entry)| !writes_plaintext(entry)) {
+        for (j, name) in names(entry).enumerate() {
+            let (resource, group) = name.split_once('.').unwrap_or((name, ""));
+            if let Some(NearMiss { cause, meant: Some(meant) }) = known.near_miss(group, resource)
+                && !has_entry(&meant)
+            {
+                let cause = format!(
+                    "{cause} Correct the name. Any such objects were stored unencrypted, so keep or add `identity` as the \
+                     last provider until you have rewritten them"
+                );
+                let located = file.warning(&format!("resources[{i}].resources[{j}]"), cause).to_string();
+                return Err(EncryptionError::File {
+                    file: path.to_owned(),
+                    fault: EncryptionFault::Invalid(vec![located]),
+                });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Warns of entries in a valid file that do not encrypt as they appear to.
@@ -127,14 +181,14 @@ fn warn_of_plaintext(path: &Path, content: &[u8], known: &KnownResources) {
                 true if wildcard.is_some() => wildcard.map(|wildcard| {
                     format!("{name:?} overrides the earlier {wildcard:?}; the Go server refuses this order")
                 }),
-                true => known.near_miss(group, resource).map(|cause| format!("nothing is encrypted here: {cause}")),
+                true => {
+                    known.near_miss(group, resource).map(|miss| format!("nothing is encrypted here: {}", miss.cause))
+                }
                 false => Some(format!("an earlier entry decides how {name:?} is written; this one only reads it")),
             };
             warnings.extend(cause.map(|cause| file.warning(&format!("resources[{i}].resources[{j}]"), cause)));
         }
-        if let [first, _, ..] = items(entry, &["providers"])
-            && first.get("identity").is_some_and(|identity| !identity.is_null())
-        {
+        if items(entry, &["providers"]).len() > 1 && writes_plaintext(entry) {
             let cause = "identity is the first provider, so these resources are written unencrypted";
             warnings.push(file.warning(&format!("resources[{i}].providers[0]"), cause));
         }

@@ -20,9 +20,7 @@ fn write(dir: &Path, name: &str, text: &str) -> String {
 }
 
 fn encryption(key: &str) -> String {
-    format!(
-        "resources:\n- resources: [secrets, configmap]\n  providers: [{{aescbc: {{keys: [{{name: k, {key}}}]}}}}]\n"
-    )
+    format!("resources:\n- resources: [secrets, widgets]\n  providers: [{{aescbc: {{keys: [{{name: k, {key}}}]}}}}]\n")
 }
 
 /// Writes an admission file with its plugins' files, and returns its path.
@@ -84,7 +82,7 @@ fn lenient_files_apply_and_warn() {
         "admission.yaml: line 6: unknown plugin \"PodSecurityPolicy\" is ignored",
         "other.yaml.txt: ignored",
         "hook.conf: line 3: unknown field \"users[0].user.tokenfile\" is ignored; did you mean \"tokenFile\"?",
-        "at-rest.yaml: line 4: nothing is encrypted here: there is no resource \"configmap\"; did you mean",
+        "at-rest.yaml: line 4: nothing is encrypted here: there is no resource \"widgets\"",
         "audit.yaml: line 4: unknown field \"rules[0].user\" is ignored; did you mean \"users\"?",
         "audit.yaml: line 5: no request has the verb \"GET\"",
         "audit.yaml: line 7: only the first YAML document is read",
